@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::command::{self, Answer, Command, Envelope, PrimitiveAddress, Query, Reply};
+use coterie_core::command::{Answer, Command, Envelope, PrimitiveAddress, Query, Reply};
 use coterie_core::limits::DEADLINE_MS_DEFAULT;
 use coterie_core::machine::Machine;
 use coterie_core::placement::zone;
@@ -173,7 +173,7 @@ impl Router {
         requests: Vec<Envelope>,
         deadline: Deadline,
     ) -> Vec<Result<(Revision, Reply), Rejection>> {
-        let bodies: Vec<Bytes> = requests.iter().map(|request| command::encode(request).into()).collect();
+        let bodies: Vec<Bytes> = requests.iter().map(|request| request.encode().into()).collect();
         let answers = self
             .route_all(partition, deadline, bodies.len(), |member, budget, open| {
                 self.try_writes(partition, member, open.iter().map(|index| bodies[*index].clone()).collect(), budget)

@@ -1,6 +1,6 @@
 //! What goes into a partition's log, and what comes out of applying it.
 //!
-//! A command is encoded once, at the edge, by [`encode`]; the same bytes are forwarded, replicated, logged and
+//! A command is encoded once, at the edge, by [`Envelope::encode`]; the same bytes are forwarded, replicated, logged and
 //! applied. Queries never enter the log.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::ids::{
     ConsumerId, EventId, GroupName, LockName, MapName, MemberId, MemberName, PartitionGroupName, Primitive, QueueId,
     RequestId, Revision, Run, SessionId, TaskId,
 };
-use crate::machine::TERM_BITS;
+use crate::machine::{TERM_BITS, version};
 use crate::primary_backup::Configuration;
 
 mod directory;
@@ -135,6 +135,23 @@ pub struct Source {
 }
 
 impl Command {
+    /// The machine version that introduced this command. A partition that acts by an earlier one refuses it.
+    pub fn version(&self) -> u32 {
+        match self {
+            Self::Queue { id: _, op } => op.version(),
+            Self::OpenSession { .. }
+            | Self::CloseSession(_)
+            | Self::ExpireSessions(_)
+            | Self::Group { .. }
+            | Self::Directory(_)
+            | Self::Map { .. }
+            | Self::Lock { .. }
+            | Self::RaiseVersion(_)
+            | Self::FencedMap { .. }
+            | Self::Recover(_) => version::FIRST,
+        }
+    }
+
     /// Whether this keeps the cluster itself in order: who its members are, and which of their sessions live. It is taken
     /// also by a volume that is too full for what applications write. Members make as much of it as they start, stop and
     /// die; applications cannot make more of it.
@@ -429,7 +446,7 @@ pub enum Error {
     },
     /// The state that was read is of a machine that acts by a version of a newer program.
     #[error(transparent)]
-    MachineVersion(#[from] crate::machine::version::Unknown),
+    MachineVersion(#[from] version::Unknown),
     /// No bytes at all.
     #[error("{what} is empty")]
     Empty {
@@ -449,25 +466,36 @@ impl Error {
     }
 }
 
-/// The version that this program writes in front of every encoded value of this module.
-pub const WIRE_VERSION: u8 = 1;
+/// The newest version that this program reads in front of an encoded value.
+pub const WIRE_VERSION: u8 = 2;
 
-// A second one needs more than another number: [`encode`] has to write the version that the partition acts by, as others may
-// not know a newer one, and [`decode`] has to take all from the first on, as logs hold them.
-const _: () = assert!(WIRE_VERSION as u32 == crate::machine::version::FIRST);
+const _: () = assert!(WIRE_VERSION as u32 == crate::machine::MACHINE_VERSION);
 
-/// Encodes a value of this module, its version in front.
+impl Envelope {
+    /// Encodes the command behind its [`Command::version`]. Older programs read the commands that they know, and a leader of any
+    /// program refuses a command that is newer than its partition (`not_in_this_version`) without decoding it.
+    pub fn encode(&self) -> Vec<u8> {
+        encode_as(self.command.version(), self)
+    }
+}
+
+/// Encodes a value behind the first version, which every program reads. The caller sends a newer variant only to programs that
+/// know it; [`Envelope::encode`] has the leader check that for commands.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+    encode_as(version::FIRST, value)
+}
+
+fn encode_as<T: Serialize>(version: u32, value: &T) -> Vec<u8> {
     // Room for what most need, so that it does not grow byte by byte.
     let mut bytes = Vec::with_capacity(128);
-    bytes.push(WIRE_VERSION);
+    bytes.push(u8::try_from(version).expect("no version is above WIRE_VERSION"));
     postcard::to_extend(value, bytes).expect("values of this module have no unencodable parts")
 }
 
 /// Decodes what [`encode`] made, and refuses trailing bytes.
 pub fn decode<T: for<'a> Deserialize<'a>>(what: &'static str, bytes: &[u8]) -> Result<T, Error> {
     let (version, rest) = bytes.split_first().ok_or(Error::Empty { what })?;
-    if *version != WIRE_VERSION {
+    if !(1..=WIRE_VERSION).contains(version) {
         return Err(Error::Version { what, version: *version, known: WIRE_VERSION });
     }
     let (value, rest) = postcard::take_from_bytes(rest).map_err(|source| Error::Decode { what, source })?;

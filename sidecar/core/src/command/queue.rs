@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ConsumerId, EventId, MemberId, Revision, SessionId, TaskId};
+use crate::machine::version;
 
 /// A change of one task queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +55,23 @@ pub enum QueueOp {
     },
     /// The partition's leader says that the time of some tasks has come, by the time of this entry.
     PassTime,
+}
+
+impl QueueOp {
+    /// See [`super::Command::version`].
+    pub(super) fn version(&self) -> u32 {
+        match self {
+            Self::Submit(_)
+            | Self::Consume { .. }
+            | Self::Credit { .. }
+            | Self::Leave(_)
+            | Self::Settle { .. }
+            | Self::Redrive(_)
+            | Self::Purge(_)
+            | Self::Extend { .. }
+            | Self::PassTime => version::FIRST,
+        }
+    }
 }
 
 /// Who is given a task.

@@ -41,12 +41,12 @@ use serde::{Deserialize, Serialize};
 use crate::chunks::Chunks;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
-    Answer, Command, Envelope, Event, EventKind, GroupEvent, GroupOp, GroupView, LockOp, MapOp, MemberRecord, Outcome,
-    PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord, Query, QueueStatus, Standing, View,
+    Command, Envelope, Event, EventKind, GroupEvent, GroupOp, GroupView, LockOp, MapOp, MemberRecord, Outcome,
+    PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord, QueueStatus, Standing, View,
 };
 use crate::ids::{
     EventId, GroupName, LockName, MapName, MemberName, PartitionGroupName, Primitive, PrimitiveKind, QueueId, Revision,
-    Run, SessionId, Term,
+    SessionId, Term,
 };
 use crate::limits::TIME_LOST_MS_MAX;
 
@@ -64,6 +64,7 @@ pub mod lock;
 
 mod map;
 
+mod query;
 pub mod queue;
 mod recovery;
 
@@ -199,6 +200,8 @@ pub struct Machine {
 /// One command while it is applied.
 #[derive(Debug)]
 struct Step {
+    /// The machine version whose rules apply.
+    version: u32,
     revision: Revision,
     /// The latest wall clock of a leader, in Unix milliseconds.
     now_ms: u64,
@@ -305,9 +308,19 @@ impl Machine {
         self.count();
         assert!(revision > self.revision, "command {revision} comes after command {}", self.revision);
         self.revision = revision;
+        if let Err(rejection) = version::require("the command", envelope.command.version(), self.version) {
+            // An older program cannot decode it and skips it, so nothing else may change here either.
+            return Ok(Applied { outcome: Err(rejection), events: Vec::new() });
+        }
         self.now_ms = self.now_ms.max(ts_ms);
-        let mut step =
-            Step { revision, now_ms: self.now_ms, stamped_ms: ts_ms, time_ms: self.time_ms, events: Vec::new() };
+        let mut step = Step {
+            version: self.version,
+            revision,
+            now_ms: self.now_ms,
+            stamped_ms: ts_ms,
+            time_ms: self.time_ms,
+            events: Vec::new(),
+        };
         let outcome = match envelope.request {
             None => self.execute(&mut step, &envelope.command),
             Some(request) => {
@@ -381,59 +394,6 @@ impl Machine {
             Command::RaiseVersion(to) => self.raise_version(*to),
             Command::Queue { id, op } => self.change_queue(step, id, op),
             Command::Recover(recovery) => self.recover(step, *recovery),
-        }
-    }
-
-    /// Answers a query from what is applied.
-    ///
-    /// # Errors
-    /// `group_unknown`; `invalid_argument` for the directory outside the management group, for primitives in it, and for
-    /// fields that are wrong.
-    pub fn query(&self, query: &Query) -> Result<Answer, Rejection> {
-        match query {
-            Query::Directory | Query::Run(_) | Query::Primitive(_) => self.check_directory_lives_here()?,
-            Query::Revision => {}
-            Query::Group(_)
-            | Query::Groups
-            | Query::Entry { .. }
-            | Query::Entries { .. }
-            | Query::Lock(_)
-            | Query::Queue(_)
-            | Query::Task { .. }
-            | Query::DeadLetters { .. }
-            | Query::Held { .. }
-            | Query::Member { .. } => self.check_primitives_live_here()?,
-        }
-        match query {
-            Query::Group(name) => {
-                validate::name("group", name.as_str())?;
-                let view = self.group(name).ok_or_else(|| group::unknown(name))?;
-                Ok(Answer::Group(Box::new(view)))
-            }
-            Query::Held { queue, consumer, after } => Ok(Answer::Held(self.queues.held(queue, *consumer, *after))),
-            Query::Member { group, member } => {
-                validate::name("group", group.as_str())?;
-                let of = self.groups.get(group).ok_or_else(|| group::unknown(group))?;
-                let found = member.or(of.leader).and_then(|id| Some((id, of.members.get(&id)?.view.sidecar.clone())));
-                Ok(Answer::Member(found))
-            }
-            Query::Groups => Ok(Answer::Groups(self.groups.values().map(|group| group.view(self.revision)).collect())),
-            Query::Directory => Ok(Answer::Directory(Box::new(self.directory.clone()))),
-            Query::Primitive(address) => Ok(Answer::Primitive(self.directory.primitives.get(address).copied())),
-            Query::Run(member) => Ok(Answer::Run(self.directory.members.get(member).map(|record| Run(record.run)))),
-            Query::Entry { map, key } => Ok(Answer::Entry(self.maps.entry(map, key))),
-            Query::Entries { map, prefix, after, limit } => {
-                validate::page(*limit)?;
-                Ok(Answer::Entries(self.maps.page(map, prefix, after, *limit)))
-            }
-            Query::Lock(name) => Ok(Answer::Lock(Box::new(self.lock_view(name)))),
-            Query::Revision => Ok(Answer::Revision(self.revision)),
-            Query::Queue(id) => Ok(Answer::Queue(self.queues.status(id))),
-            Query::Task { queue, task } => Ok(Answer::Task(self.queues.task(queue, *task))),
-            Query::DeadLetters { queue, after, limit } => {
-                validate::page(*limit)?;
-                Ok(Answer::DeadLetters(self.queues.dead_letters(queue, *after, *limit)))
-            }
         }
     }
 

@@ -88,6 +88,20 @@ impl Machine {
     }
 }
 
+/// Checks that `feature`, which came with version `needed`, is available at version `current`.
+///
+/// # Errors
+/// `not_in_this_version`.
+pub fn require(feature: &str, needed: u32, current: u32) -> Result<(), Rejection> {
+    if needed <= current {
+        return Ok(());
+    }
+    let message = format!(
+        "{feature} needs machine version {needed}, and the cluster acts by {current}: finish upgrading all members"
+    );
+    Err(Rejection::new(ErrorCode::NotInThisVersion, message))
+}
+
 /// Whether a member's program knows a version.
 pub(super) fn check_member(member: &MemberRecord, version: u32) -> Result<(), Rejection> {
     if member.machine_version >= version {

@@ -48,8 +48,8 @@ mod restore;
 
 pub use restore::Restorer;
 
-/// The version of this form. The next one has to be read beside it, and may only be written by a machine that acts by a version
-/// which comes with it: what a replica sends is read by programs of all members.
+/// The version of this form. The bytes of a part never change: a later machine version adds variants at the end of [`Part`], and
+/// only a machine that acts by it writes them. An older program refuses such a snapshot at its head, by the machine version.
 const SNAPSHOT_VERSION: u8 = 15;
 
 const WHAT: &str = "machine snapshot";

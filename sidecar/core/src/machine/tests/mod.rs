@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use super::snapshot::Restorer;
 use super::*;
 use crate::command::{
-    Condition, DirectoryOp, Error, GroupConfig, GroupOp, LeaveReason, LockEvent, LockLeaveReason, LockOp, LockView,
-    MapEvent, MapOp, Placed, Presence, Reply, Standing,
+    Answer, Condition, DirectoryOp, Error, GroupConfig, GroupOp, LeaveReason, LockEvent, LockLeaveReason, LockOp,
+    LockView, MapEvent, MapOp, Placed, Presence, Query, Reply, Standing,
 };
-use crate::ids::{MemberId, RequestId, Token};
+use crate::ids::{MemberId, RequestId, Run, Token};
 use witness::Witness;
 
 mod dedup;
