@@ -487,6 +487,18 @@ async fn a_value_is_the_body_of_its_request_and_of_its_answer_over_http() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revision_0_over_http_means_that_there_is_no_entry() {
+    let sidecar = start().await;
+    let entry = "/v1/maps/m/entries/k";
+    for (method, value, status) in [("DELETE", "", 200), ("PUT", "one", 200), ("PUT", "two", 409), ("DELETE", "", 409)]
+    {
+        let (head, _) = http(&sidecar, method, &format!("{entry}?if-revision=0"), value.as_bytes()).await;
+        assert!(head.starts_with(&format!("http/1.1 {status}")), "{method} {value}: {head}");
+    }
+    assert_eq!(http(&sidecar, "GET", entry, b"").await.1, b"one");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_is_acquired_renewed_and_released_over_http() {
     let sidecar = start().await;
     let call = async |path: &str, body: &str| {

@@ -21,6 +21,8 @@ async def test_a_value_is_set_only_if_nobody_has_changed_it_since(clients: list[
     assert await one.put_if("mode", b"idle", revision) is None
     assert await one.put_if_absent("mode", b"idle") is None
     assert await one.delete_if("mode", revision) is False
+    assert await one.put_if("mode", b"idle", 0) is None
+    assert await one.delete_if("mode", 0) is False
     assert await one.get("mode") == Entry("mode", b"slow", changed)
     assert (await one.delete("mode"), await one.delete("mode")) == (True, False)
 

@@ -150,14 +150,14 @@ impl Map {
     }
 
     /// Sets a key if it was last changed at this revision ([`Entry::revision`]); `None` if it was changed or removed since,
-    /// and then nothing changed.
+    /// and then nothing changed. Revision 0 means that the key must not exist.
     pub async fn put_if(
         &self,
         key: &str,
         value: impl Into<Bytes>,
         revision: Revision,
     ) -> Result<Option<Changed>, Error> {
-        met(self.set(key, value.into(), revision.0, false).await)
+        met(self.set(key, value.into(), revision.0, revision.0 == 0).await)
     }
 
     /// Removes a key. One that is not there is no error: [`Changed::previous`] is `None`.
@@ -166,8 +166,13 @@ impl Map {
     }
 
     /// Removes a key if it was last changed at this revision; `None` if it was changed or removed since, and then nothing
-    /// changed.
+    /// changed. Revision 0 means that the key must not exist, so nothing is removed.
     pub async fn delete_if(&self, key: &str, revision: Revision) -> Result<Option<Changed>, Error> {
+        if revision.0 == 0 {
+            // A read, because an older sidecar ignores `if_absent` of a delete and would remove the entry.
+            let found = self.read(key, Consistency::Linearizable).await?;
+            return Ok(found.entry.is_none().then(|| Changed::new(found.revision.0, 0)));
+        }
         met(self.remove(key, revision.0).await)
     }
 
@@ -227,7 +232,8 @@ impl Map {
     async fn remove(&self, key: &str, if_revision: u64) -> Result<Changed, Error> {
         let (map, partition_group) = self.address();
         let (key, fence) = (key.to_owned(), self.fence());
-        let request = Request::Delete(v1::DeleteEntryRequest { map, partition_group, key, if_revision, fence });
+        let request =
+            Request::Delete(v1::DeleteEntryRequest { map, partition_group, key, if_revision, if_absent: false, fence });
         match self.of.client.operations().write(request, self.of.request, Class::Call(0)).await? {
             Response::Delete(written) => Ok(Changed::new(written.revision, written.previous_revision)),
             _ => Err(Error::Protocol { missing: "revision" }),

@@ -279,8 +279,9 @@ impl Client {
                     Ok(Answer::Changed { revision, previous: previous_revision })
                 }
                 Call::Delete(only) => {
-                    let (if_revision, _) = condition(only);
-                    let asked = v1::DeleteEntryRequest { map, partition_group, key, if_revision, fence: None };
+                    let (if_revision, if_absent) = condition(only);
+                    let asked =
+                        v1::DeleteEntryRequest { map, partition_group, key, if_revision, if_absent, fence: None };
                     let deleted = maps.delete(call::identified(call::request(asked, timeout), ids)).await?.into_inner();
                     Ok(Answer::Changed { revision: deleted.revision, previous: deleted.previous_revision })
                 }

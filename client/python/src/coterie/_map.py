@@ -83,8 +83,8 @@ class Map(Handle):
 
     async def put_if(self, key: str, value: bytes, revision: Revision) -> Revision | None:
         """Sets a key if it was last changed at this revision (`Entry.revision`); `None` if it was changed or removed
-        since, and then nothing changed."""
-        return await _met(self._put(key, value, if_revision=revision))
+        since, and then nothing changed. Revision 0 means that the key must not exist."""
+        return await _met(self._put(key, value, if_revision=revision, if_absent=revision == 0))
 
     async def put_if_absent(self, key: str, value: bytes) -> Revision | None:
         """Sets a key that is not there; `None` if it is, and then nothing changed."""
@@ -96,7 +96,9 @@ class Map(Handle):
 
     async def delete_if(self, key: str, revision: Revision) -> bool:
         """Removes a key if it was last changed at this revision; false if it was changed or removed since, and then
-        nothing changed."""
+        nothing changed. No entry has revision 0, so that removes nothing."""
+        if revision == 0:
+            return False
         return await _met(self._delete(key, revision)) or False
 
     async def list(self, prefix: str = "") -> AsyncIterator[Entry]:

@@ -13,6 +13,11 @@ use super::{Asked, PARTITION_GROUP, error, invalid, ok, read, shape, sse};
 const REVISION: HeaderName = HeaderName::from_static("coterie-revision");
 
 impl Asked {
+    /// Whether the request says `if-revision=0`. 0 is the revision of an entry that does not exist.
+    fn expects_no_entry(&self) -> Result<bool, Rejection> {
+        Ok(self.query("if-revision").is_some() && self.number::<u64>("if-revision")? == 0)
+    }
+
     /// What `fence=group/workers/3`, `fence=lock/nightly/17` or `fence=task/workers/770048/2` shows.
     fn fence(&self) -> Result<Option<v1::Fence>, Rejection> {
         let Some(text) = self.query("fence") else { return Ok(None) };
@@ -62,7 +67,7 @@ pub(super) async fn put_entry(State(ops): State<Ops>, asked: Asked) -> Result<Re
             key: asked.named("key"),
             value: asked.body.clone(),
             if_revision: asked.number("if-revision")?,
-            if_absent: asked.flag("if-absent")?,
+            if_absent: asked.flag("if-absent")? || asked.expects_no_entry()?,
             fence: asked.fence()?,
         })
     })?;
@@ -97,6 +102,7 @@ pub(super) async fn delete_entry(State(ops): State<Ops>, asked: Asked) -> Result
             partition_group: asked.partition_group(),
             key: asked.named("key"),
             if_revision: asked.number("if-revision")?,
+            if_absent: asked.expects_no_entry()?,
             fence: asked.fence()?,
         })
     })?;

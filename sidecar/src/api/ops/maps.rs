@@ -303,11 +303,7 @@ impl Ops {
 /// What a put asks of its partition.
 pub(in crate::api) fn put_command(home: &Home, request: v1::PutRequest) -> Result<Command, Rejection> {
     let v1::PutRequest { map: _, partition_group: _, key, value, if_revision, if_absent, fence } = request;
-    let only = match (if_revision, if_absent) {
-        (revision, false) => if_revision_of(revision),
-        (0, true) => Condition::Absent,
-        (_, true) => return Err(invalid("if_absent", "excludes if_revision; send one of them")),
-    };
+    let only = condition(if_revision, if_absent)?;
     validate::key("key", &key)?;
     validate::value(value.len())?;
     Ok(command(home, fence, MapOp::Put { key: key.into(), value, only }))
@@ -315,9 +311,9 @@ pub(in crate::api) fn put_command(home: &Home, request: v1::PutRequest) -> Resul
 
 /// What a delete asks of its partition.
 pub(in crate::api) fn delete_command(home: &Home, request: v1::DeleteEntryRequest) -> Result<Command, Rejection> {
-    let v1::DeleteEntryRequest { map: _, partition_group: _, key, if_revision, fence } = request;
+    let v1::DeleteEntryRequest { map: _, partition_group: _, key, if_revision, if_absent, fence } = request;
     validate::key("key", &key)?;
-    Ok(command(home, fence, MapOp::Delete { key: key.into(), only: if_revision_of(if_revision) }))
+    Ok(command(home, fence, MapOp::Delete { key: key.into(), only: condition(if_revision, if_absent)? }))
 }
 
 /// Refuses a fence where the map may forget it.
@@ -382,8 +378,13 @@ async fn first(watch: &mut Watch, state: &mut Option<SessionState>) -> Option<Ma
     }
 }
 
-fn if_revision_of(revision: u64) -> Condition {
-    if revision == 0 { Condition::Always } else { Condition::At(Revision(revision)) }
+fn condition(if_revision: u64, if_absent: bool) -> Result<Condition, Rejection> {
+    match (if_revision, if_absent) {
+        (0, false) => Ok(Condition::Always),
+        (0, true) => Ok(Condition::Absent),
+        (revision, false) => Ok(Condition::At(Revision(revision))),
+        (_, true) => Err(invalid("if_absent", "excludes if_revision; send one of them")),
+    }
 }
 
 /// The entry, where an answer without one is a refusal: over HTTP.

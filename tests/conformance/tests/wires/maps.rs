@@ -111,6 +111,8 @@ all_wires! {
         }
         let stale = v1::DeleteEntryRequest { if_revision: first.revision, ..delete(&map, "k") };
         assert_eq!(wires[0].remove(stale).await.expect_err("changed since").code, "revision_mismatch");
+        let absent = v1::DeleteEntryRequest { if_absent: true, ..delete(&map, "k") };
+        assert_eq!(wires[0].remove(absent).await.expect_err("it exists").code, "revision_mismatch");
         let now = v1::DeleteEntryRequest { if_revision: revision, ..delete(&map, "k") };
         assert_eq!(wires[1].remove(now).await.expect("delete").previous_revision, revision);
         assert_eq!(wires[2].entry(get(&map, "k")).await.expect("get").entry, None);

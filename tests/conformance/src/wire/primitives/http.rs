@@ -54,8 +54,12 @@ impl Primitives for Http {
     }
 
     async fn remove(&self, request: v1::DeleteEntryRequest) -> Answer<v1::DeleteEntryResponse> {
-        let v1::DeleteEntryRequest { map, partition_group: _, key, if_revision, fence } = request;
-        let request = self.request(Method::DELETE, &entry_path(&map, &key, &condition(if_revision, fence)));
+        let v1::DeleteEntryRequest { map, partition_group: _, key, if_revision, if_absent, fence } = request;
+        let mut query = condition(if_revision, fence);
+        if if_absent {
+            query.push(("if-revision", "0".to_owned()));
+        }
+        let request = self.request(Method::DELETE, &entry_path(&map, &key, &query));
         let (revision, previous_revision) = form::written(&self.call(request).await?);
         Ok(v1::DeleteEntryResponse { revision, previous_revision })
     }
