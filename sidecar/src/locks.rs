@@ -12,8 +12,13 @@
 //! goes away, or the fate of the command is not known, the same is asked again in the background until it is, and the
 //! place is given up. Giving up is proposed until it is committed, or needless.
 //!
+//! **Success means that the caller holds the lock.** Once the session's deadline has passed, the partition may have granted the lock
+//! to the next in the queue without this sidecar knowing. An acquire then waits for the session, and a renewal is refused.
+//!
 //! **A stop** ends the session, and with it all that is held: it waits until what holders were told has passed, or they have
 //! given it back, and from its beginning on no holder is told of a later time ([`Locks::wait_out`]).
+
+mod requests;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,9 +29,11 @@ use coterie_core::command::{Command, EventKind, LockEvent, LockOp, Placed, Reply
 use coterie_core::machine::{Machine, lock};
 use coterie_core::{ErrorCode, EventId, LockName, PartitionId, Rejection, RequestId, Revision, Token};
 use coterie_env::Env;
+use coterie_mutants::{Mutant, is_on};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use self::requests::{Request, Requests};
 use crate::deadline::Deadline;
 use crate::presence::bind;
 use crate::retry::Pauses;
@@ -44,6 +51,8 @@ struct Inner {
     sessions: Sessions,
     stopping: CancellationToken,
     held: Mutex<BTreeMap<Key, Held>>,
+    /// Abandoned and checked while `held` is locked.
+    requests: Requests,
     /// By the monotonic clock, in milliseconds: no holder is told of a later time, as the sidecar stops. `u64::MAX` before.
     last_ms: AtomicU64,
     /// A place is held no more.
@@ -56,6 +65,12 @@ struct Key {
     partition: PartitionId,
     lock: LockName,
     token: Token,
+}
+
+impl Key {
+    fn unknown(&self) -> Rejection {
+        lock::unknown(&self.lock, self.token)
+    }
 }
 
 /// What is known here of a place.
@@ -72,19 +87,36 @@ struct Held {
 
 impl Held {
     /// How long its holder may be told that nobody else is granted it, from now on and up to `last_ms`, in milliseconds;
-    /// whatever becomes of the session.
-    fn tell(&mut self, ttl_ms: u64, now_ms: u64, last_ms: u64) -> u64 {
+    /// whatever becomes of the session. Never 0.
+    fn tell(&mut self, ttl_ms: u64, now_ms: u64, last_ms: u64) -> Result<u64, Rejection> {
         let vouched_ms = self.session.status().borrow().valid_until_ms;
         let until_ms = vouched_ms.min(now_ms.saturating_add(ttl_ms)).min(last_ms);
-        self.told_ms = self.told_ms.max(until_ms);
-        until_ms.saturating_sub(now_ms)
+        if until_ms > now_ms || is_on(Mutant::VouchPastDeadline) {
+            self.told_ms = self.told_ms.max(until_ms);
+            return Ok(until_ms.saturating_sub(now_ms));
+        }
+        if last_ms <= now_ms {
+            return Err(Rejection::new(ErrorCode::ShuttingDown, "the sidecar is shutting down and releases its locks"));
+        }
+        let message = "the partition has not confirmed this sidecar's session in time, so another client may hold the lock: \
+                       do not act on it until a retry succeeds";
+        Err(Rejection::new(ErrorCode::NoQuorum, message))
     }
 }
 
 struct Lease {
     ttl_ms: u64,
+    /// Compared with the clock only while [`Locks::held`] is locked, so a lease that has run out is never extended.
     until_ms: AtomicU64,
     ended: CancellationToken,
+}
+
+impl Lease {
+    /// Extends the lease to `ttl_ms` from `now_ms`. False if it has run out.
+    fn extend(&self, now_ms: u64, ttl_ms: u64) -> bool {
+        let extended = |until_ms: u64| (until_ms > now_ms).then(|| until_ms.max(now_ms + ttl_ms));
+        self.until_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, extended).is_ok()
+    }
 }
 
 /// Who asks for a lock.
@@ -114,6 +146,7 @@ pub struct Hold {
     locks: Locks,
     key: Key,
     revision: Revision,
+    request: Arc<Request>,
 }
 
 impl Hold {
@@ -135,8 +168,8 @@ impl Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        if self.locks.let_go(&self.key) {
-            self.locks.give_up(self.key.clone());
+        if self.locks.let_go(self) {
+            self.locks.give_up(self.key.clone(), Some(Arc::clone(&self.request)));
         }
     }
 }
@@ -163,7 +196,7 @@ impl Locks {
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
         let (env, stopping, held) = (env.clone(), stopping.clone(), Mutex::default());
         let (last_ms, let_go) = (AtomicU64::new(u64::MAX), Notify::new());
-        Self(Arc::new(Inner { env, router, sessions, stopping, held, last_ms, let_go }))
+        Self(Arc::new(Inner { env, router, sessions, stopping, held, requests: Requests::default(), last_ms, let_go }))
     }
 
     /// Acquires a lock; waits for it in its queue if the caller wants. Cancelling gives up the place.
@@ -179,6 +212,8 @@ impl Locks {
             let session = inner.sessions.hold(&ask.partition, ask.deadline).await?;
             let request = if bound { bind(ask.request, session.id()) } else { ask.request };
             let (ask, command) = (Ask { request, ..ask.clone() }, ask.command(&session));
+            // From before the command is sent, so that no release in the background goes unnoticed.
+            let _tracked = inner.requests.track(request);
             let mut asking = Asking { locks: self.clone(), ask: ask.clone(), command: command.clone(), decided: false };
             let answer = inner.router.write(request, &ask.partition, command, ask.deadline).await;
             // What is decided from here on is decided before anything is waited for.
@@ -189,7 +224,7 @@ impl Locks {
                 }
                 Ok((_, Reply::Placed(foreign))) if !bound => {
                     // It was sent before, with a session that is lost, or at another sidecar.
-                    self.give_up(Key { partition: ask.partition, lock: ask.lock, token: foreign.token });
+                    self.give_up(Key { partition: ask.partition, lock: ask.lock, token: foreign.token }, None);
                 }
                 Ok(_) => return Err(Rejection::new(ErrorCode::Internal, "asking for a lock gave something else")),
                 // The answer to an id that is not bound may be an old one, about another session.
@@ -215,30 +250,41 @@ impl Locks {
         let Placed { lock, token, session: _, standing } = placed;
         let hold = match standing {
             Standing::Gone => return Err(lock::unknown(&lock, token)),
-            Standing::Holds | Standing::Waits => self.hold(ask, session.clone(), revision, token),
+            Standing::Holds | Standing::Waits => self.hold(ask, session.clone(), revision, token)?,
         };
-        if standing == Standing::Holds {
-            return Ok(hold);
-        }
-        let granted = tokio::time::timeout(until.remaining(&self.0.env), self.granted(&hold));
+        let env = &self.0.env;
+        let granted = async {
+            if standing == Standing::Waits {
+                let granted = tokio::time::timeout(until.remaining(env), self.granted(&hold)).await;
+                granted.map_err(|_| lock::held(&lock))?.then_some(()).ok_or_else(|| hold.key.unknown())?;
+            }
+            // The grant may be older than the session's deadline. If no keep-alive is answered in time, `Held::tell` refuses.
+            let mut status = session.status();
+            let confirmed = status.wait_for(|status| {
+                status.valid_until_ms > env.clock.monotonic_ms() || is_on(Mutant::VouchPastDeadline)
+            });
+            let _ = tokio::time::timeout(until.remaining(env).max(ask.deadline.remaining(env)), confirmed).await;
+            Ok::<(), Rejection>(())
+        };
         tokio::select! {
-            granted = granted => match granted {
-                Ok(true) => Ok(hold),
-                Ok(false) => Err(lock::unknown(&lock, token)),
-                Err(_) => Err(lock::held(&lock)),
-            },
+            granted = granted => granted?,
             _ = session.lost() => {
                 let message = "this sidecar's session on the partition is lost, and the place in the queue with it";
-                Err(Rejection::new(ErrorCode::SessionUnknown, message))
+                return Err(Rejection::new(ErrorCode::SessionUnknown, message));
             }
         }
+        Ok(hold)
     }
 
-    fn hold(&self, ask: &Ask, session: Session, revision: Revision, token: Token) -> Hold {
+    fn hold(&self, ask: &Ask, session: Session, revision: Revision, token: Token) -> Result<Hold, Rejection> {
         let key = Key { partition: ask.partition.clone(), lock: ask.lock.clone(), token };
+        let request = self.0.requests.track(ask.request);
         let mut held = self.held();
+        if request.is_abandoned() {
+            return Err(key.unknown());
+        }
         held.entry(key.clone()).or_insert(Held { holds: 0, session, revision, lease: None, told_ms: 0 }).holds += 1;
-        Hold { locks: self.clone(), key, revision }
+        Ok(Hold { locks: self.clone(), key, revision, request })
     }
 
     /// Waits until a place holds the lock: `true`; or is gone: `false`. A watch that cannot be had is asked for again.
@@ -262,16 +308,19 @@ impl Locks {
     }
 
     /// Keeps a lock by a lease, from now on. Gives how long nobody else is granted it, in milliseconds.
-    pub fn lease(&self, hold: Hold, ttl_ms: u64) -> u64 {
-        let now_ms = self.0.env.clock.monotonic_ms();
+    ///
+    /// # Errors
+    /// As [`Locks::renew`].
+    pub fn lease(&self, hold: Hold, ttl_ms: u64) -> Result<u64, Rejection> {
         let mut held = self.held();
-        // It was given back while its holder was told of it.
-        let Some(entry) = held.get_mut(&hold.key) else { return 0 };
-        let vouched_ms = entry.tell(ttl_ms, now_ms, self.last_ms());
-        if let Some(lease) = &entry.lease {
-            lease.until_ms.fetch_max(now_ms + ttl_ms, Ordering::Relaxed);
-            drop(held);
-            return vouched_ms;
+        let now_ms = self.0.env.clock.monotonic_ms();
+        let entry = held.get_mut(&hold.key).ok_or_else(|| hold.key.unknown())?;
+        if entry.lease.as_ref().is_some_and(|lease| !lease.extend(now_ms, ttl_ms)) {
+            return Err(hold.key.unknown());
+        }
+        let vouched_ms = entry.tell(ttl_ms, now_ms, self.last_ms())?;
+        if entry.lease.is_some() {
+            return Ok(vouched_ms);
         }
         let lease =
             Arc::new(Lease { ttl_ms, until_ms: AtomicU64::new(now_ms + ttl_ms), ended: CancellationToken::new() });
@@ -280,13 +329,16 @@ impl Locks {
         drop(held);
         let this = self.clone();
         self.spawn("lock-lease", async move { this.keep(hold, &lease, &session).await });
-        vouched_ms
+        Ok(vouched_ms)
     }
 
     /// Until the lease has run out, or the lock is no longer held.
     async fn keep(&self, hold: Hold, lease: &Lease, session: &Session) {
         loop {
-            let left_ms = lease.until_ms.load(Ordering::Relaxed).saturating_sub(self.0.env.clock.monotonic_ms());
+            let left_ms = {
+                let _held = self.held();
+                lease.until_ms.load(Ordering::Relaxed).saturating_sub(self.0.env.clock.monotonic_ms())
+            };
             if left_ms == 0 {
                 tracing::info!(lock = %hold.key.lock, token = hold.key.token.0, "the lease of a lock has run out");
                 return;
@@ -301,9 +353,13 @@ impl Locks {
     }
 
     /// How long nobody else is granted what is held, unless it is given back before. In milliseconds.
-    pub fn vouched_ms(&self, hold: &Hold) -> u64 {
-        let now_ms = self.0.env.clock.monotonic_ms();
-        self.held().get_mut(&hold.key).map_or(0, |entry| entry.tell(u64::MAX, now_ms, self.last_ms()))
+    ///
+    /// # Errors
+    /// As [`Locks::renew`].
+    pub fn vouched_ms(&self, hold: &Hold) -> Result<u64, Rejection> {
+        let mut held = self.held();
+        let entry = held.get_mut(&hold.key).ok_or_else(|| hold.key.unknown())?;
+        entry.tell(u64::MAX, self.0.env.clock.monotonic_ms(), self.last_ms())
     }
 
     /// Extends the lease of a holder, if it has one. Gives how long nobody else is granted the lock, in milliseconds;
@@ -311,10 +367,10 @@ impl Locks {
     ///
     /// # Errors
     /// `token_unknown` if this sidecar holds no such lock: the lease ran out, the session was lost, the sidecar was
-    /// restarted, or its replica has seen that the lock was given back through another one.
+    /// restarted, or its replica has seen that the lock was given back through another one. `no_quorum` while the session is
+    /// past its deadline, and `shutting_down` at the end of a stop.
     pub fn renew(&self, partition: &PartitionId, lock: &LockName, token: Token) -> Result<u64, Rejection> {
         let key = Key { partition: partition.clone(), lock: lock.clone(), token };
-        let now_ms = self.0.env.clock.monotonic_ms();
         let revision = self.held().get(&key).map(|held| held.revision).ok_or_else(|| lock::unknown(lock, token))?;
         // Whoever has the token may have given it back elsewhere.
         let is_gone =
@@ -326,13 +382,13 @@ impl Locks {
         let mut held = self.held();
         let lost = |held: &&mut Held| held.session.status().borrow().state == SessionState::Lost;
         let entry = held.get_mut(&key).filter(|held| !lost(held)).ok_or_else(|| lock::unknown(lock, token))?;
-        let Some(lease) = &entry.lease else { return Ok(entry.tell(u64::MAX, now_ms, self.last_ms())) };
-        if lease.until_ms.load(Ordering::Relaxed) <= now_ms {
-            return Err(lock::unknown(lock, token));
-        }
-        let ttl_ms = lease.ttl_ms;
-        lease.until_ms.store(now_ms + ttl_ms, Ordering::Relaxed);
-        Ok(entry.tell(ttl_ms, now_ms, self.last_ms()))
+        let now_ms = self.0.env.clock.monotonic_ms();
+        let ttl_ms = match &entry.lease {
+            None => u64::MAX,
+            Some(lease) if lease.extend(now_ms, lease.ttl_ms) => lease.ttl_ms,
+            Some(_) => return Err(key.unknown()),
+        };
+        entry.tell(ttl_ms, now_ms, self.last_ms())
     }
 
     /// Gives a lock back, or a place in its queue. It need not be one of this sidecar's.
@@ -358,7 +414,7 @@ impl Locks {
             Err(_) => false,
         };
         if mine && released.as_ref().is_err_and(|rejection| rejection.code == ErrorCode::Unknown) {
-            self.give_up(key);
+            self.give_up(key, None);
         }
         released.map(|(revision, _)| revision)
     }
@@ -401,22 +457,27 @@ impl Locks {
     }
 
     /// One [`Hold`] is gone; whether it was the last of its place.
-    fn let_go(&self, key: &Key) -> bool {
+    fn let_go(&self, hold: &Hold) -> bool {
+        let Hold { key, request, .. } = hold;
         let mut held = self.held();
         let Some(entry) = held.get_mut(key) else { return false };
         entry.holds -= 1;
         let last = entry.holds == 0;
         if last {
+            request.abandon();
             held.remove(key);
             self.0.let_go.notify_one();
         }
         last
     }
 
-    /// Gives up a place in the background.
-    fn give_up(&self, key: Key) {
+    /// Gives up a place in the background. Its abandoned request stays tracked until then.
+    fn give_up(&self, key: Key, request: Option<Arc<Request>>) {
         let this = self.clone();
-        self.spawn("lock-release", async move { this.release_until_done(key).await });
+        self.spawn("lock-release", async move {
+            this.release_until_done(key).await;
+            drop(request);
+        });
     }
 
     async fn release_until_done(&self, key: Key) {
@@ -436,8 +497,11 @@ impl Locks {
             Some(Ok(Reply::Placed(Placed { lock, token, session: _, standing }))) => {
                 let key = Key { partition: ask.partition, lock, token };
                 // It may have been sent again meanwhile, and be held.
-                if standing != Standing::Gone && !self.held().contains_key(&key) {
-                    self.release_until_done(key).await;
+                let held = self.held();
+                if standing != Standing::Gone && !held.contains_key(&key) {
+                    let request = self.0.requests.track(ask.request);
+                    request.abandon();
+                    self.give_up(key, Some(request));
                 }
             }
             Some(Err(rejection)) if rejection.code == ErrorCode::Expired => {
@@ -463,7 +527,7 @@ impl Locks {
 
 /// What an item of the lock's watch says of a place.
 fn fate(item: &Item, hold: &Hold) -> Standing {
-    let Hold { locks: _, key, revision } = hold;
+    let Hold { key, revision, .. } = hold;
     match item {
         Item::Event(event) => match &event.kind {
             EventKind::Lock(LockEvent::Granted { token, sidecar: _ }) if *token == key.token => Standing::Holds,

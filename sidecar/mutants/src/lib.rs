@@ -57,6 +57,8 @@ pub enum Mutant {
     IgnoreFence,
     /// Of a message that somebody may have got its sender is told that nobody did.
     DenyMessage,
+    /// A sidecar grants and renews locks although its session's deadline has passed.
+    VouchPastDeadline,
     /// A backup listens to a primary that another one has followed.
     ListenToDeposed,
     /// A primary acknowledges what no backup has.
@@ -106,7 +108,7 @@ impl Mutant {
     pub const AHEAD: [Self; 2] = [Self::KeepAhead, Self::HandOverAhead];
 
     /// Those that the simulator finds.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::AcknowledgeBeforeFlush,
         Self::SkipFence,
         Self::SkipCondition,
@@ -130,6 +132,7 @@ impl Mutant {
         Self::RepeatTask,
         Self::IgnoreFence,
         Self::DenyMessage,
+        Self::VouchPastDeadline,
     ];
 }
 

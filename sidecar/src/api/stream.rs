@@ -388,9 +388,10 @@ impl Serving {
             }
             Step::Held { id, hold } => {
                 let (token, revision) = (hold.token().0, hold.revision().0);
-                let ttl_ms = self.ops.node().locks().vouched_ms(&hold);
-                self.holds.push(hold);
-                self.done(id, Response::Acquire(v1::AcquireResponse { token, ttl_ms, revision }), 0);
+                let vouched_ms = self.ops.node().locks().vouched_ms(&hold);
+                self.holds.extend(vouched_ms.is_ok().then_some(hold));
+                let acquired = vouched_ms.map(|ttl_ms| v1::AcquireResponse { token, ttl_ms, revision });
+                self.done(id, response(acquired, Response::Acquire), 0);
             }
             Step::Released { id, response } => {
                 self.holds.retain(Hold::lasts);

@@ -1,4 +1,5 @@
 //! Clients of locks: they wait for one, hold it, renew, release, or go away and come back when it is no longer theirs.
+//! One more client beside each sidecar keeps a lock for as long as it can, so that a hold outlasts its sidecar's session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,8 @@ use crate::side::{Side, Who};
 
 const CLIENTS: usize = 2;
 const LOCKS: u64 = 3;
+/// The lease of a kept lock: longer than any fault, so the session ends first.
+const KEPT_TTL_MS: u64 = 20_000;
 
 /// Starts the clients beside a sidecar.
 pub fn start(side: &Side) {
@@ -21,6 +24,7 @@ pub fn start(side: &Side) {
         let locks = LocksClient::new(side.channel());
         tokio::spawn(Client { who, locks }.run());
     }
+    tokio::spawn(Client { who: side.client("lock-keeper"), locks: LocksClient::new(side.channel()) }.keep());
 }
 
 struct Client {
@@ -33,16 +37,42 @@ impl Client {
         while !self.who.seen().is_over {
             pause(self.who.chance.ms(5, 300)).await;
             let lock = format!("lock-{}", self.who.chance.below(LOCKS));
-            if let Some(hold) = self.acquire(lock).await {
+            let ttl_ms = 1_000 + self.who.chance.below(1_500);
+            if let Some(hold) = self.acquire(lock, ttl_ms).await {
                 self.use_it(hold).await;
             }
         }
     }
 
+    /// Renews the last hold whatever the answers are, and competes for the lock whenever a renewal fails.
+    async fn keep(mut self) {
+        let mut last = None;
+        while !self.who.seen().is_over {
+            pause(self.who.chance.ms(100, 400)).await;
+            match last {
+                Some(hold) if self.renew(hold).await => {}
+                _ => last = self.acquire("kept".to_owned(), KEPT_TTL_MS).await.or(last),
+            }
+        }
+    }
+
+    /// Renews a hold of the history. False if that was refused or not answered.
+    async fn renew(&mut self, number: usize) -> bool {
+        let Hold { lock, token, .. } = self.who.seen().holds[number].clone();
+        let asked_ms = self.who.now_ms();
+        let asked = v1::RenewLockRequest { lock: lock.clone(), token, ..Default::default() };
+        let call = self.locks.renew(request(asked, TIMEOUT));
+        let Some(renewed) = self.who.answer(&format!("renew {lock}"), TIMEOUT, call).await else { return false };
+        self.who.note(&format!("renewed {lock} token={token} for {} ms", renewed.ttl_ms));
+        let hold = &mut self.who.seen().holds[number];
+        hold.until_ms = hold.until_ms.max(asked_ms + renewed.ttl_ms);
+        true
+    }
+
     /// Waits for a lock; where its hold is in the history.
-    async fn acquire(&mut self, lock: String) -> Option<usize> {
+    async fn acquire(&mut self, lock: String, ttl_ms: u64) -> Option<usize> {
         let wait = Duration::from_millis(self.who.chance.one_of(&[0, 400, 1_500]));
-        let (timeout, ttl_ms) = (TIMEOUT + wait, 1_000 + self.who.chance.below(1_500));
+        let timeout = TIMEOUT + wait;
         let wait_ms = u64::try_from(wait.as_millis()).expect("short");
         let asked = v1::AcquireRequest { lock: lock.clone(), wait_ms, ttl_ms, ..Default::default() };
         let asked_ms = self.who.now_ms();
@@ -63,15 +93,9 @@ impl Client {
             if renewal > 0 {
                 pause(self.who.chance.ms(20, 600)).await;
             }
-            let asked_ms = self.who.now_ms();
-            let asked = v1::RenewLockRequest { lock: lock.clone(), token, ..Default::default() };
-            let call = self.locks.renew(request(asked, TIMEOUT));
-            let Some(renewed) = self.who.answer(&format!("renew {lock}"), TIMEOUT, call).await else {
+            if !self.renew(number).await {
                 break;
-            };
-            let until_ms = asked_ms + renewed.ttl_ms;
-            let mut seen = self.who.seen();
-            seen.holds[number].until_ms = seen.holds[number].until_ms.max(until_ms);
+            }
         }
         match self.who.chance.below(4) {
             // It goes away.

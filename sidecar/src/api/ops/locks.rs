@@ -59,7 +59,7 @@ impl Ops {
         validate::ttl_ms(request.ttl_ms)?;
         let hold = self.acquire_now(caller, home, request.wait_ms).await?;
         let (token, revision) = (hold.token().0, hold.revision().0);
-        let ttl_ms = self.node().locks().lease(hold, request.ttl_ms);
+        let ttl_ms = self.node().locks().lease(hold, request.ttl_ms)?;
         Ok(v1::AcquireResponse { token, ttl_ms, revision })
     }
 

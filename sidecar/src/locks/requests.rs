@@ -1,0 +1,75 @@
+//! The acquire requests that this sidecar works on.
+//!
+//! A retry has the request id of the first try, so the partition answers it with the same token. The sidecar may already be
+//! releasing that token in the background, because the first caller went away. All work for one request id shares one [`Request`],
+//! through which the retry learns of the release in whatever order the answers arrive.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use coterie_core::RequestId;
+
+/// Requests by id, each for as long as a call, a hold or a background release refers to it. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct Requests(Arc<Mutex<BTreeMap<RequestId, Weak<Request>>>>);
+
+/// One acquire request with all its retries.
+pub(super) struct Request {
+    id: RequestId,
+    all: Requests,
+    is_abandoned: AtomicBool,
+}
+
+impl Requests {
+    pub(super) fn track(&self, id: RequestId) -> Arc<Request> {
+        let mut requests = self.lock();
+        requests.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let request = Arc::new(Request { id, all: self.clone(), is_abandoned: AtomicBool::new(false) });
+            requests.insert(id, Arc::downgrade(&request));
+            request
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<RequestId, Weak<Request>>> {
+        self.0.lock().expect("no panic while the lock is held")
+    }
+}
+
+impl Request {
+    /// Records that the sidecar releases the request's token.
+    pub(super) fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_abandoned.load(Ordering::Acquire)
+    }
+}
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        let mut requests = self.all.lock();
+        // A retry may have replaced the entry since the last reference was dropped.
+        if requests.get(&self.id).is_some_and(|request| request.strong_count() == 0) {
+            requests.remove(&self.id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retry_learns_of_a_release_that_ended_while_the_retry_was_in_flight() {
+        let (requests, id) = (Requests::default(), RequestId { client: 1, request: 2 });
+        let (release, retry) = (requests.track(id), requests.track(id));
+        release.abandon();
+        drop(release);
+        assert!(retry.is_abandoned());
+        assert!(!requests.track(RequestId { client: 1, request: 3 }).is_abandoned());
+        drop(retry);
+        assert!(requests.lock().is_empty());
+    }
+}
