@@ -534,7 +534,6 @@ async fn manage(node: Node) {
         let led = system.filter(|partition| partition.leadership().borrow().leading);
         // Whoever leads need not have a group that others carry (S88), so everyone declares its own; they all say the same.
         declare_partition_groups(&node).await;
-        versions::raise(&node).await;
         leads.share(&node).await;
         if let Ok(view) = node.directory().view() {
             learn_addresses(&node, &view.directory);

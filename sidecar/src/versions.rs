@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use coterie_core::command::{self, Command, Envelope};
 use coterie_core::machine::{Directory, MACHINE_VERSION, version};
-use coterie_core::{ErrorCode, MemberName, Rejection};
+use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection};
 use coterie_mutants::{Mutant, is_on};
 use coterie_replication::Partition;
 
@@ -67,26 +67,45 @@ impl Wire {
     }
 }
 
-/// Has the partitions that are led here act by the version that they may act by.
-pub(crate) async fn raise(node: &Node) {
-    let Ok(view) = node.directory().view() else { return };
-    for (id, partition) in node.partitions().all() {
-        if !partition.leadership().borrow().leading {
-            continue;
+/// Raises a partition's machine version whenever this replica leads and the cluster allows a newer one. Ends with the replica.
+pub(crate) async fn follow(node: Node, partition: Partition) {
+    let (mut leadership, mut views, stop) = (partition.leadership(), node.directory().subscribe(), node.stopping());
+    loop {
+        let may_rise = leadership.borrow_and_update().leading && partition.machine_version() < node.versions().machine;
+        if may_rise {
+            raise(&node, &partition).await;
         }
-        let to = if id.group.is_system() { of_cluster(node, &view, &partition) } else { view.machine_version };
-        if to <= partition.machine_version() {
-            continue;
-        }
-        let body = command::encode(&Envelope { request: None, command: Command::RaiseVersion(to) });
-        match partition.propose(body.into(), Duration::from_millis(limits::TRY_MS_MAX)).await {
-            Ok((_, Ok(_))) => tracing::info!(partition = %id, version = to, "acts by another machine version"),
-            Ok((_, Err(rejection))) => {
-                tracing::info!(partition = %id, version = to, reason = %rejection.message, "the machine version stays");
-            }
-            Err(error) => tracing::debug!(partition = %id, version = to, %error, "the machine version was not raised"),
+        tokio::select! {
+            changed = leadership.changed() => if changed.is_err() { return },
+            Ok(()) = views.changed(), if may_rise => {}
+            () = tokio::time::sleep(Duration::from_millis(limits::DIRECTORY_POLL_MS)), if may_rise => {}
+            () = stop.cancelled() => return,
         }
     }
+}
+
+async fn raise(node: &Node, partition: &Partition) {
+    let Ok(view) = node.directory().view() else { return };
+    let id = partition.id();
+    let to = if id.group.is_system() { of_cluster(node, &view, partition) } else { view.machine_version };
+    if to <= partition.machine_version() {
+        return;
+    }
+    let body = command::encode(&Envelope { request: None, command: Command::RaiseVersion(to) });
+    match partition.propose(body.into(), Duration::from_millis(limits::TRY_MS_MAX)).await {
+        Ok((_, Ok(_))) => tracing::info!(partition = %id, version = to, "acts by another machine version"),
+        Ok((_, Err(rejection))) => {
+            tracing::info!(partition = %id, version = to, reason = %rejection.message, "the machine version stays");
+        }
+        Err(error) => tracing::debug!(partition = %id, version = to, %error, "the machine version was not raised"),
+    }
+}
+
+/// The version that partitions have or are about to get. A member is ready once its replicas have it, so the first requests to a new
+/// cluster meet the current rules.
+pub(crate) fn expected(node: &Node, view: &View) -> u32 {
+    let management = node.partitions().get(&PartitionId::system());
+    management.map_or(version::FIRST, |management| of_cluster(node, view, &management)).max(view.machine_version)
 }
 
 /// The version that the whole cluster may act by.

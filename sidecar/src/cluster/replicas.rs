@@ -283,6 +283,7 @@ pub(crate) async fn take_up(node: &Node, id: &PartitionId, partition: Partition)
         return None;
     }
     node.keepers().start(node.env(), id, &partition, node.stopping());
+    node.env().spawn.spawn("version", Box::pin(crate::versions::follow(node.clone(), partition.clone())));
     let following = follow_leader(node.clone(), id.clone(), partition.clone());
     node.env().spawn.spawn("leader", Box::pin(following));
     Some(partition)
