@@ -223,7 +223,7 @@ impl Watch {
                 let next = Instant::now() + Duration::from_millis(limits::STALENESS_TICK_MS);
                 self.look.as_mut().reset(next);
                 let silent_ms = match &self.source {
-                    Source::Local(partition, _) => Some(partition.silent_ms()),
+                    Source::Local(partition, _) => Some(partition.stale_ms()),
                     Source::None => Some(u64::MAX),
                     Source::Remote(..) => None,
                 };

@@ -20,8 +20,10 @@ use std::time::Duration;
 
 use coterie_env::Clock;
 use coterie_mutants::{Mutant, Point, is_on, rarely};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::acks::Acks;
 use crate::timing::LEASE_MAX;
 
 /// How much of the lease is used: clocks of members may differ in their rate by a tenth.
@@ -32,6 +34,8 @@ const SUSPENDED_MS: u64 = 20;
 /// What a leader knows of its lease.
 #[derive(Debug)]
 pub(crate) struct Lease {
+    /// What the lease counts from.
+    pub(crate) acks: watch::Sender<Acks>,
     length: Duration,
     begun: Instant,
     /// The last term in which the lead was given away, or was to be.
@@ -51,7 +55,7 @@ impl Lease {
     pub(crate) fn new(length: Duration, clock: &dyn Clock) -> Self {
         let begun = Instant::now();
         let awake = Mutex::new(Awake { since: begun, ahead_ms: clock.monotonic_ms() });
-        Self { length, begun, given_away: AtomicU64::new(0), awake }
+        Self { acks: watch::Sender::default(), length, begun, given_away: AtomicU64::new(0), awake }
     }
 
     /// The lead of this term is about to be given away. Terms begin at 1.

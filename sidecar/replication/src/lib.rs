@@ -29,8 +29,10 @@
 //! | how watches stay exact | `watch` |
 //! | Raft's timers and limits | `timing` |
 
+mod acks;
 mod admission;
 mod codec;
+mod freshness;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod key;

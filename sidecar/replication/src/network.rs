@@ -20,7 +20,9 @@ use openraft::type_config::TypeConfigExt as _;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, StorageError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
+use crate::acks::SendStamp;
 use crate::codec::{self, Kind};
 use crate::lease::Lease;
 use crate::lost::Lost;
@@ -70,12 +72,12 @@ impl Network {
             listener: Listener {
                 from: Target { node: NodeId(target), member: MemberName(node.member.clone()) },
                 rooms: self.rooms.clone(),
+                lease: self.lease.clone(),
                 env: self.env.clone(),
             },
             file: self.file.clone(),
             lost: self.lost.clone(),
             appends,
-            lease: self.lease.clone(),
         }
     }
 }
@@ -98,18 +100,28 @@ pub(crate) struct Peer {
     file: SnapshotFile,
     lost: Lost,
     listener: Listener,
-    lease: Arc<Lease>,
 }
 
-/// Notes what a replica says of its volume.
+/// Notes what a replica says of its volume, and which appends it has answered.
 #[derive(Clone)]
 pub(crate) struct Listener {
     from: Target,
+    lease: Arc<Lease>,
     rooms: Arc<Rooms>,
     env: Env,
 }
 
+/// Stamps an append that is about to be sent.
+pub(crate) fn stamp(request: &AppendEntriesRequest<TypeConfig>) -> SendStamp {
+    SendStamp { term: request.vote.leader_id.term, at: Instant::now() }
+}
+
 impl Listener {
+    /// The replica has answered an append without naming a higher vote.
+    pub(crate) fn acked(&self, sent: SendStamp) {
+        self.lease.acks.send_modify(|acks| acks.record(self.from.node.0, sent));
+    }
+
     pub(crate) fn heard<A>(&self, answered: Answered<A>) -> A {
         let Answered { answer, room } = answered;
         self.rooms.note(&self.from, room, self.env.clock.monotonic_ms());
@@ -160,13 +172,19 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let sent = stamp(&request);
         if self.is_answered_for() {
+            self.listener.acked(sent);
             return Ok(AppendEntriesResponse::Success);
         }
         // A heartbeat that is late is worthless; entries that are being flushed are not.
         let timeout = if request.entries.is_empty() { option.soft_ttl() } else { self.append_timeout };
         let answered = self.exchange(Kind::Append, codec::encode_append(self.generation, &request), timeout).await?;
-        Ok(self.listener.heard(answered))
+        let answer = self.listener.heard(answered);
+        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            self.listener.acked(sent);
+        }
+        Ok(answer)
     }
 
     fn stream_append<'s, S>(
@@ -260,7 +278,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         // Before anybody is told: from then on voters need not wait.
-        self.lease.give_away(request.from_leader().leader_id.term);
+        self.listener.lease.give_away(request.from_leader().leader_id.term);
         self.call(Kind::TransferLeader, &request, &option).await
     }
 }

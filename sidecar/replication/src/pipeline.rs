@@ -11,14 +11,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream::{Fuse, Stream, StreamExt as _, unfold};
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use tokio::time::Instant;
 
+use crate::acks::SendStamp;
 use crate::codec;
-use crate::network::Listener;
-use crate::network::unreachable;
+use crate::network::{Listener, stamp, unreachable};
 use crate::timing::{COMMIT_HELD_MAX, PIPELINE_BYTES_MAX, PIPELINE_MAX};
 use crate::transport::{Error, Lane};
 use crate::types::{LogId, TypeConfig};
@@ -35,8 +36,8 @@ pub(crate) struct Pipeline<S: Stream> {
     requests: Fuse<S>,
     generation: u64,
     timeout: Duration,
-    /// By when each message that is on its way has to be answered, and its bytes.
-    on_their_way: VecDeque<(Instant, usize)>,
+    /// When each message that is on its way was sent, and its bytes.
+    on_their_way: VecDeque<(SendStamp, usize)>,
     bytes: usize,
     /// Says no more than how far the log is committed, and until when it may wait for company.
     held: Option<(Instant, AppendEntriesRequest<TypeConfig>)>,
@@ -90,7 +91,7 @@ where
     async fn next(&mut self) -> Option<AppendAnswer> {
         loop {
             let has_room = self.on_their_way.len() < PIPELINE_MAX && self.bytes < PIPELINE_BYTES_MAX;
-            let oldest = self.on_their_way.front().map(|(deadline, _)| *deadline);
+            let oldest = self.on_their_way.front().map(|(sent, _)| sent.at + self.timeout);
             let held = self.held.as_ref().map(|(until, _)| *until);
             if self.exhausted && oldest.is_none() && held.is_none() {
                 return None;
@@ -98,21 +99,7 @@ where
             let wake = oldest.into_iter().chain(held).min();
             tokio::select! {
                 biased;
-                answer = self.lane.answer(), if oldest.is_some() => {
-                    if let Some((deadline, bytes)) = self.on_their_way.pop_front() {
-                        self.bytes -= bytes;
-                        // This process stood still, and others may lead by now: it says nothing of what was asked since.
-                        if deadline < Instant::now() {
-                            return Some(Err(unreachable("an append was answered too late")));
-                        }
-                    }
-                    return Some(match answer {
-                        Ok(answer) => codec::decode_message(self.generation, &answer)
-                            .map(|answered| self.listener.heard(answered))
-                            .map_err(unreachable),
-                        Err(error) => Err(unreachable(error)),
-                    });
-                }
+                answer = self.lane.answer(), if oldest.is_some() => return Some(self.receive(answer)),
                 request = self.requests.next(), if has_room && !self.exhausted => {
                     let sent = match request {
                         Some(request) if request.entries.is_empty() => self.hold(request),
@@ -146,6 +133,22 @@ where
         }
     }
 
+    /// Takes the answer to the oldest message on its way.
+    fn receive(&mut self, answer: Result<Bytes, Error>) -> AppendAnswer {
+        let (sent, bytes) = self.on_their_way.pop_front().expect("answers are awaited only for messages on their way");
+        self.bytes -= bytes;
+        // This process stood still, and others may lead by now: it says nothing of what was asked since.
+        if sent.at.elapsed() > self.timeout {
+            return Err(unreachable("an append was answered too late"));
+        }
+        let answered = codec::decode_message(self.generation, &answer.map_err(unreachable)?).map_err(unreachable)?;
+        let answer: StreamAppendResult<TypeConfig> = self.listener.heard(answered);
+        if !matches!(answer, Err(StreamAppendError::HigherVote(_))) {
+            self.listener.acked(sent);
+        }
+        Ok(answer)
+    }
+
     /// Holds a request without entries: one that continues what was sent, not one that asks where the follower is.
     fn hold(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), Error> {
         if self.last_sent.is_none() || self.last_sent != request.prev_log_id {
@@ -168,7 +171,7 @@ where
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Error> {
         let payload = codec::encode_append(self.generation, request);
         self.last_sent = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.on_their_way.push_back((Instant::now() + self.timeout, payload.len()));
+        self.on_their_way.push_back((stamp(request), payload.len()));
         self.bytes += payload.len();
         self.lane.send(payload)
     }

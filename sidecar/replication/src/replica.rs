@@ -12,6 +12,7 @@ use coterie_env::Env;
 use tokio::sync::{Notify, watch};
 
 use crate::codec;
+use crate::freshness::Freshness;
 use crate::types::{LogId, SnapshotMeta, Stamp, StoredMembership};
 use crate::watch::Hub;
 
@@ -125,6 +126,7 @@ pub(crate) struct Replica {
     ahead_ms: AtomicI64,
     /// Monotonic milliseconds of the last sign of life from a leader.
     heard_ms: AtomicU64,
+    freshness: Mutex<Freshness>,
     /// By which version the machine acts.
     version: AtomicU32,
     /// What there is for this replica to read that a newer program wrote, once there is.
@@ -144,6 +146,7 @@ impl Replica {
         Arc::new(Self {
             ahead_ms: AtomicI64::new(ahead_ms(&env, state.machine.time_ms())),
             heard_ms: AtomicU64::new(env.clock.monotonic_ms()),
+            freshness: Mutex::default(),
             version: AtomicU32::new(state.machine.version()),
             unreadable: OnceLock::new(),
             node,
@@ -314,6 +317,7 @@ impl Replica {
 
     /// Begins anew with a state of which nobody is to be told, until another one is installed. Gives the one before.
     pub(crate) fn begin_anew(&self, new: State) -> State {
+        *self.freshness.lock().expect("no holder panics") = Freshness::default();
         self.replace(new, |hub, _| hub.part())
     }
 
@@ -367,6 +371,23 @@ impl Replica {
     /// A leader of this partition has just given a sign of life.
     pub(crate) fn heard(&self) {
         self.heard_ms.fetch_max(self.env.clock.monotonic_ms(), Ordering::Relaxed);
+    }
+
+    /// The leader reports that the log is committed up to `index`.
+    pub(crate) fn note_committed(&self, index: u64) {
+        let applied = self.applied.borrow().index;
+        self.freshness.lock().expect("no holder panics").record(index, applied, self.env.clock.monotonic_ms());
+    }
+
+    /// Milliseconds since this replica was last known to be current. After a restart only wall clocks can tell: the state counts as
+    /// old as its last command.
+    pub(crate) fn age_ms(&self) -> u64 {
+        let applied = self.applied.borrow().index;
+        let current_ms = self.freshness.lock().expect("no holder panics").current_ms(applied);
+        match current_ms {
+            Some(current_ms) => self.env.clock.monotonic_ms().saturating_sub(current_ms),
+            None => self.env.clock.wall_ms().saturating_sub(self.state().machine.logical_ms()),
+        }
     }
 
     /// Milliseconds since a leader's last sign of life, or since the replica was opened.

@@ -95,6 +95,8 @@ pub(crate) const PIPELINE_MAX: usize = 64;
 pub(crate) const PIPELINE_BYTES_MAX: usize = 1024 * 1024;
 /// How long a message that says only how far the log is committed waits for entries that say it too.
 pub(crate) const COMMIT_HELD_MAX: Duration = Duration::from_millis(1);
+/// How long the answer to a heartbeat waits for the follower's disk: well within the shortest time between two heartbeats.
+pub(crate) const HEARTBEAT_FLUSH_WAIT: Duration = Duration::from_millis(5);
 /// Entries in one append request.
 const APPEND_ENTRIES_MAX: u64 = 1024;
 /// Messages that wait for openraft's core; proposals are admitted before, so this only has to be ample.
@@ -137,6 +139,9 @@ pub(crate) fn config(name: String, timing: &Timing) -> Result<Config, ConfigErro
         log_stage_capacity: Some(1),
         // Followers flush while the leader flushes.
         broadcast_submitted_on_append: Some(true),
+        // A leader without a quorum pauses its heartbeats, or the followers that it still reaches would never vote for another.
+        // The pause covers their lease, an election time-out and one split vote.
+        quorum_loss_probe_interval: Some(timing.election_max_ms * 3),
         enable_pre_vote: Some(true),
         // A restarted leader might serve a state that is older than what it served before.
         enable_leader_restore: Some(false),

@@ -551,7 +551,7 @@ impl Memory {
 
     /// `None`: it has ended.
     fn append(&self, from: Run, append: Append) -> Option<Answer> {
-        let epoch = append.epoch;
+        let Append { epoch, committed, .. } = append;
         let (answer, is_of_now) = {
             let known = &mut *self.known();
             if known.has_ended {
@@ -561,6 +561,7 @@ impl Memory {
             if answer.epoch == epoch {
                 known.heard = Some((epoch, from));
                 self.parts.replica.heard();
+                self.parts.replica.note_committed(committed);
             }
             let is_of_now = answer.epoch == epoch;
             (answer, is_of_now)

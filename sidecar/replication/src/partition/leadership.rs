@@ -114,6 +114,10 @@ pub(super) fn spawn(
             if now.raft_leader && now.silent_ms == 0 {
                 replica.heard();
             }
+            if now.leadership.leading && now.silent_ms == 0 {
+                let index = applied.borrow().index;
+                replica.note_committed(index);
+            }
             let waits_for_barrier = now.raft_leader && !now.leadership.leading;
             let leads = now.raft_leader;
             // A leader that is heard of needs no election, and one that leads none of its own timer: the ticker sends its
@@ -188,8 +192,7 @@ impl Partition {
         self.inner.leadership.clone()
     }
 
-    /// How long the leader has given no sign of life, in milliseconds; 0 on a leader that a majority follows. What is
-    /// applied here may be that old, and the time that a message takes.
+    /// How long the leader has given no sign of life, in milliseconds; 0 on a leader that a majority follows.
     pub fn silent_ms(&self) -> u64 {
         match &self.inner.engine {
             Engine::Raft(durable) => observe(&durable.raft, &self.inner.replica, &self.inner.timing).silent_ms,

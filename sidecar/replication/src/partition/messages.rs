@@ -19,7 +19,7 @@ use crate::codec::{self, Kind};
 use crate::room::{Answered, Room};
 use crate::runtime::seeded;
 use crate::snapshots::{Answers, LoadError, Offer, ReceiveError, Receiving, SnapshotData, done};
-use crate::timing::SNAPSHOT_ANSWERS;
+use crate::timing::{HEARTBEAT_FLUSH_WAIT, SNAPSHOT_ANSWERS};
 use crate::types::{Snapshot, TypeConfig, Vote};
 
 /// Why a message is refused.
@@ -64,7 +64,7 @@ impl Partition {
         match Kind::try_from(kind)? {
             Kind::Append => {
                 let request = self.append_request(durable, &payload)?;
-                let answer = raft_.append_entries(request).await.map_err(raft)?;
+                let answer = append(durable, request).await?;
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
                     self.inner.replica.heard();
                 }
@@ -139,6 +139,11 @@ impl Partition {
             // The leader refuses growth by what it and a majority have; what it took should find that majority.
             durable.log.admit(Demand::Reserve, payload.len())?;
         }
+        // A leader knows how far the log is committed only once an entry of its own term is.
+        let committed = request.leader_commit.filter(|id| id.leader_id == request.vote.leader_id);
+        if let Some(committed) = committed.filter(|_| !is_higher(&flushed_vote(durable), &request.vote)) {
+            self.inner.replica.note_committed(committed.index);
+        }
         Ok(request)
     }
 
@@ -189,7 +194,7 @@ impl Partition {
         let Inner { replica, generation, .. } = &*self.inner;
         let Durable { raft: raft_, file, .. } = durable;
         let offer: Offer = codec::decode_message(*generation, &from.next().await?)?;
-        let ours = raft_.server_metrics().borrow_watched().vote;
+        let ours = flushed_vote(durable);
         if is_higher(&ours, &offer.vote) {
             return Ok(done(*generation, SnapshotResponse::new(ours)));
         }
@@ -215,6 +220,33 @@ impl Partition {
         }
         Ok(done(*generation, answer))
     }
+}
+
+/// Answers an append that came outside a lane.
+///
+/// openraft answers a heartbeat only after all earlier entries are flushed, so slow disks of followers would cost the leader its
+/// lease. The answer to a heartbeat promises nothing about entries: it is enough that Raft has taken the heartbeat and that the vote
+/// is on disk.
+async fn append(
+    durable: &Durable,
+    request: AppendEntriesRequest<TypeConfig>,
+) -> Result<AppendEntriesResponse<TypeConfig>, Error> {
+    let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
+    let is_accepted = async {
+        tokio::time::sleep(HEARTBEAT_FLUSH_WAIT).await;
+        // Raft takes this call after the heartbeat.
+        let follows = durable.raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
+        follows.unwrap_or(false) && flushed_vote(durable) == vote
+    };
+    tokio::select! {
+        biased;
+        answer = durable.raft.append_entries(request) => answer.map_err(raft),
+        true = is_accepted, if is_heartbeat => Ok(AppendEntriesResponse::Success),
+    }
+}
+
+fn flushed_vote(durable: &Durable) -> Vote {
+    durable.raft.server_metrics().borrow_watched().vote
 }
 
 /// Whoever lacks what this replica once held may lack what was committed because of that.

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::engine::{Durable, forward as forward_to};
 use super::propose::no_quorum;
 use super::{Engine, Partition, ProposeError, left};
+use crate::acks::{Acks, SendStamp};
 use crate::types::Raft;
 
 /// What a read rests on.
@@ -35,7 +36,7 @@ pub struct Read<A = Answer> {
     pub answer: A,
     /// The last revision that it includes.
     pub revision: Revision,
-    /// How old it may be: 0 unless it is a stale read, else how long the leader has not been heard.
+    /// How old it may be: 0 unless it is a stale read, else [`Partition::stale_ms`].
     pub stale_ms: u64,
 }
 
@@ -55,7 +56,7 @@ impl Partition {
         timeout: Duration,
     ) -> Result<Read<Vec<Result<Answer, Rejection>>>, ProposeError> {
         match kind {
-            ReadKind::Stale => return Ok(self.answers(queries, self.silent_ms())),
+            ReadKind::Stale => return Ok(self.answers(queries, self.stale_ms())),
             ReadKind::Leased => {
                 let led = self.led_term();
                 let read = self.answers(queries, 0);
@@ -68,6 +69,14 @@ impl Partition {
         }
         self.confirm_leadership(timeout).await?;
         Ok(self.answers(queries, 0))
+    }
+
+    /// How long ago this replica last had all that its leader had committed, in milliseconds; 0 on a leader with a quorum.
+    pub fn stale_ms(&self) -> u64 {
+        match self.silent_ms() {
+            0 if self.inner.leadership.borrow().leading => 0,
+            silent_ms => silent_ms.max(self.inner.replica.age_ms()),
+        }
     }
 
     fn answers(&self, queries: &[Query], stale_ms: u64) -> Read<Vec<Result<Answer, Rejection>>> {
@@ -90,7 +99,10 @@ impl Partition {
             Engine::Memory(memory) => return memory.is_leased() && self.inner.leadership.borrow().term == term,
         };
         let Durable { raft, lease, .. } = &**durable;
-        let age = raft.data_metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed());
+        // openraft's time may be too late, but it knows of a new membership first: the older one counts.
+        let by_raft = raft.data_metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed());
+        let by_acks = quorum_time(raft, &lease.acks.borrow(), term).map(|at| at.elapsed());
+        let age = by_raft.zip(by_acks).map(|(by_raft, by_acks)| by_raft.max(by_acks));
         let holds = |age| lease.holds(term, age, &*env.clock);
         age.is_some_and(holds) || is_only_replica(raft) && holds(Duration::ZERO)
     }
@@ -120,14 +132,22 @@ impl Partition {
         let wait = timeout.min(self.inner.timing.lease() * 2);
         let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(wait);
         let confirm = durable.raft.get_read_linearizer(option);
-        let index = match tokio::time::timeout(timeout, confirm).await {
-            Ok(Ok(linearizer)) => linearizer.read_log_id().index(),
+        let (term, index) = match tokio::time::timeout(timeout, confirm).await {
+            Ok(Ok(linearizer)) => {
+                (linearizer.read_log_id().committed_leader_id().term, linearizer.read_log_id().index())
+            }
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 return Err(forward_to(durable.node, forward));
             }
             Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) | Err(_) => return Err(no_quorum()),
             Ok(Err(RaftError::Fatal(fatal))) => return Err(self.fatal(&fatal)),
         };
+        // openraft may have taken a late answer for the confirmation (`acks.rs`).
+        let mut acks = durable.lease.acks.subscribe();
+        let confirmed = acks.wait_for(|acks| quorum_time(&durable.raft, acks, term) >= Some(since));
+        if tokio::time::timeout(left(since, wait), confirmed).await.is_err() {
+            return Err(no_quorum());
+        }
         if self.inner.replica.state().applied().index >= index {
             return Ok(());
         }
@@ -141,6 +161,14 @@ impl Partition {
             }
         }
     }
+}
+
+/// When this leader sent the last append of `term` that a quorum has answered.
+fn quorum_time(raft: &Raft, acks: &Acks, term: u64) -> Option<Instant> {
+    let metrics = raft.server_metrics();
+    let server = metrics.borrow_watched();
+    let voter_sets = server.membership_config.membership().get_joint_config();
+    acks.quorum_time(server.id, SendStamp { term, at: Instant::now() }, voter_sets)
 }
 
 /// Whether there is nobody else, not even to become a voter: then nobody's answer is needed, and none ever comes.
