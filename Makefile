@@ -7,6 +7,8 @@ SEEDS ?= 500
 FROM ?= 1
 SECONDS ?= 10
 ROUNDS ?= 2
+# The last commit of the machine version before the present one.
+RELEASED := c794394
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -14,7 +16,7 @@ SHELL := /bin/bash
 BUILD := $(CARGO) build --workspace --bins
 E2E := target/debug/coterie-e2e
 
-.PHONY: help demo bench test test-go test-python sim sim-mutants sim-porcupine chaos fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo bench test test-go test-python sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-e2e
 
 help: ## print this
@@ -60,6 +62,19 @@ chaos: needs-cargo ## real processes killed, stopped and without room, and their
 	@command -v unshare >/dev/null && command -v mkfs.ext4 >/dev/null || { echo 'unshare or mkfs.ext4 is missing: sudo apt-get install util-linux e2fsprogs' >&2; exit 1; }
 	$(BUILD)
 	target/debug/coterie-processes --rounds "$(ROUNDS)" $(if $(SEED),--seed "$(SEED)")
+
+test-upgrade: needs-cargo target/released/$(RELEASED) ## three members of the released program are replaced one by one under load
+	$(BUILD)
+	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED) --folder target/upgrade $(if $(SEED),--seed "$(SEED)")
+
+# The sidecar program of a commit.
+target/released/%:
+	@git cat-file -e '$*^{commit}' || { echo 'commit $* is missing: git fetch --unshallow' >&2; exit 1; }
+	mkdir -p $@.source
+	git archive $* | tar -x -C $@.source
+	cd $@.source && CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 $(CARGO) build --locked --package coterie-sidecar --target-dir target
+	mv $@.source/target/debug/coterie-sidecar $@
+	rm -r $@.source
 
 fuzz: needs-cargo ## bytes from outside, guided by coverage, so long for every parser that meets them: make fuzz SECONDS=10
 	@command -v c++ >/dev/null || { echo 'a C++ compiler is missing: sudo apt-get install g++' >&2; exit 1; }

@@ -549,7 +549,7 @@ impl Node {
             if partition.silent_ms() > limits::STALE_MS {
                 return Err(format!("the replica of partition {id} has not heard of a leader yet"));
             }
-            if !partition.is_in_sync() || partition.machine_version() < crate::versions::expected(self, &view) {
+            if !partition.is_in_sync() || partition.machine_version() < versions::expected(self, &view) {
                 return Err(format!("the replica of partition {id} does not have everything yet"));
             }
         }

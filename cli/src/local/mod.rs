@@ -346,7 +346,12 @@ impl LocalCluster {
 
     /// Starts a member's process; at once, without waiting for anything.
     pub fn spawn(&self, place: usize) -> Result<(), Error> {
-        let process = Process::spawn(&self.sidecar, self.seat(place), self.reaper.clone())?;
+        self.spawn_with(place, &self.sidecar)
+    }
+
+    /// As [`LocalCluster::spawn`], with another sidecar program.
+    pub fn spawn_with(&self, place: usize, sidecar: &Path) -> Result<(), Error> {
+        let process = Process::spawn(sidecar, self.seat(place), self.reaper.clone())?;
         locked(&self.processes)[place] = Some(process);
         Ok(())
     }

@@ -131,3 +131,43 @@ async fn d12_a_restarted_voter_keeps_the_lease_that_it_has_forgotten() {
     assert!(since.elapsed() >= Timing::NORMAL.lease(), "elected after {:?}", since.elapsed());
     assert!(BTreeSet::from([restarted, waiting]).contains(&new));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_answer_extends_the_lease_only_from_when_its_request_was_sent() {
+    let cluster = Cluster::formed_with(3, Timing::SLOW).await;
+    let leader = cluster.leader().await;
+    let (replica, answers, lease) = (cluster.replica(leader), cluster.answers(), Timing::SLOW.lease());
+    tokio::time::sleep(lease / 4).await; // plays an idle partition
+    answers.hold();
+    let writer = replica.clone();
+    tokio::spawn(async move { writer.propose(body(None, create("a")), DEADLINE).await });
+    // The first answer commits the entry. The leader tells the other follower so, before that one's answer arrives.
+    for (follower, delay) in cluster.nodes().into_iter().filter(|node| *node != leader).zip([lease / 2, lease / 8]) {
+        tokio::time::sleep(delay).await; // plays a slow network
+        answers.release_one(follower);
+    }
+    loop {
+        let now = Instant::now();
+        if !replica.leads_by_lease() {
+            break;
+        }
+        assert!(now < answers.last_answered() + lease, "the followers may have elected another leader");
+        tokio::time::sleep(Duration::from_millis(5)).await; // waits for a condition
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_serves_reads_while_the_disks_of_its_followers_stall() {
+    let cluster = Cluster::formed_with(3, Timing::SLOW).await;
+    let (revision, _) = cluster.must(create("a")).await;
+    let leader = cluster.leader().await;
+    for node in cluster.nodes() {
+        cluster.applied(node, revision).await;
+        cluster.stall_disk(node, node != leader);
+    }
+    let replica = cluster.replica(leader);
+    let written = replica.propose(body(None, create("b")), Timing::SLOW.lease() * 2).await;
+    assert!(written.is_err(), "no follower has flushed it");
+    let read = replica.read(&Query::Groups, ReadKind::Linearizable, DEADLINE).await.unwrap();
+    assert!(shows(&read, "a") && !shows(&read, "b"));
+}

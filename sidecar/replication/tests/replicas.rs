@@ -382,3 +382,36 @@ async fn messages_of_another_generation_or_version_are_refused_with_a_sentence()
     assert!(refused.contains("ends early"), "{refused}");
     assert!(answers.next().await.is_none());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_majority_elects_a_leader_while_the_old_one_still_reaches_one_of_them() {
+    let mut cluster = Cluster::formed(5).await;
+    cluster.must(create("a")).await;
+    let old = cluster.leader().await;
+    let mut majority: Vec<u64> = cluster.nodes().into_iter().filter(|node| *node != old).collect();
+    cluster.crash(majority.pop().unwrap()).await;
+    cluster.cut_between(old, majority[0]);
+    cluster.cut_between(old, majority[1]);
+    cluster.leader_among(&majority).await;
+    cluster.must(create("b")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_does_not_make_a_stale_read_younger() {
+    let mut cluster = Cluster::formed(3).await;
+    let (revision, _) = cluster.must(create("a")).await;
+    cluster.applied(1, revision).await;
+    cluster.stop(1).await;
+    tokio::time::sleep(Duration::from_millis(1_100)).await; // plays a member that is down
+    cluster.cut(1);
+    cluster.start(1).await;
+    let stale_ms = async || cluster.replica(1).read(&Query::Groups, ReadKind::Stale, DEADLINE).await.unwrap().stale_ms;
+    assert!(stale_ms().await >= 1_000);
+    cluster.heal();
+    within(async {
+        while stale_ms().await >= 1_000 {
+            tokio::time::sleep(Duration::from_millis(10)).await; // waits for a condition
+        }
+    })
+    .await;
+}

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use coterie_cli::local::LocalCluster;
 use coterie_conformance::harness::{SESSION_TIMEOUT_MS, cluster, start};
 use coterie_conformance::wire::primitives::{MapChange, acquire, get, put, watch};
-use coterie_conformance::{Events, Failure, Grpc, Http, Wire, eventually, run};
+use coterie_conformance::{Events, Failure, Grpc, Http, Primitives as _, Wire, eventually, run};
 use coterie_core::routing::partition_of;
 use coterie_proto::v1;
 
@@ -173,5 +173,23 @@ fn s112_a_lock_of_a_killed_sidecar_goes_to_the_next_one_in_time_and_tokens_rise_
         let cluster = cluster().await;
         locks_survive_kills::<Grpc>(&cluster, "over-grpc").await;
         locks_survive_kills::<Http>(&cluster, "over-http").await;
+    });
+}
+
+#[test]
+fn a_lock_is_not_renewed_past_the_deadline_of_its_sidecars_session() {
+    run(async {
+        let cluster = cluster().await;
+        let [wire, ..] = wires::<Http>(&cluster);
+        let request = v1::AcquireRequest { lock: "nightly".to_owned(), ttl_ms: 600_000, ..Default::default() };
+        let token = wire.acquire(request).await.expect("acquire").token;
+        // This sidecar cannot tell whether the others are down or grant the lock to another client.
+        (1..3).for_each(|place| cluster.kill(place).expect("kill"));
+        let refusal = eventually("the renewal is refused", || async {
+            let renewed = wire.renew_lock("nightly", token).await;
+            assert!(!renewed.as_ref().is_ok_and(|renewed| renewed.ttl_ms == 0), "a success that promises nothing");
+            renewed.err().ok_or("renewed".to_owned())
+        });
+        assert_eq!(refusal.await.code, "no_quorum");
     });
 }

@@ -28,9 +28,6 @@ const READY: Duration = Duration::from_secs(60);
 /// # Errors
 /// The first promise that was broken, or what did not come; where the trace is.
 pub(crate) async fn run(seed: u64, rounds: usize, folder: &Path) -> Result<()> {
-    if folder.exists() {
-        fs::remove_dir_all(folder).with_context(|| format!("remove {}", folder.display()))?;
-    }
     let chance = Chance::of(seed, "faults");
     let session_timeout_ms = chance.one_of(&SESSION_TIMEOUTS_MS);
     let names: Vec<String> = (1..=MEMBERS).map(|number| format!("member-{number}")).collect();

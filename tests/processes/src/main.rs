@@ -4,9 +4,12 @@
 //!
 //! The file systems are of ext4 if this runs as root, else in memory; both are gone with this program, which runs in a mount
 //! namespace of its own.
+//!
+//! With `--upgrade-from PROGRAM` the same clients work through a rolling upgrade instead ([`upgrade`]).
 
 mod driver;
 mod faults;
+mod upgrade;
 mod volume;
 
 use std::path::PathBuf;
@@ -28,6 +31,9 @@ pub(crate) struct Arguments {
     /// Where everything lies, also when it fails.
     #[arg(long, default_value = "target/chaos")]
     folder: PathBuf,
+    /// Starts this sidecar program and replaces it member by member, without faults.
+    #[arg(long, value_name = "PROGRAM")]
+    upgrade_from: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -42,15 +48,26 @@ fn main() -> ExitCode {
 
 fn run() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    if let Some(code) = volume::in_a_namespace_of_its_own()? {
+    if arguments.upgrade_from.is_none()
+        && let Some(code) = volume::in_a_namespace_of_its_own()?
+    {
         return Ok(code);
     }
     let seed = match arguments.seed {
         Some(seed) => seed,
         None => SystemTime::now().duration_since(UNIX_EPOCH).context("read the clock")?.as_secs(),
     };
-    println!("seed {seed}, {0} rounds; replay: coterie-processes --seed {seed} --rounds {0}", arguments.rounds);
+    let Arguments { seed: _, rounds, folder, upgrade_from } = arguments;
+    if folder.exists() {
+        std::fs::remove_dir_all(&folder).with_context(|| format!("remove {}", folder.display()))?;
+    }
     let runtime = tokio::runtime::Runtime::new().context("start a runtime")?;
-    runtime.block_on(driver::run(seed, arguments.rounds, &arguments.folder))?;
+    if let Some(released) = upgrade_from {
+        println!("seed {seed}, upgrade from {}", released.display());
+        runtime.block_on(upgrade::run(seed, &released, &folder))?;
+    } else {
+        println!("seed {seed}, {rounds} rounds; replay: coterie-processes --seed {seed} --rounds {rounds}");
+        runtime.block_on(driver::run(seed, rounds, &folder))?;
+    }
     Ok(ExitCode::SUCCESS)
 }

@@ -3,7 +3,7 @@
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of this")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -23,7 +23,9 @@ use coterie_store::snapshots::{Piece, Place, Snapshots};
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
+pub mod delays;
 pub mod memory;
 
 /// More than any wait of these tests takes on a machine that is busy with other things.
@@ -41,6 +43,7 @@ struct Net {
     /// Whose address nobody knows, and how often a lane to it was wanted.
     unknown: BTreeMap<u64, u32>,
     transfers: Transfers,
+    answers: delays::Answers,
 }
 
 type SharedNet = Arc<Mutex<Net>>;
@@ -85,6 +88,9 @@ impl Transport for Links {
     ) -> Result<Bytes, transport::Error> {
         let answer = self.reach(to, timeout).await?.handle(kind, payload).await.map_err(refused(to))?;
         self.reach(to, timeout).await?;
+        if self.net.lock().unwrap().answers.are_held() {
+            return Err(refused(to)("the answer is lost".to_owned()));
+        }
         Ok(answer)
     }
 
@@ -97,7 +103,7 @@ impl Transport for Links {
         let links = Links { own: self.own, net: self.net.clone() };
         let (messages, mut sent) = mpsc::channel::<Bytes>(1_000);
         let (answered, answers) = mpsc::unbounded_channel();
-        let lane = TestLane { links, to: to.clone(), messages, answers };
+        let lane = TestLane { links, to: to.clone(), messages, answers, sent: VecDeque::new(), arrived: None };
         let (links, to) = (Links { own: self.own, net: self.net.clone() }, to.clone());
         tokio::spawn(async move {
             let Some(first) = sent.recv().await else { return };
@@ -146,16 +152,27 @@ struct TestLane {
     to: Target,
     messages: mpsc::Sender<Bytes>,
     answers: mpsc::UnboundedReceiver<Result<Bytes, String>>,
+    /// When each unanswered message was sent.
+    sent: VecDeque<Instant>,
+    /// An answer that is held back.
+    arrived: Option<Result<Bytes, String>>,
 }
 
 #[async_trait::async_trait]
 impl transport::Lane for TestLane {
     fn send(&mut self, payload: Bytes) -> Result<(), transport::Error> {
+        self.sent.push_back(Instant::now());
         self.messages.try_send(payload).map_err(|error| refused(&self.to)(error.to_string()))
     }
 
     async fn answer(&mut self) -> Result<Bytes, transport::Error> {
-        let answer = self.answers.recv().await;
+        if self.arrived.is_none() {
+            self.arrived = self.answers.recv().await;
+        }
+        let gate = self.links.net.lock().unwrap().answers.clone();
+        gate.pass(self.to.node.0, self.sent.front().copied()).await;
+        self.sent.pop_front();
+        let answer = self.arrived.take();
         self.links.reach(&self.to, Duration::ZERO).await?;
         answer.unwrap_or_else(|| Err("the lane is closed".to_owned())).map_err(refused(&self.to))
     }
@@ -268,6 +285,7 @@ impl Transfers {
 struct Machine {
     member: MemberName,
     disk: MemDisk,
+    stall: delays::DiskStall,
     log: Option<Log>,
     running: Option<Partition>,
     /// The newest version of the machine that its program knows.
@@ -276,7 +294,14 @@ struct Machine {
 
 impl Machine {
     fn new(member: MemberName) -> Self {
-        Self { member, disk: MemDisk::new(), log: None, running: None, machine_version: MACHINE_VERSION }
+        Self {
+            member,
+            disk: MemDisk::new(),
+            stall: delays::DiskStall::default(),
+            log: None,
+            running: None,
+            machine_version: MACHINE_VERSION,
+        }
     }
 }
 
@@ -385,7 +410,11 @@ impl Cluster {
     /// As [`Cluster::start`], on a disk that may hold something that is refused.
     pub async fn try_start(&mut self, node: u64) -> Result<(), coterie_replication::Error> {
         let machine = self.machines.get_mut(&node).unwrap();
-        let env = Env { disk: Arc::new(machine.disk.clone()), ..coterie_env::real::real() };
+        let env = Env {
+            disk: Arc::new(machine.disk.clone()),
+            spawn: Arc::new(machine.stall.clone()),
+            ..coterie_env::real::real()
+        };
         let dir = Path::new("/data");
         env.disk.create_dir_all(dir).unwrap();
         let options = log::Options { segment_bytes: SEGMENT_BYTES, ..log::Options::default() };
@@ -499,6 +528,14 @@ impl Cluster {
     /// How often a way to a replica was wanted since its address was forgotten.
     pub fn ways_wanted(&self, node: u64) -> u32 {
         self.net.lock().unwrap().unknown[&node]
+    }
+
+    pub fn answers(&self) -> delays::Answers {
+        self.net.lock().unwrap().answers.clone()
+    }
+
+    pub fn stall_disk(&self, node: u64, is_stalled: bool) {
+        self.machines[&node].stall.set(is_stalled);
     }
 
     pub fn transfers(&self) -> Transfers {

@@ -1,0 +1,57 @@
+#!/usr/bin/env bash
+# write.sh SIDECAR NAME: has a released sidecar program write NAME.tar.gz, a data directory, and NAME.answers, what it answered.
+# 1.* is of commit c794394: make target/released/c794394. Files of a released format are never written again.
+set -euo pipefail
+sidecar=$1 name=$2 port=${PORT:-21700} home=$(mktemp -d)
+cat >"$home/config.yaml" <<END
+cluster:
+  name: local
+  local-member: {name: member-1}
+  members: {member-1: {type: persistent, address: "127.0.0.1:$((port + 1))"}}
+data-directory: $home/data
+api: {port: $port, socket: $home/socket}
+health: {port: $((port + 2))}
+security: {plaintext: true}
+management-group: {type: raft, members: [member-1]}
+partition-groups: {data: {type: raft, partitions: 1, members: [member-1]}}
+END
+"$sidecar" run --config "$home/config.yaml" &
+pid=$!
+trap 'kill -9 $pid 2>/dev/null || true; rm -rf "$home"' EXIT
+curl -fs --retry 30 --retry-delay 1 --retry-all-errors "127.0.0.1:$((port + 2))/readyz" >/dev/null
+
+api() { curl -sS --fail-with-body -X "$1" "127.0.0.1:$port/v1/$2" "${@:3}"; }
+field() { sed -E "s/.*\"$1\":\"([0-9]+)\".*/\1/"; }
+reads=()
+
+fill() { # fill NAME: one of each primitive
+  local queue=groups/$1/queues/mail token acked dead
+  api PUT "groups/$1" --json '{"config": {"release_timeout_ms": "1234", "max_members": 7}}'
+  api POST "groups/$1-led/members" --json '{"ttl_ms": "600000"}'
+  token=$(api POST "locks/$1/acquire" --json '{"ttl_ms": "600000"}' | field token)
+  api PUT "maps/$1/entries/token?fence=lock/$1/$token" --data-binary "$token"
+  api PUT "maps/$1/entries/gr%C3%BC%C3%9Fe" --data-binary 'grüße'
+  api PUT "maps/$1/entries/deleted" --data-binary x
+  api DELETE "maps/$1/entries/deleted"
+  acked=$(api POST "$queue/tasks?detached=true" --data-binary acked | field task)
+  dead=$(api POST "$queue/tasks?detached=true&max-attempts=1" --data-binary dead | field task)
+  api POST "groups/$1/queues/held/tasks?detached=true" --data-binary held
+  api POST "groups/$1/queues/waiting/tasks?detached=true" --data-binary waiting
+  api GET "$queue/tasks?credit=2" -N >"$home/$1.mail" 2>&1 &
+  api GET "groups/$1/queues/held/tasks" -N >"$home/$1.held" 2>&1 &
+  until grep -qs "$dead" "$home/$1.mail" && grep -qs attempt "$home/$1.held"; do sleep 0.1; done # waits for a condition
+  api POST "$queue/tasks/$acked/ack?attempt=1" --data-binary result
+  api POST "$queue/tasks/$dead/requeue?attempt=1"
+  reads+=("groups/$1" "maps/$1/entries" "$queue/tasks/$acked" "$queue/dead" "groups/$1/queues/waiting")
+}
+
+fill snapshot >/dev/null
+until compgen -G "$home/data/snap/*.snap"; do
+  head -c 1000000 /dev/zero | api PUT maps/filler/entries/zeros --data-binary @-
+done >/dev/null
+fill log >/dev/null
+for path in "${reads[@]}"; do printf '%s %s\n' "$path" "$(api GET "$path")"; done >"$name.answers"
+# As after a crash: sessions, locks and held tasks stay in the state.
+kill -9 $pid
+wait
+tar -C "$home" --owner 0 --group 0 --numeric-owner -c data | gzip -9n >"$name.tar.gz"

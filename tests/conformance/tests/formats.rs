@@ -1,0 +1,77 @@
+//! Data directories that released programs wrote open whole. `formats/write.sh` shows what is in them.
+
+use std::process::Command;
+
+use coterie_cli::local::{LocalCluster, Plan};
+use coterie_client::Client;
+use coterie_conformance::harness::start;
+use coterie_conformance::{eventually, run};
+use coterie_core::config::builder::Group;
+use serde_json::Value;
+
+async fn get(cluster: &LocalCluster, path: &str) -> Value {
+    let http = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let answer = http.get(format!("{}/v1/{path}", cluster.endpoint(0))).send().await.expect("an answer");
+    let text = answer.text().await.expect("a body");
+    parse(&text)
+}
+
+fn parse(body: &str) -> Value {
+    serde_json::from_str(body).unwrap_or_else(|_| body.into())
+}
+
+/// Whether `answer` has all that was recorded. It may have more fields.
+fn includes(answer: &Value, recorded: &Value) -> bool {
+    match (answer, recorded) {
+        (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, value)| includes(&answer[name], value)),
+        (Value::Array(items), Value::Array(recorded)) => {
+            items.len() == recorded.len() && items.iter().zip(recorded).all(|(item, recorded)| includes(item, recorded))
+        }
+        _ => answer == recorded,
+    }
+}
+
+async fn answers_as_recorded(cluster: &LocalCluster) {
+    for line in include_str!("../formats/1.answers").lines() {
+        let (path, recorded) = line.split_once(' ').expect("a path and its answer");
+        let (answer, mut recorded) = (get(cluster, path).await, parse(recorded));
+        if let Some(fields) = recorded.as_object_mut() {
+            // The revision of the partition goes on.
+            fields.remove("revision");
+        }
+        assert!(includes(&answer, &recorded), "{path}:\n{answer}\n{recorded}");
+    }
+}
+
+#[test]
+fn a_directory_of_format_1_opens_whole_and_goes_on() {
+    run(async {
+        let plan = Plan::new(1).configure(|seat, builder| {
+            let group = || Group::raft([&seat.name]);
+            builder.management_group(group()).partition_group("data", group().partitions(1))
+        });
+        let cluster = LocalCluster::prepare(&plan).expect("prepare");
+        let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/formats/1.tar.gz");
+        let tar = Command::new("tar").args(["-xzf", archive, "-C"]).arg(&cluster.seat(0).directory).status();
+        assert!(tar.expect("run tar").success());
+        start(&cluster, [0]).await;
+        answers_as_recorded(&cluster).await;
+
+        // The session of the released program expires, and what it held goes to the next.
+        let client = Client::connect(&cluster.endpoint(0)).expect("connect");
+        for name in ["snapshot", "log"] {
+            let before = get(&cluster, &format!("maps/{name}/entries/token")).await.as_u64().expect("a token");
+            let guard = client.lock(name).acquire().await.expect("acquire");
+            assert!(guard.token().0 > before);
+            guard.release().await.expect("release");
+            eventually("the held task waits again", || async {
+                let queue = get(&cluster, &format!("groups/{name}/queues/held")).await;
+                if queue["ready"] == "1" { Ok(()) } else { Err(queue.to_string()) }
+            })
+            .await;
+            assert_ne!(get(&cluster, &format!("groups/{name}-led")).await["term"].as_str().expect("a term"), "0");
+        }
+        cluster.restart(0).await.expect("restart");
+        answers_as_recorded(&cluster).await;
+    });
+}

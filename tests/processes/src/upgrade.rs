@@ -1,0 +1,94 @@
+//! A rolling upgrade under load: three members of a released program become the present one, one after the other.
+//!
+//! After each step the replicas are compared. A stale read answers from the local replica and names its revision, so two answers of
+//! one revision must be equal, whichever programs gave them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use coterie_cli::local::{Home, LocalCluster, Plan};
+use coterie_workloads::real::Clients;
+use serde_json::Value;
+
+const MEMBERS: usize = 3;
+/// The management group and the three partitions of a local cluster.
+const PARTITIONS: usize = 4;
+const PATIENCE: Duration = Duration::from_secs(90);
+/// What the workloads change.
+const RESOURCES: [&str; 7] = [
+    "maps/registers/entries",
+    "locks/lock-0",
+    "locks/kept",
+    "groups/crew",
+    "groups/watch",
+    "groups/team/queues/jobs",
+    "groups/club/queues/errands",
+];
+/// At how many revisions all members must agree on each resource after each step.
+const REVISIONS: usize = 5;
+/// What a leader logs when it has raised the machine version of its partition.
+const RAISED: &str = "acts by another machine version";
+
+/// Runs the upgrade, with data and logs in `folder`.
+///
+/// # Errors
+/// Replicas differ, the machine version rises too early or never, or clients saw a broken promise.
+pub(crate) async fn run(seed: u64, released: &Path, folder: &Path) -> Result<()> {
+    let released = released.canonicalize().with_context(|| format!("find {}", released.display()))?;
+    let cluster = LocalCluster::prepare(&Plan { home: Home::At(folder.to_owned()), ..Plan::new(MEMBERS) })?;
+    (0..MEMBERS).try_for_each(|member| cluster.spawn_with(member, &released))?;
+    cluster.wait_ready(PATIENCE).await?;
+    let endpoints: Vec<_> = cluster.seats().iter().map(|seat| (seat.name.clone(), seat.endpoint())).collect();
+    let clients = Clients::start(seed, &endpoints)?;
+    let upgraded = upgrade(&cluster, &clients).await;
+    std::fs::write(folder.join("trace"), &clients.history().seen().trace).context("write the trace")?;
+    upgraded.with_context(|| format!("the trace and the logs are in {}", folder.display()))
+}
+
+async fn upgrade(cluster: &LocalCluster, clients: &Clients) -> Result<()> {
+    let raised = || (0..MEMBERS).map(|member| cluster.logs(member).matches(RAISED).count()).sum::<usize>();
+    clients.until_changed().await?;
+    for member in 0..MEMBERS {
+        let ended = cluster.stop(member).await?;
+        ensure!(ended.is_some_and(|status| status.success()), "a released member ended with {ended:?}");
+        ensure!(raised() == 0, "the machine version rose before the last member was upgraded");
+        cluster.restart(member).await?;
+        clients.until_changed().await?;
+        for resource in RESOURCES {
+            compare(cluster, resource).await.with_context(|| format!("compare the replicas of {resource}"))?;
+        }
+        println!("{} of {MEMBERS} members upgraded: replicas agree", member + 1);
+    }
+    ensure!(raised() >= PARTITIONS, "only {} of {PARTITIONS} partitions raised their machine version", raised());
+    println!("{}", clients.end().await?);
+    Ok(())
+}
+
+/// Reads a resource from each replica in turn, until all of them have answered at [`REVISIONS`] common revisions.
+async fn compare(cluster: &LocalCluster, resource: &str) -> Result<()> {
+    let http = reqwest::Client::builder().no_proxy().timeout(PATIENCE).build()?;
+    let mut answers: BTreeMap<String, (Value, BTreeSet<usize>)> = BTreeMap::new();
+    let begun = Instant::now();
+    while answers.values().filter(|(_, members)| members.len() == MEMBERS).count() < REVISIONS {
+        ensure!(begun.elapsed() < PATIENCE, "too few of {} revisions were read on all members", answers.len());
+        for member in 0..MEMBERS {
+            let url = format!("{}/v1/{resource}?consistency=stale", cluster.endpoint(member));
+            let mut answer: Value = http.get(url).send().await?.error_for_status()?.json().await?;
+            // This comes from the clock of the member.
+            answer["stale_ms"].take();
+            let revision = answer["revision"].as_str().context("the answer has no revision")?.to_owned();
+            let (first, members) = answers.entry(revision).or_insert_with(|| (answer.clone(), BTreeSet::new()));
+            ensure!(agree(first, &answer), "members {members:?} and {member} differ:\n{first}\n{answer}");
+            members.insert(member);
+        }
+    }
+    Ok(())
+}
+
+/// Whether two answers are equal, apart from top-level fields that only the newer program sends.
+fn agree(one: &Value, other: &Value) -> bool {
+    let mut fields = one.as_object().into_iter().flatten();
+    fields.all(|(name, value)| other.get(name).is_none_or(|other| other == value))
+}
