@@ -13,12 +13,14 @@ use coterie_env::Env;
 use coterie_proto::peer;
 use coterie_replication::storage_key;
 use coterie_store::directory::{self, Identity, KnownPeer};
-use coterie_store::{Log, Snapshots};
+use coterie_store::{Log, Snapshots, log};
 
 use crate::deadline::Deadline;
 use crate::identities::Identities;
 use crate::limits;
 use crate::node::Error;
+
+mod complete;
 
 /// How large what is kept on the volume becomes. The default is what members have; in a simulation of seconds, with that
 /// nothing would ever be shortened.
@@ -32,13 +34,13 @@ pub struct Sizes {
 
 impl Default for Sizes {
     fn default() -> Self {
-        Self { segment_bytes: coterie_store::log::Options::default().segment_bytes, snapshot_entries: 10_000 }
+        Self { segment_bytes: log::Options::default().segment_bytes, snapshot_entries: 10_000 }
     }
 }
 
 /// The durable half of a member with a volume.
 pub(crate) struct Store {
-    pub(crate) directory: directory::Directory,
+    pub(crate) directory: Arc<directory::Directory>,
     pub(crate) log: Log,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) sizes: Sizes,
@@ -87,8 +89,8 @@ impl Identities for Store {
     }
 }
 
-/// The data directory of a member with a volume. A directory that is another member's is not used at all: the sidecar
-/// then starts without one, says so and serves nothing.
+/// The data directory of a member with a volume. A directory that is another member's, or lacks files, is not used at all:
+/// the sidecar then starts without one, says so and serves nothing.
 pub(crate) async fn open(
     env: &Env,
     config: &Config,
@@ -109,7 +111,7 @@ pub(crate) async fn open(
         }
     };
     let directory = match opened {
-        Ok(directory) => directory,
+        Ok(directory) => Arc::new(directory),
         Err(
             error @ (directory::Error::BelongsTo { .. }
             | directory::Error::IdentityMissing { .. }
@@ -119,9 +121,19 @@ pub(crate) async fn open(
         }
         Err(error) => return Err(Error::OpenDirectory(error)),
     };
-    let options = coterie_store::log::Options { segment_bytes: sizes.segment_bytes, ..Default::default() };
-    let log = Log::open(env, path, options).map_err(Error::OpenLog)?;
+    let options = log::Options { segment_bytes: sizes.segment_bytes, ..Default::default() };
+    let refuse =
+        |error: log::Error| Ok((None, Some(Rejection::new(ErrorCode::DirectoryRolledBack, error.to_string()))));
+    let identity = directory.identity();
+    let log = match Log::open_in(env, &directory, options, &|found| complete::check_partitions(&identity, found)) {
+        Err(error @ log::Error::Incomplete { .. }) => return refuse(error),
+        opened => opened.map_err(Error::OpenLog)?,
+    };
     let snapshots = Arc::new(Snapshots::new(env, path).map_err(Error::OpenSnapshots)?);
+    if let Some(key) = complete::without_snapshot(&log, &snapshots).map_err(Error::OpenSnapshots)? {
+        let what = format!("the snapshot of partition {key} is missing in snap/");
+        return refuse(log::Error::Incomplete { path: path.to_owned(), what });
+    }
     let marks = Store::marks(&log).map_err(Error::ReadLog)?;
     Ok((Some(Arc::new(Store { directory, log, snapshots, sizes, marks })), None))
 }

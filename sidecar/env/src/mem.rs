@@ -46,6 +46,8 @@ struct State {
     /// What all files together may hold.
     capacity: u64,
     silent_sync: bool,
+    /// The number of the sync that fails, and the seed for what it writes.
+    failing_sync: Option<(u64, u64)>,
     failing: Option<io::ErrorKind>,
     /// Changing calls that still succeed before the power goes.
     power: Option<u64>,
@@ -69,6 +71,7 @@ impl Default for State {
             free_bytes: u64::MAX,
             capacity: u64::MAX,
             silent_sync: false,
+            failing_sync: None,
             failing: None,
             power: None,
             syncs: 0,
@@ -155,6 +158,14 @@ impl MemDisk {
     /// does that forgot to flush. A test of durability that still passes under it proves nothing.
     pub fn fail_sync_silently(&self, lie: Lie) {
         self.locked().silent_sync = lie == Lie::On;
+    }
+
+    /// Lets `syncs` more calls of `sync_data` succeed, and fails the next one as Linux does: the seed chooses which part
+    /// reaches the disk, and all pages are marked clean. Reads still see the rest until a crash, and later syncs succeed
+    /// without writing it.
+    pub fn fail_one_sync_after(&self, syncs: u64, seed: u64) {
+        let mut state = self.locked();
+        state.failing_sync = Some(((state.syncs + 1).saturating_add(syncs), seed));
     }
 
     /// From now on every changing call fails with this error; `None` ends it.
@@ -474,12 +485,16 @@ impl File for MemFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let lies = {
+        let (lies, failure) = {
             let mut state = self.disk.locked();
             state.syncs += 1;
-            state.silent_sync
+            (state.silent_sync, state.failing_sync.filter(|(number, _)| *number == state.syncs))
         };
         self.with(Call::Changing, |inode| {
+            if let Some((_, seed)) = failure {
+                inode.sync_torn(&SeededRandom::new(seed));
+                return Err(io::Error::other("the disk was told to fail one sync"));
+            }
             if !lies {
                 inode.sync();
             }

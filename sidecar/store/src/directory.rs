@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use coterie_env::{Disk, Env, Lock, disk};
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,35 @@ pub struct Directory {
     path: PathBuf,
     disk: std::sync::Arc<dyn Disk>,
     identity: Mutex<Identity>,
+    /// Held while the file is written, so that readers of `identity` do not wait for the disk.
+    file: Mutex<IdentityFile>,
     _lock: Box<dyn Lock>,
+}
+
+/// The numbers of the first and the last segment that the log must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Extent {
+    pub(crate) first: u32,
+    pub(crate) last: u32,
+}
+
+/// The writer's view of the identity file.
+struct IdentityFile {
+    path: PathBuf,
+    extent: Option<Extent>,
+    /// This process has flushed the file, and no write has failed since.
+    is_durable: bool,
+}
+
+impl IdentityFile {
+    fn write(&mut self, disk: &dyn Disk, identity: &Identity, extent: Option<Extent>) -> io::Result<()> {
+        if !std::mem::take(&mut self.is_durable) {
+            slots::rewrite(disk, &self.path)?;
+        }
+        slots::write(disk, &self.path, identity, extent)?;
+        (self.extent, self.is_durable) = (extent, true);
+        Ok(())
+    }
 }
 
 /// Who a data directory is.
@@ -194,23 +222,30 @@ impl Directory {
             io::ErrorKind::WouldBlock => Error::Locked { path: path.to_owned() },
             _ => Error::Lock { path: path.to_owned(), source },
         })?;
-        let mut identity = match Self::read(disk.as_ref(), path)? {
+        let (identity, extent) = match Self::read_file(disk.as_ref(), path)? {
             Some(found) => {
-                check_owner(path, &found, cluster, member)?;
+                check_owner(path, &found.0, cluster, member)?;
                 remove_half_made(disk.as_ref(), path)?;
                 found
             }
-            None => mint(env, cluster, member),
+            None => (mint(env, cluster, member), None),
         };
-        identity.start_counter += 1;
-        identity.version = VERSION;
-        write(disk.as_ref(), path, &identity)?;
-        Ok(Directory { path: path.to_owned(), disk, identity: Mutex::new(identity), _lock: lock })
+        let file = Mutex::new(IdentityFile { path: path.join("identity"), extent, is_durable: false });
+        let directory = Directory { path: path.to_owned(), disk, identity: Mutex::new(identity), file, _lock: lock };
+        directory.update(|identity| {
+            identity.start_counter += 1;
+            identity.version = VERSION;
+        })?;
+        Ok(directory)
     }
 
     /// The identity of a directory that is not open, without locking or changing it: for inspection. `None` if the
     /// directory is empty.
     pub fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, Error> {
+        Ok(Self::read_file(disk, path)?.map(|(identity, _)| identity))
+    }
+
+    fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<(Identity, Option<Extent>)>, Error> {
         let file = path.join("identity");
         let bytes = match disk.read(&file) {
             Ok(bytes) => bytes,
@@ -236,16 +271,42 @@ impl Directory {
     /// # Panics
     /// If the change touches what a directory is minted with: cluster name, member name or node id.
     pub fn update(&self, change: impl FnOnce(&mut Identity)) -> Result<(), Error> {
-        let mut held = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = self.file();
+        let (held, extent) = (self.identity(), file.extent);
         let mut changed = held.clone();
         change(&mut changed);
         assert!(
             changed.node_id == held.node_id && changed.cluster == held.cluster && changed.member == held.member,
             "a directory keeps the identity that it was minted with"
         );
-        write(self.disk.as_ref(), &self.path, &changed)?;
-        *held = changed;
+        let written = file.write(self.disk.as_ref(), &changed, extent);
+        written.map_err(|source| Error::Write { path: file.path.clone(), source })?;
+        *self.identity.lock().unwrap_or_else(PoisonError::into_inner) = changed;
         Ok(())
+    }
+
+    fn file(&self) -> MutexGuard<'_, IdentityFile> {
+        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The recorded extent of the log; `None` before the first segment, and after a program that records none.
+    pub(crate) fn extent(&self) -> Option<Extent> {
+        self.file().extent
+    }
+
+    /// Records the extent of the log durably. Blocks.
+    pub(crate) fn record_extent(&self, extent: Extent) -> io::Result<()> {
+        let mut file = self.file();
+        if file.extent == Some(extent) {
+            return Ok(());
+        }
+        file.write(self.disk.as_ref(), &self.identity(), Some(extent))
+    }
+
+    /// Whether the identity knows of a cluster or a peer. A member learns of those only after it has opened its log.
+    pub(crate) fn has_met_cluster(&self) -> bool {
+        let Identity { formed, cluster_id, peers, .. } = self.identity();
+        formed || cluster_id.is_some() || !peers.is_empty()
     }
 
     /// What the process before this one has left for it; `None`: nothing.
@@ -335,9 +396,4 @@ fn remove_half_made(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
         }
     }
     Ok(())
-}
-
-fn write(disk: &dyn Disk, path: &Path, identity: &Identity) -> Result<(), Error> {
-    let file = path.join("identity");
-    slots::write(disk, &file, identity).map_err(|source| Error::Write { path: file, source })
 }

@@ -30,8 +30,10 @@
 //! | something, nothing valid behind it, no next segment | that, or a torn write, which was never acknowledged | zeroed |
 //! | something, and a valid batch behind it | flushed bytes have changed | [`Error::Damaged`] |
 //! | a batch or a next segment with another number | flushed bytes have changed or are missing | [`Error::Damaged`] |
+//! | fewer segments than the identity records (`extent`) | files were removed | [`Error::Incomplete`] |
 //!
-//! What is valid is flushed again before anything is served: it may have come from the memory of the system.
+//! What is valid in the newest segment is written and flushed again before anything is served. It may be in the page cache
+//! only, and a flush alone would not do: Linux reports a failed flush once and marks its pages clean.
 //!
 //! # Space
 //! A segment goes when no partition needs it: every later record of a partition makes some earlier one needless, and
@@ -61,6 +63,7 @@ use tokio::sync::oneshot;
 
 mod copy;
 mod error;
+mod extent;
 mod format;
 mod recover;
 mod segment;
@@ -70,9 +73,10 @@ mod state;
 mod writer;
 
 pub use error::Error;
+pub use extent::CheckPartitions;
 pub use space::Demand;
 
-use crate::limits;
+use crate::{Directory, limits};
 use format::Change;
 use shared::Shared;
 
@@ -163,16 +167,29 @@ impl Log {
     ///
     /// The caller holds the directory's lock ([`crate::Directory`]): two logs on one folder destroy each other.
     pub fn open(env: &Env, dir: &Path, options: Options) -> Result<Log, Error> {
-        let shared = writer::start(env, dir, options)?;
+        let recovered = recover::scan(env.disk.as_ref(), &dir.join("wal"))?;
+        let shared = writer::start(env, dir, options, recovered, None)?;
+        Ok(Log { handle: Arc::new(Handle { shared }) })
+    }
+
+    /// As [`Log::open`], for the log of a member: its identity records which segments it has, and a log that lacks some is
+    /// refused with [`Error::Incomplete`]. Where the identity has no such record, `check` judges the partitions.
+    pub fn open_in(
+        env: &Env,
+        directory: &Arc<Directory>,
+        options: Options,
+        check: CheckPartitions<'_>,
+    ) -> Result<Log, Error> {
+        let recovered = recover::scan(env.disk.as_ref(), &directory.path().join("wal"))?;
+        extent::check(directory, &recovered, check)?;
+        let shared = writer::start(env, directory.path(), options, recovered, Some(directory.clone()))?;
         Ok(Log { handle: Arc::new(Handle { shared }) })
     }
 
     /// Reads a log without changing it; for the directories of dead members. Fails as [`Log::open`] does, and leaves a
     /// torn tail where it is.
     pub fn inspect(env: &Env, dir: &Path) -> Result<Vec<Inspected>, Error> {
-        let recovered = recover::scan(env.disk.as_ref(), &dir.join("wal"))?;
-        let partitions = recovered.into_partitions().into_iter();
-        Ok(partitions.map(|(key, found)| Inspected { partition: key.to_string(), state: found.state() }).collect())
+        Ok(recover::scan(env.disk.as_ref(), &dir.join("wal"))?.inspect())
     }
 
     /// A partition's log; an empty one if the name is new. Nothing is written for it until something is saved in it.

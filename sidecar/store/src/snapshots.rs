@@ -57,6 +57,8 @@ impl Snapshots {
                 env.disk.remove(&path)?;
             }
         }
+        // The process before may have ended between renaming a snapshot and making that durable.
+        env.disk.sync_dir(&folder)?;
         Ok(Snapshots { disk: env.disk.clone(), spawn: env.spawn.clone(), folder })
     }
 

@@ -75,8 +75,13 @@ impl Inode {
         self.seen.clone_from(&self.durable);
     }
 
-    /// Each unsynced write is kept, lost, or kept in some of its sectors.
     pub(super) fn crash_torn(&mut self, chance: &dyn Random) {
+        self.sync_torn(chance);
+        self.crash();
+    }
+
+    /// Each unsynced write is kept, lost, or kept in some of its sectors.
+    pub(super) fn sync_torn(&mut self, chance: &dyn Random) {
         for write in std::mem::take(&mut self.unsynced) {
             match (below(chance, 3), &write) {
                 (0, _) => {}
@@ -90,7 +95,6 @@ impl Inode {
                 }
             }
         }
-        self.seen.clone_from(&self.durable);
     }
 
     pub(super) fn corrupt(&mut self, offset: u64) -> io::Result<()> {

@@ -1,20 +1,20 @@
 //! The identity's file: two slots of one size, both with the newest identity unless a crash came between them.
 //!
 //! ```text
-//! slot: frame (sealed) of: number of the writing u64 | identity ‖ zeros      slot: the same
+//! slot: frame (sealed) of: number of the writing u64 | identity | extent of the log, if any ‖ zeros      slot: the same
 //! ```
 //!
 //! An update overwrites the slots one after the other and syncs each, the worse one first: one that does not open, or
 //! whose number is lower. So one whole slot is there at any moment, and the blocks of the file stay what they are: on a
 //! full volume an update needs no room. Only an identity that outgrows its slot, or one of version 1, is replaced as a
-//! file.
+//! file. A program that knows no extent ignores the bytes after the identity, and drops them when it starts.
 
 use std::io;
 use std::path::Path;
 
 use coterie_env::{Disk, disk};
 
-use super::{Damage, Identity, VERSION};
+use super::{Damage, Extent, Identity, VERSION};
 use crate::sealed;
 
 const MAGIC: [u8; 8] = *b"coterie\x01";
@@ -24,25 +24,38 @@ const SLOT_BYTES_MIN: usize = 16 << 10;
 /// What a slot holds.
 struct Slot {
     number: u64,
-    identity: Identity,
+    content: (Identity, Option<Extent>),
 }
 
 /// The identity in a file of either version.
-pub(super) fn read(bytes: &[u8]) -> Result<Identity, Damage> {
+pub(super) fn read(bytes: &[u8]) -> Result<(Identity, Option<Extent>), Damage> {
     if is_single(bytes) {
         let (_version, body) = sealed::open(MAGIC, 1, bytes)?;
         return checked(body);
     }
     let [first, second] = open(bytes)?;
     match (first, second) {
-        (Ok(first), Ok(second)) => Ok(if first.number >= second.number { first } else { second }.identity),
-        (Ok(slot), Err(_)) | (Err(_), Ok(slot)) => Ok(slot.identity),
+        (Ok(first), Ok(second)) => Ok(if first.number >= second.number { first } else { second }.content),
+        (Ok(slot), Err(_)) | (Err(_), Ok(slot)) => Ok(slot.content),
         (Err(damage), Err(_)) => Err(damage),
     }
 }
 
+/// Writes the file again as it is. After a failed flush a slot may be whole in the page cache and torn on the disk, and an
+/// update must not rely on it while it overwrites the other one.
+pub(super) fn rewrite(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    let bytes = match disk.read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        read => read?,
+    };
+    let file = disk.open(path)?;
+    file.write_at(0, &bytes)?;
+    file.sync_data()?;
+    path.parent().map_or(Ok(()), |folder| disk.sync_dir(folder))
+}
+
 /// Makes an identity durable. On an error the file holds the old one or the new one.
-pub(super) fn write(disk: &dyn Disk, path: &Path, identity: &Identity) -> io::Result<()> {
+pub(super) fn write(disk: &dyn Disk, path: &Path, identity: &Identity, extent: Option<Extent>) -> io::Result<()> {
     let bytes = match disk.read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         read => read?,
@@ -53,7 +66,7 @@ pub(super) fn write(disk: &dyn Disk, path: &Path, identity: &Identity) -> io::Re
     let next = first.max(second).and_then(|newest| newest.checked_add(1));
     let number = next.unwrap_or(1);
     let mut body = number.to_le_bytes().to_vec();
-    body.extend(postcard::to_allocvec(identity).expect("an identity has no type that postcard refuses"));
+    body.extend(postcard::to_allocvec(&(identity, extent)).expect("an identity has no type that postcard refuses"));
     let mut sealed = sealed::seal(MAGIC, VERSION, &body);
     let slot_bytes = bytes.len() / 2;
     if next.is_none() || sealed.len() > slot_bytes {
@@ -89,14 +102,15 @@ fn slot(bytes: &[u8]) -> Result<Slot, Damage> {
     let Some((number, identity)) = body.split_first_chunk::<8>() else {
         return Err(Damage::Slots(body.len() as u64));
     };
-    Ok(Slot { number: u64::from_le_bytes(*number), identity: checked(identity)? })
+    Ok(Slot { number: u64::from_le_bytes(*number), content: checked(identity)? })
 }
 
-fn checked(body: &[u8]) -> Result<Identity, Damage> {
-    let identity: Identity = postcard::from_bytes(body).map_err(Damage::Content)?;
+fn checked(body: &[u8]) -> Result<(Identity, Option<Extent>), Damage> {
+    let (identity, rest) = postcard::take_from_bytes::<Identity>(body).map_err(Damage::Content)?;
+    let extent = if rest.is_empty() { None } else { postcard::from_bytes(rest).map_err(Damage::Content)? };
     match identity.node_id {
         0 => Err(Damage::NoNode),
-        _ => Ok(identity),
+        _ => Ok((identity, extent)),
     }
 }
 
@@ -122,6 +136,14 @@ mod tests {
             formed: true,
             peers: (0..peers).map(|number| (format!("member-{number:032}"), peer)).collect(),
         }
+    }
+
+    fn read(bytes: &[u8]) -> Result<Identity, Damage> {
+        super::read(bytes).map(|(identity, _)| identity)
+    }
+
+    fn write(disk: &dyn Disk, path: &Path, identity: &Identity) -> io::Result<()> {
+        super::write(disk, path, identity, None)
     }
 
     fn file() -> PathBuf {

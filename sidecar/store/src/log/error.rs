@@ -40,6 +40,17 @@ pub enum Error {
         /// What was found there.
         what: String,
     },
+    /// Files were removed while the identity was kept. The member would vote without data that it has acknowledged.
+    #[error(
+        "the data directory {path} has kept its identity and lost data: {what}; put the removed files back, or empty the \
+         whole directory: the member then comes back as a new one and is replaced"
+    )]
+    Incomplete {
+        /// The data directory.
+        path: PathBuf,
+        /// What is missing.
+        what: String,
+    },
     /// The folder, the torn tail or the first segment could not be written.
     #[error("prepare the log in {path}")]
     Prepare {

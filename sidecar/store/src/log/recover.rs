@@ -13,6 +13,8 @@ use super::error::Error;
 use super::format::{self, BATCH_HEADER_BYTES, Change, HeaderError, Record, SECTOR_BYTES, SegmentHeader};
 use super::segment::{self, Location, Segment};
 use super::state::{Kept, Partition};
+use super::{Inspected, LogState};
+use crate::directory::Extent;
 use crate::limits::INDEX_MAX;
 
 /// A log as its files say it is.
@@ -26,6 +28,8 @@ pub(super) struct Recovered {
     /// on.
     pub(super) tail: u64,
     pub(super) torn: Option<Range<u64>>,
+    /// The last segment up to `tail`, as it was checked. A second read could find that the page cache has dropped it.
+    pub(super) valid: Vec<u8>,
     /// The number of the next batch.
     pub(super) next_batch: u64,
 }
@@ -67,6 +71,8 @@ pub(super) fn scan(disk: &dyn Disk, folder: &Path) -> Result<Recovered, Error> {
         if is_newest {
             recovered.tail = end.offset as u64;
             recovered.torn = end.garbage.map(|range| range.start as u64..range.end as u64);
+            recovered.valid = bytes;
+            recovered.valid.truncate(end.offset);
         }
         recovered.segments.insert(seq, Arc::new(Segment { seq, salt: header.salt, len, path, file }));
     }
@@ -119,6 +125,25 @@ fn check_header(path: &Path, seq: u32, bytes: &[u8]) -> Result<SegmentHeader, Er
 }
 
 impl Recovered {
+    /// The segments that were found; `None` if there is none.
+    pub(super) fn extent(&self) -> Option<Extent> {
+        Some(Extent { first: *self.segments.first_key_value()?.0, last: *self.segments.last_key_value()?.0 })
+    }
+
+    pub(super) fn inspect(&self) -> Vec<Inspected> {
+        let state = |found: &Replayed| LogState {
+            vote: found.vote.value.clone(),
+            committed: found.committed.value.clone(),
+            purged: found.purged.value.clone(),
+            first: found.entries.keys().next().copied(),
+            last: found.entries.keys().next_back().copied(),
+        };
+        self.partitions
+            .iter()
+            .map(|(key, found)| Inspected { partition: key.to_string(), state: state(found) })
+            .collect()
+    }
+
     pub(super) fn into_partitions(self) -> BTreeMap<Arc<str>, Partition> {
         let partitions = self.partitions.into_iter();
         partitions

@@ -10,11 +10,12 @@ use coterie_mutants::{Mutant, Point, is_on, rarely};
 
 use super::error::Error;
 use super::format::{self, BatchWriter, Change, SECTOR_BYTES, SegmentHeader};
-use super::recover::{self, Recovered};
+use super::recover::Recovered;
 use super::segment::{self, Blank, Location, Segment};
 use super::shared::{self, Shared};
 use super::state::{Op, Phase, State};
 use super::{Options, copy};
+use crate::directory::{Directory, Extent};
 use crate::limits;
 
 /// The name of the segment that is being prepared.
@@ -28,6 +29,9 @@ const LARGE: &str = "large.tmp";
 pub(super) struct Writer {
     pub(super) shared: Arc<Shared>,
     random: Arc<dyn Random>,
+    /// Records `extent`, if this is the log of a member.
+    directory: Option<Arc<Directory>>,
+    extent: Extent,
     active: Arc<Segment>,
     /// Where the next batch goes, and its number.
     offset: u64,
@@ -44,7 +48,13 @@ pub(super) struct Writer {
 }
 
 /// Opens the log and starts its writer.
-pub(super) fn start(env: &Env, dir: &Path, options: Options) -> Result<Arc<Shared>, Error> {
+pub(super) fn start(
+    env: &Env,
+    dir: &Path,
+    options: Options,
+    mut recovered: Recovered,
+    directory: Option<Arc<Directory>>,
+) -> Result<Arc<Shared>, Error> {
     let disk = env.disk.clone();
     let folder = dir.join("wal");
     let segment_bytes = options.segment_bytes.max(limits::SEGMENT_BYTES_MIN).next_multiple_of(SECTOR_BYTES as u64);
@@ -52,7 +62,6 @@ pub(super) fn start(env: &Env, dir: &Path, options: Options) -> Result<Arc<Share
 
     disk.create_dir_all(&folder).map_err(prepare)?;
     disk.sync_dir(dir).map_err(prepare)?;
-    let mut recovered = recover::scan(disk.as_ref(), &folder)?;
     repair(disk.as_ref(), &folder, &recovered).map_err(prepare)?;
     if recovered.segments.is_empty() {
         let blank = Blank::begin(disk.as_ref(), &folder, SPARE, segment_bytes).map_err(prepare)?;
@@ -63,6 +72,8 @@ pub(super) fn start(env: &Env, dir: &Path, options: Options) -> Result<Arc<Share
         recovered.segments.insert(first.seq, Arc::new(first));
     }
 
+    let extent = recovered.extent().expect("there is a segment by now");
+    record(directory.as_deref(), extent).map_err(prepare)?;
     let (_, active) = recovered.segments.last_key_value().expect("there is one by now");
     let (active, offset, next_batch) = (active.clone(), recovered.tail, recovered.next_batch);
     let mut state = State::new(options.cache_bytes);
@@ -73,6 +84,8 @@ pub(super) fn start(env: &Env, dir: &Path, options: Options) -> Result<Arc<Share
     let writer = Writer {
         shared: shared.clone(),
         random: env.random.clone(),
+        directory,
+        extent,
         active,
         offset,
         next_batch,
@@ -88,7 +101,11 @@ pub(super) fn start(env: &Env, dir: &Path, options: Options) -> Result<Arc<Share
     Ok(shared)
 }
 
-/// Removes what is prepared, clears what lies behind the end, and flushes what was found: it may be in the system's memory only.
+fn record(directory: Option<&Directory>, extent: Extent) -> io::Result<()> {
+    directory.map_or(Ok(()), |directory| directory.record_extent(extent))
+}
+
+/// Removes what is prepared, clears what lies behind the end, and writes what was found again: it may be in the page cache only.
 fn repair(disk: &dyn Disk, folder: &Path, recovered: &Recovered) -> io::Result<()> {
     for path in disk.list(folder)? {
         if path.extension().is_some_and(|extension| extension == "tmp") {
@@ -101,6 +118,7 @@ fn repair(disk: &dyn Disk, folder: &Path, recovered: &Recovered) -> io::Result<(
         tracing::info!(segment = %newest.path.display(), offset = torn.start, "clear what lies behind the end of the log");
         segment::write_zeros(newest.file.as_ref(), torn.clone())?;
     }
+    newest.file.write_at(0, &recovered.valid)?;
     newest.file.sync_data()
 }
 
@@ -291,6 +309,8 @@ impl Writer {
         let header = SegmentHeader { seq, salt, first_batch: self.next_batch, len: Some(blank.len()) };
         let segment = Arc::new(blank.become_segment(disk.as_ref(), header)?);
         self.shared.lock().segments.insert(seq, segment.clone());
+        self.extent.last = seq;
+        record(self.directory.as_deref(), self.extent)?;
         self.active = segment;
         self.offset = SECTOR_BYTES as u64;
         self.untidy = true;
@@ -339,6 +359,9 @@ impl Writer {
 
     /// Removes a segment that nobody needs, or keeps its file for a later one. Durable when this returns.
     pub(super) fn let_go(&mut self, segment: Arc<Segment>) -> io::Result<()> {
+        // All needless segments leave the extent with one write.
+        self.extent.first = self.extent.first.max(self.needless.back().unwrap_or(&segment).seq + 1);
+        record(self.directory.as_deref(), self.extent)?;
         let (disk, folder) = (self.shared.disk.clone(), &self.shared.folder);
         let path = segment.path.clone();
         let is_wanted = self.recycled.is_none() && segment.len == self.shared.segment_bytes && self.has_ample_room();
@@ -368,6 +391,8 @@ impl Writer {
 impl Drop for Writer {
     /// Also when the task is dropped in the middle: nobody waits for a writer that is not there.
     fn drop(&mut self) {
+        // The directory can be locked again as soon as the log has ended.
+        self.directory = None;
         self.shared.end();
     }
 }

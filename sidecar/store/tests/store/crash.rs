@@ -32,6 +32,8 @@ struct Life {
     /// Changing calls of the next start before the power goes again.
     power_at_start: u64,
     torn: Option<u64>,
+    /// A flush fails after this many, with this seed. Only the process ends then, and the page cache stays.
+    failed_flush: Option<(u64, u64)>,
 }
 
 fn call() -> impl Strategy<Value = Call> {
@@ -56,8 +58,15 @@ fn life() -> impl Strategy<Value = Life> {
     ];
     let steps = proptest::collection::vec(step, 1..120);
     let power = prop_oneof![1 => Just(u64::MAX), 4 => 0_u64..250];
-    (steps, power, prop_oneof![1 => Just(u64::MAX), 1 => 0_u64..6], proptest::option::of(any::<u64>()))
-        .prop_map(|(steps, power, power_at_start, torn)| Life { steps, power, power_at_start, torn })
+    let failed_flush = proptest::option::weighted(0.3, (0_u64..40, any::<u64>()));
+    (steps, power, prop_oneof![1 => Just(u64::MAX), 1 => 0_u64..30], proptest::option::of(any::<u64>()), failed_flush)
+        .prop_map(|(steps, power, power_at_start, torn, failed_flush)| Life {
+            steps,
+            power,
+            power_at_start,
+            torn,
+            failed_flush,
+        })
 }
 
 type Pending = Pin<Box<dyn Future<Output = io::Result<()>>>>;
@@ -168,12 +177,12 @@ impl History {
     }
 }
 
-/// Runs lives on one disk, each ended by a crash, and checks what each leaves.
+/// Runs lives on one disk, each ended by a crash or a failed flush, and checks what each leaves.
 fn check(disk: &MemDisk, lives: &[Life], lie: Lie) -> Result<(), String> {
     let mut history = History::new(Model::default());
     for life in lives {
         disk.power_off_after(life.power_at_start);
-        let started = live(async { open(disk).map(drop) });
+        let started = live(async { open_as_member(disk).map(drop) });
         if started.is_err() {
             // The power went during the start; what it did must not matter.
             crash(disk, life.torn);
@@ -181,16 +190,22 @@ fn check(disk: &MemDisk, lives: &[Life], lie: Lie) -> Result<(), String> {
             disk.power_off_after(u64::MAX);
         }
         history = live(async {
-            let log = open(disk).map_err(|error| error.to_string())?;
+            let log = open_as_member(disk).map_err(|error| error.to_string())?;
             let start = history.locate(&log)?;
             disk.fail_sync_silently(lie);
-            disk.power_off_after(life.power);
+            match life.failed_flush {
+                Some((syncs, seed)) => disk.fail_one_sync_after(syncs, seed),
+                None => disk.power_off_after(life.power),
+            }
             Ok::<_, String>(run(&log, start, &life.steps).await)
         })?;
-        crash(disk, life.torn);
+        match life.failed_flush {
+            Some(_) => disk.fail_one_sync_after(u64::MAX, 0),
+            None => crash(disk, life.torn),
+        }
     }
     live(async {
-        let log = open(disk).map_err(|error| error.to_string())?;
+        let log = open_as_member(disk).map_err(|error| error.to_string())?;
         history.locate(&log).map(drop)
     })
 }
@@ -230,6 +245,23 @@ proptest! {
 }
 
 #[test]
+fn entries_that_a_restart_finds_after_a_failed_flush_survive_a_power_cut() {
+    for seed in 0..20 {
+        let disk = disk();
+        live(async {
+            let log = open_as_member(&disk).unwrap();
+            settle().await;
+            disk.fail_one_sync_after(0, seed);
+            append(&log.partition("a"), 0..40).await.unwrap_err();
+        });
+        let entries = || live(async { indexes(&open_as_member(&disk).unwrap().partition("a")).len() });
+        assert_eq!(entries(), 40, "the page cache has them");
+        disk.crash();
+        assert_eq!(entries(), 40, "seed {seed}");
+    }
+}
+
+#[test]
 fn the_check_notices_when_the_flush_is_missing() {
     let append = Step::Call("a", Call::Append { count: 1, len: 10 });
     let life = |torn| Life {
@@ -237,6 +269,7 @@ fn the_check_notices_when_the_flush_is_missing() {
         power: u64::MAX,
         power_at_start: u64::MAX,
         torn,
+        failed_flush: None,
     };
     check(&disk(), &[life(None), life(None)], Lie::Off).unwrap();
     let error = check(&disk(), &[life(None)], Lie::On).unwrap_err();

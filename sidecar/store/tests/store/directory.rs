@@ -140,3 +140,21 @@ fn what_a_directory_was_minted_with_cannot_be_updated() {
     let directory = open_directory(&MemDisk::new(), 1).unwrap();
     let _ = directory.update(|identity| identity.node_id += 1);
 }
+
+#[test]
+fn an_identity_survives_a_failed_flush_and_a_power_cut_during_the_next_start() {
+    for seed in 0..400 {
+        let disk = MemDisk::new();
+        let directory = open_directory(&disk, 1).unwrap();
+        let node_id = directory.identity().node_id;
+        // The identity spans several sectors, so a slot can tear.
+        let peers = (0..100).map(|run| (format!("peer-{run}"), KnownPeer { node_id, start_counter: 1, run }));
+        disk.fail_one_sync_after(seed % 2, seed);
+        directory.update(|identity| identity.peers.extend(peers)).unwrap_err();
+        drop(directory);
+        disk.power_off_after(seed / 2 % 10);
+        drop(open_directory(&disk, 2));
+        disk.crash_torn(seed);
+        assert_eq!(open_directory(&disk, 3).unwrap().identity().node_id, node_id, "seed {seed}");
+    }
+}

@@ -10,6 +10,7 @@ mod directory;
 mod model;
 mod real_disk;
 mod recovery;
+mod removed;
 mod snapshots;
 mod space;
 mod support;

@@ -10,7 +10,7 @@ use coterie_env::mem::{MemDisk, SeededRandom};
 use coterie_env::spawn::BoxFuture;
 use coterie_env::{Disk, Env, Spawn};
 use coterie_store::log::{Error, Options};
-use coterie_store::{Log, PartitionLog};
+use coterie_store::{Directory, Log, PartitionLog};
 use tokio::sync::oneshot;
 
 pub const DIR: &str = "/data";
@@ -53,6 +53,13 @@ pub fn disk() -> MemDisk {
 
 pub fn open(disk: &MemDisk) -> Result<Log, Error> {
     Log::open(&env(disk, 1), Path::new(DIR), small())
+}
+
+/// Opens the log as a member does: together with the identity.
+pub fn open_as_member(disk: &MemDisk) -> Result<Log, Box<dyn std::error::Error>> {
+    let env = env(disk, 1);
+    let directory = Arc::new(Directory::open(&env, Path::new(DIR), "default", "member-1")?);
+    Ok(Log::open_in(&env, &directory, small(), &|_| Ok(()))?)
 }
 
 pub fn bytes(content: impl AsRef<[u8]>) -> Bytes {

@@ -1,0 +1,38 @@
+//! Notices removed files by what Raft's state on a volume lacks.
+
+use std::io;
+
+use coterie_core::PartitionId;
+use coterie_replication::storage_key;
+use coterie_store::directory::Identity;
+use coterie_store::log::Inspected;
+use coterie_store::{Log, Snapshots};
+
+/// Checks that no partition lacks the beginning of its log. A Raft log begins at index 0, or right after what was purged.
+pub(super) fn check_partitions(identity: &Identity, partitions: &[Inspected]) -> Result<(), String> {
+    for Inspected { partition, state } in partitions {
+        let expected = state.purged.as_ref().map_or(0, |(index, _)| index.saturating_add(1));
+        if let Some(first) = state.first.filter(|first| *first > expected) {
+            return Err(format!("partition {partition} lacks the entries {expected} to {}", first - 1));
+        }
+        if state.committed.is_some() && state.vote.is_none() {
+            return Err(format!("partition {partition} lacks its vote"));
+        }
+    }
+    // A member that the management group has left keeps its vote.
+    let system = storage_key(&PartitionId::system(), 0);
+    if identity.formed && !partitions.iter().any(|found| found.partition == system) {
+        return Err("the log of the management group is gone".to_owned());
+    }
+    Ok(())
+}
+
+/// A partition that has purged entries and has no snapshot. Entries are purged only after their snapshot is durable.
+pub(super) fn without_snapshot(log: &Log, snapshots: &Snapshots) -> io::Result<Option<String>> {
+    for key in log.partitions() {
+        if log.partition(&key).state().purged.is_some() && !snapshots.has(&key)? {
+            return Ok(Some(key));
+        }
+    }
+    Ok(None)
+}
