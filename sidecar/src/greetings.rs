@@ -238,6 +238,7 @@ impl Greetings {
             newest_wire_version: newest,
             known: known(&identity),
             from: Some(self.describe(&identity)),
+            relayed: false,
         }
     }
 
@@ -279,12 +280,11 @@ impl Greetings {
 
     /// Greets one member and weighs what it answers.
     pub async fn greet(&self, peers: Peers, member: MemberName) {
-        let Ok(mut client) = peers.client(&member) else { return };
         let limit = Duration::from_millis(limits::GREETING_TIMEOUT_MS);
         let hello = self.hello();
         let was_blank = hello.from.as_ref().is_some_and(admission::is_blank);
-        let response = match tokio::time::timeout(limit, client.hello(hello)).await {
-            Ok(Ok(response)) => response.into_inner(),
+        let response = match tokio::time::timeout(limit, peers.hello(&member, hello)).await {
+            Ok(Ok(response)) => response,
             Ok(Err(status)) => {
                 tracing::debug!(%member, %status, "a greeting failed");
                 return;
@@ -294,7 +294,7 @@ impl Greetings {
         let peer::HelloResponse { from, known, refused, wire_version, newest_wire_version } = response;
         // One that says nothing is of the version before, and knows this member's oldest: else it refuses.
         let wire_version = if wire_version == 0 { self.0.own.versions.wire.oldest } else { wire_version };
-        let hello = peer::HelloRequest { wire_version, newest_wire_version, from, known };
+        let hello = peer::HelloRequest { wire_version, newest_wire_version, from, known, relayed: false };
         if hello.from.as_ref().is_some_and(|from| from.member != member.0) {
             tracing::warn!(%member, "another member answers at this member's address");
             peers.look_again(&member);

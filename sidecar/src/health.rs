@@ -60,6 +60,7 @@ async fn metrics(State(shared): State<Shared>) -> Response {
         status: &status,
         queues: &queues,
         requests: shared.counters.all(),
+        relayed_peers: shared.node.peers().relayed().len(),
         sessions: shared.node.sessions().count(),
         memberships: shared.node.presences().counts(),
         certificate_expires_s: shared.node.certificate_expires_s(),
@@ -82,6 +83,7 @@ struct Measured<'a> {
     status: &'a StatusResponse,
     queues: &'a [(PartitionGroupName, QueueId, QueueStatus)],
     requests: Vec<(&'static str, &'static str, u64)>,
+    relayed_peers: usize,
     sessions: usize,
     memberships: [(Presence, usize); 3],
     certificate_expires_s: Option<u64>,
@@ -89,7 +91,7 @@ struct Measured<'a> {
 
 /// The Prometheus text format, version 0.0.4.
 fn exposition(measured: &Measured<'_>) -> String {
-    let Measured { status, queues, requests, sessions, memberships, certificate_expires_s } = measured;
+    let Measured { status, queues, requests, relayed_peers, sessions, memberships, certificate_expires_s } = measured;
     let mut text = Text::default();
     text.family("coterie_state", "gauge", "What the sidecar is doing: 1 for the present state.");
     for label in state::State::LABELS {
@@ -112,6 +114,8 @@ fn exposition(measured: &Measured<'_>) -> String {
     for (op, code, count) in requests {
         text.sample("coterie_requests_total", &[("op", op), ("code", code)], *count);
     }
+    text.family("coterie_peers_relayed", "gauge", "Peers that this sidecar reaches only through another member.");
+    text.sample("coterie_peers_relayed", &[], count(*relayed_peers));
     text.family("coterie_sessions", "gauge", "Sessions that this sidecar holds, one per partition that it uses.");
     text.sample("coterie_sessions", &[], count(*sessions));
     text.family("coterie_memberships", "gauge", "Memberships that this sidecar holds, by presence.");
@@ -229,6 +233,7 @@ mod tests {
             status: &status,
             queues: &[("data".into(), QueueId { group: "g".into(), queue: "mail".into() }, queue)],
             requests: vec![("join", "ok", 3)],
+            relayed_peers: 1,
             sessions: 2,
             memberships: [(Presence::Stream, 5), (Presence::Lease, 0), (Presence::Probe, 1)],
             certificate_expires_s: Some(1_800_000_000),

@@ -20,6 +20,23 @@ pub const SNAPSHOT_QUEUE_MAX: usize = 1;
 pub const PEER_CONNECT_MS_MAX: u64 = 1_000;
 /// A peer that answers no HTTP/2 ping for this long twice over is dialled anew: its address may have changed.
 pub const PEER_KEEP_ALIVE_MS: u64 = 2_000;
+/// A route on which nothing has arrived for this long is pinged. Longer than the pause between greetings.
+pub const ROUTE_IDLE_MS: u64 = GREETING_MS + 100;
+/// How long that ping may bring nothing before other routes are tried. With the above, far less than the third of a default
+/// session's time-out that lies between two keep-alives.
+pub const ROUTE_PING_MS: u64 = 200;
+/// Members that are asked at once to relay: a peer that is down costs this many pings in each search.
+pub const RELAYS_ASKED_MAX: usize = 4;
+/// Direct pings in a row that a relayed peer must answer before the relay is left.
+pub const DIRECT_PINGS: usize = 3;
+/// Tunnels that one member carries: each takes two sockets and their buffers.
+pub const TUNNELS_MAX: usize = 1_024;
+/// Bytes that a tunnel reads at once: about two records of TLS.
+pub const TUNNEL_CHUNK_BYTES: usize = 32 * 1024;
+/// A tunnel that moves nothing for this long ends: the connection in it has missed its HTTP/2 pings by then.
+pub const TUNNEL_STALL_MS: u64 = 5 * PEER_KEEP_ALIVE_MS;
+/// Senders of messages whose newest route is remembered; then all are forgotten, since most of them have ended.
+pub const SENDERS_KEPT: usize = 2_048;
 /// How long a sidecar that was never given a certificate waits for one before its process ends and says why. Kubernetes would start it
 /// anew after 120 s.
 pub const CERTIFICATE_WAIT_MS: u64 = 90_000;

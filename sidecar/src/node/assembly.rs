@@ -63,10 +63,10 @@ pub(super) fn assemble(assembly: Assembly) -> Inner {
         partitions: partitions.clone(),
     };
     let plaintext = config.security == Security::PlaintextAnywhere;
-    let peers = Peers::new(&env, tls, plaintext, sender);
+    let stopping = CancellationToken::new();
+    let peers = Peers::new(&env, tls, plaintext, sender, &stopping);
     let greetings = Greetings::new(&env, own, identities.clone());
     let (directory, keepers) = (Directory::default(), Keepers::default());
-    let stopping = CancellationToken::new();
     let router = Router::new(
         &env,
         config.local.name.clone(),

@@ -10,19 +10,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection};
 use coterie_env::Env;
+use coterie_env::spawn::BoxFuture;
 use coterie_proto::peer;
 use coterie_proto::peer::frame::Body;
 use coterie_proto::peer::peer_client::PeerClient;
 use coterie_replication::transport::{self, Target, Transport};
 use futures_util::Stream;
 use hyper_util::rt::TokioIo;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Status, Streaming};
 
 use super::link::{CallError, Lane, Link};
+use super::order::MessageOrder;
+use super::route::{Destination, Monitor, Route};
 use super::tls::{self, Tls};
+use super::{failover, tunnel};
 use crate::limits;
 use crate::versions::Wire;
 
@@ -41,7 +46,7 @@ impl Sender {
     /// How a link begins.
     pub(super) fn opening(self) -> peer::Opening {
         let Self { node, run, wire: Wire { oldest, newest } } = self;
-        peer::Opening { version: oldest, newest, from_node: node, from_run: run, side: 0 }
+        peer::Opening { version: oldest, newest, from_node: node, from_run: run, side: 0, route: 0 }
     }
 }
 
@@ -75,25 +80,43 @@ struct Inner {
     known: Mutex<BTreeMap<MemberName, Known>>,
     /// Ways that sidecars have opened, the newest last: a process that is replaced may be there for a while.
     reaching: Mutex<BTreeMap<MemberName, Vec<Link>>>,
+    /// How many routes were opened.
+    routes: AtomicU64,
+    order: MessageOrder,
+    /// Room for the tunnels that this member carries.
+    tunnels: Arc<Semaphore>,
+    stopping: CancellationToken,
 }
 
 struct Known {
-    address: String,
     /// From where it has greeted last.
     seen: Option<IpAddr>,
-    channel: Channel,
-    link: Link,
+    /// It has answered a greeting at its address, under its name.
+    is_verified: bool,
+    route: Arc<Route>,
+}
+
+impl Known {
+    fn answers_directly(&self) -> bool {
+        self.is_verified && self.route.is_direct() && self.route.is_alive()
+    }
 }
 
 impl Drop for Known {
     fn drop(&mut self) {
-        self.link.close();
+        self.route.close();
     }
 }
 
 impl Peers {
     /// Without `tls`, connections go to loopback addresses only, unless `plaintext`.
-    pub fn new(env: &Env, tls: Option<Arc<Tls>>, plaintext: bool, sender: Sender) -> Self {
+    pub fn new(
+        env: &Env,
+        tls: Option<Arc<Tls>>,
+        plaintext: bool,
+        sender: Sender,
+        stopping: &CancellationToken,
+    ) -> Self {
         Self(Arc::new(Inner {
             env: env.clone(),
             tls,
@@ -102,6 +125,10 @@ impl Peers {
             side: Side::default(),
             known: Mutex::default(),
             reaching: Mutex::default(),
+            routes: AtomicU64::default(),
+            order: MessageOrder::default(),
+            tunnels: Arc::new(Semaphore::new(limits::TUNNELS_MAX)),
+            stopping: stopping.clone(),
         }))
     }
 
@@ -122,22 +149,98 @@ impl Peers {
 
     /// Learns or changes where a member can be dialled. An empty address means that it cannot.
     pub fn set_address(&self, member: &MemberName, address: &str) {
-        let mut known = self.0.known.lock().expect("no panic while the lock is held");
+        let mut known = self.known();
         if address.is_empty() {
             known.remove(member);
-        } else if known.get(member).is_none_or(|known| known.address != address) {
-            let channel = self.channel(member, address);
-            let link = Link::new(self.0.side.clone());
-            let linked = link.clone().run(service(channel.clone()), self.0.sender.opening());
-            self.0.env.spawn.spawn("link", Box::pin(linked));
-            known.insert(member.clone(), Known { address: address.to_owned(), seen: None, channel, link });
+        } else if known.get(member).is_none_or(|known| known.route.destination.address != address) {
+            let route =
+                self.open_route(Destination { member: member.clone(), address: address.to_owned(), relay: None });
+            self.spawn_until_stop("failover", Box::pin(failover::run(self.0.env.clone(), self.clone(), route.clone())));
+            known.insert(member.clone(), Known { seen: None, is_verified: false, route });
         }
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeMap<MemberName, Known>> {
+        self.0.known.lock().expect("no panic while the lock is held")
+    }
+
+    pub(super) fn spawn_until_stop(&self, name: &'static str, task: BoxFuture) {
+        let stopping = self.0.stopping.clone();
+        self.0.env.spawn.spawn(name, Box::pin(async move { stopping.run_until_cancelled(task).await.unwrap_or(()) }));
+    }
+
+    pub(super) fn order(&self) -> &MessageOrder {
+        &self.0.order
+    }
+
+    fn route(&self, member: &MemberName) -> Option<Arc<Route>> {
+        self.known().get(member).map(|known| known.route.clone())
+    }
+
+    /// A route that connects when it is first used.
+    pub(super) fn open_route(&self, destination: Destination) -> Arc<Route> {
+        let (monitor, link) = (Monitor::default(), Link::new(self.0.side.clone()));
+        let client = service(self.channel(destination.clone(), monitor.clone()));
+        let opening = peer::Opening { route: self.0.routes.fetch_add(1, Ordering::Relaxed), ..self.0.sender.opening() };
+        self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening)));
+        Arc::new(Route { destination, client, link, monitor })
+    }
+
+    /// Sends all later calls over `next`. False if `former` is not the peer's route, because its address has changed.
+    pub(super) fn replace_route(&self, former: &Arc<Route>, next: &Arc<Route>) -> bool {
+        let mut known = self.known();
+        let peer = known.get_mut(&former.destination.member).filter(|known| Arc::ptr_eq(&known.route, former));
+        peer.map(|peer| peer.route = next.clone()).is_some()
+    }
+
+    /// The routes to the members that could serve as relays.
+    pub(super) fn live_direct_routes(&self) -> Vec<Arc<Route>> {
+        self.known().values().filter(|known| known.answers_directly()).map(|known| known.route.clone()).collect()
+    }
+
+    /// The peers that this process reaches through a relay.
+    pub fn relayed(&self) -> Vec<MemberName> {
+        let is_relayed = |route: &Route| !route.is_direct() && route.is_alive();
+        self.known().iter().filter(|(_, known)| is_relayed(&known.route)).map(|(member, _)| member.clone()).collect()
+    }
+
+    /// The address of `target`, if this member relays to it.
+    pub(super) fn relay_address(&self, target: &MemberName) -> Option<String> {
+        let known = self.known();
+        known.get(target).filter(|known| known.answers_directly()).map(|known| known.route.destination.address.clone())
+    }
+
+    /// Dials `target` for another sidecar. The permit counts the tunnel.
+    pub(super) async fn dial_for_tunnel(
+        &self,
+        target: &MemberName,
+    ) -> Result<(Box<dyn coterie_env::Stream>, OwnedSemaphorePermit), Status> {
+        let refusal = |why: &str| Status::unavailable(format!("no tunnel to `{target}`: {why}; ask another member"));
+        let address = self.relay_address(target).ok_or_else(|| refusal("it is not a member that answers here"))?;
+        let permit = self.0.tunnels.clone().try_acquire_owned().map_err(|_| refusal("too many tunnels are open"))?;
+        Ok((self.reach(target, &address).await.map_err(|error| refusal(&error.to_string()))?, permit))
+    }
+
+    /// Greets a member.
+    pub(crate) async fn hello(
+        &self,
+        member: &MemberName,
+        hello: peer::HelloRequest,
+    ) -> Result<peer::HelloResponse, Status> {
+        let route = self.route(member).ok_or_else(|| Status::unavailable(no_address(member)))?;
+        let hello = peer::HelloRequest { relayed: !route.is_direct(), ..hello };
+        let response = route.client.clone().hello(hello).await?.into_inner();
+        if let Some(known) = self.known().get_mut(member).filter(|known| Arc::ptr_eq(&known.route, &route)) {
+            known.is_verified = response.from.as_ref().is_some_and(|from| from.member == member.0);
+        }
+        Ok(response)
     }
 
     /// Somebody else is where a member was seen last: it is looked for by its name again.
     pub(crate) fn look_again(&self, member: &MemberName) {
-        let mut known = self.0.known.lock().expect("no panic while the lock is held");
-        let mistaken = known.get(member).filter(|known| known.seen.is_some()).map(|known| known.address.clone());
+        let mut known = self.known();
+        let mistaken =
+            known.get(member).filter(|known| known.seen.is_some()).map(|known| known.route.destination.address.clone());
         if let Some(address) = mistaken {
             known.remove(member);
             drop(known);
@@ -147,23 +250,20 @@ impl Peers {
 
     /// Whom this process dials.
     pub fn members(&self) -> Vec<MemberName> {
-        self.0.known.lock().expect("no panic while the lock is held").keys().cloned().collect()
+        self.known().keys().cloned().collect()
     }
 
     /// A client for one peer.
     pub fn client(&self, member: &MemberName) -> Result<PeerClient<Channel>, Rejection> {
-        let known = self.0.known.lock().expect("no panic while the lock is held");
+        let known = self.known();
         match known.get(member) {
-            Some(known) => Ok(service(known.channel.clone())),
+            Some(known) => Ok(known.route.client.clone()),
             None => Err(Rejection::new(ErrorCode::NoQuorum, no_address(member))),
         }
     }
 
     fn link(&self, member: &MemberName) -> Result<Link, CallError> {
-        let dialled = {
-            let known = self.0.known.lock().expect("no panic while the lock is held");
-            known.get(member).map(|known| known.link.clone())
-        };
+        let dialled = self.known().get(member).map(|known| known.route.link.clone());
         let link = dialled.or_else(|| self.reaching().get(member)?.last().cloned());
         link.ok_or_else(|| CallError::NeverSent(no_address(member)))
     }
@@ -174,10 +274,10 @@ impl Peers {
 
     /// Whom this process dials: those first to whom there is a connection now, of those `preferred`, then from number `first` on.
     pub fn members_by_connection(&self, preferred: Option<&MemberName>, first: usize) -> Vec<MemberName> {
-        let known = self.0.known.lock().expect("no panic while the lock is held");
+        let known = self.known();
         let mut members: Vec<_> = known.iter().collect();
         members.rotate_left(first % known.len().max(1));
-        members.sort_by_key(|(member, known)| (!known.link.is_connected(), Some(*member) != preferred));
+        members.sort_by_key(|(member, known)| (!known.route.link.is_connected(), Some(*member) != preferred));
         members.into_iter().map(|(member, _)| member.clone()).collect()
     }
 
@@ -216,9 +316,8 @@ impl Peers {
         self.link(member)?.call(request, timeout).await
     }
 
-    fn channel(&self, member: &MemberName, address: &str) -> Channel {
+    fn channel(&self, to: Destination, monitor: Monitor) -> Channel {
         let peers = self.clone();
-        let (member, address) = (member.clone(), address.to_owned());
         Endpoint::from_static("http://peer.coterie.internal")
             .connect_timeout(Duration::from_millis(limits::PEER_CONNECT_MS_MAX))
             .http2_keep_alive_interval(Duration::from_millis(limits::PEER_KEEP_ALIVE_MS))
@@ -227,14 +326,14 @@ impl Peers {
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20)
             .connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-                let (peers, member, address) = (peers.clone(), member.clone(), address.clone());
-                async move { peers.connect(&member, &address).await.map(TokioIo::new) }
+                let (peers, to, monitor) = (peers.clone(), to.clone(), monitor.clone());
+                async move { monitor.clone().attach(Box::pin(peers.connect(&to, &monitor))).await.map(TokioIo::new) }
             }))
     }
 
     /// Notes from where a member has greeted.
     pub(super) fn see(&self, member: &MemberName, from: IpAddr) {
-        let mut known = self.0.known.lock().expect("no panic while the lock is held");
+        let mut known = self.known();
         if let Some(known) = known.get_mut(member).filter(|_| !from.is_loopback()) {
             known.seen = Some(from);
         }
@@ -244,7 +343,7 @@ impl Peers {
     /// again whatever becomes of the names. Who answers shows its certificate.
     async fn reach(&self, member: &MemberName, address: &str) -> io::Result<Box<dyn coterie_env::Stream>> {
         let mut by_name = self.0.env.network.connect(address);
-        let known = self.0.known.lock().expect("no panic while the lock is held").get(member).and_then(|it| it.seen);
+        let known = self.known().get(member).and_then(|it| it.seen);
         let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         let Some(seen) = known.zip(port).map(|seen| SocketAddr::from(seen).to_string()) else {
             return by_name.await;
@@ -261,7 +360,17 @@ impl Peers {
         }
     }
 
-    async fn connect(&self, member: &MemberName, address: &str) -> io::Result<Box<dyn coterie_env::Stream>> {
+    /// The connection below TLS.
+    async fn dial(&self, to: &Destination, monitor: &Monitor) -> io::Result<Box<dyn coterie_env::Stream>> {
+        let Some(relay) = &to.relay else { return self.reach(&to.member, &to.address).await };
+        let relay = self.route(relay).ok_or_else(|| io::Error::other(no_address(relay)))?.destination.clone();
+        // On a connection of its own, a stalled tunnel holds up nothing else that goes to the relay.
+        let channel = self.channel(Destination { relay: None, ..relay }, monitor.secondary());
+        tunnel::open(&self.0.env, service(channel), &to.member).await
+    }
+
+    async fn connect(&self, to: &Destination, monitor: &Monitor) -> io::Result<Box<dyn coterie_env::Stream>> {
+        let address = &to.address;
         let Some(tls) = &self.0.tls else {
             if !self.0.plaintext
                 && !address.parse::<coterie_core::config::Address>().is_ok_and(|address| address.is_loopback())
@@ -270,10 +379,10 @@ impl Peers {
                     "{address} is not a loopback address and there are no certificates: set `security`"
                 )));
             }
-            return self.reach(member, address).await;
+            return self.dial(to, monitor).await;
         };
         let material = tls.current()?;
-        let stream = self.reach(member, address).await?;
+        let stream = self.dial(to, monitor).await?;
         let connector = tokio_rustls::TlsConnector::from(material.client);
         Ok(Box::new(connector.connect(tls::server_name(), stream).await?))
     }
@@ -337,11 +446,7 @@ impl Transport for Peers {
         to: &Target,
         partition: &PartitionId,
     ) -> Result<Box<dyn transport::Transfer>, transport::Error> {
-        let address = {
-            let known = self.0.known.lock().expect("no panic while the lock is held");
-            known.get(&to.member).map(|known| known.address.clone())
-        };
-        let address = address.ok_or_else(|| unreachable(&to.member, no_address(&to.member)))?;
+        let route = self.route(&to.member).ok_or_else(|| unreachable(&to.member, no_address(&to.member)))?;
         let (messages, queued) = mpsc::channel(limits::SNAPSHOT_QUEUE_MAX);
         let first = peer::SnapshotMessage {
             opening: Some(peer::Opening { side: self.0.side.now(), ..self.0.sender.opening() }),
@@ -351,7 +456,7 @@ impl Transport for Peers {
         };
         messages.try_send(first).expect("the queue has room for the first message");
         // On a connection of its own, heartbeats do not wait behind it.
-        let mut client = service(self.channel(&to.member, &address));
+        let mut client = service(self.channel(route.destination.clone(), route.monitor.secondary()));
         let opened = client.snapshot(ReceiverStream::new(queued)).await;
         let answers = opened.map_err(|status| unreachable(&to.member, status.message().to_owned()))?.into_inner();
         Ok(Box::new(TransferTo { member: to.member.clone(), messages, answers, _client: client }))

@@ -31,6 +31,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Whether both have shown the same certificate, or none.
+    pub(super) fn has_certificate_of(&self, other: &Self) -> bool {
+        self.certificate == other.certificate
+    }
+
     /// Whether its certificate allows it to be this member.
     pub fn may_be(&self, member: &str) -> bool {
         self.certificate.as_ref().is_none_or(|certificate| tls::may_be(certificate, member))

@@ -187,7 +187,7 @@ impl Link {
             self.0.queue.reader();
             self.0.fail(&why);
         }
-        self.0.fail("this peer's address has changed");
+        self.0.fail("the route to this peer has changed");
     }
 
     /// Runs one connection to its end, and says why it ended.
@@ -206,6 +206,11 @@ impl Link {
     /// Whether what is sent now does not wait for a connection, as far as is known.
     pub(super) fn is_connected(&self) -> bool {
         self.0.connected.load(Ordering::Relaxed)
+    }
+
+    /// Whether a call waits for its answer.
+    pub(super) fn has_calls(&self) -> bool {
+        self.0.waiting().values().any(|waiting| matches!(waiting.whom, Whom::Call { .. }))
     }
 
     /// What to send on a stream that the peer has opened.

@@ -6,6 +6,8 @@
 //! | `issued` | certificates that an operator issues |
 //! | [`connection`] | accepts connections; one as gRPC sees it, with the caller's role and whether it is still open |
 //! | [`client`] | calls to peers by name; [`client::Peers`] is also Raft's transport |
+//! | `route` | the connection to one peer, direct or relayed; `failover` chooses it, `order` keeps messages in order across a change |
+//! | `tunnel` | a connection that a third member carries |
 //! | `link` | the stream to one peer that carries all that is small and frequent; `queue` is what waits for it |
 //! | `linked` | the same stream at the side that answers |
 //! | [`reach`] | the same link the other way round, for sidecars that nobody dials |
@@ -17,14 +19,18 @@ pub mod admin;
 pub mod admission;
 pub mod client;
 pub mod connection;
+mod failover;
 pub(crate) mod issued;
 mod leaders;
 mod link;
 mod linked;
+mod order;
 mod queue;
 pub mod reach;
 mod rights;
+mod route;
 pub mod server;
 pub mod tls;
+mod tunnel;
 
 pub use link::CallError;

@@ -27,8 +27,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::client::{Side, from_wire};
 use super::connection::{Caller, accept};
 use super::linked::{self, Answers};
-use super::rights;
 use super::tls::{Roles, Tls};
+use super::{rights, tunnel};
 use crate::grid;
 use crate::limits;
 use crate::messages::Address;
@@ -209,6 +209,10 @@ impl Service {
                     answers.push(self.keep_alive_here(partition, &holder, patience).await);
                 }
                 Some(Body::KeptAlive(peer::KeepAliveResponse { sessions: answers }))
+            }
+            Body::Message(_) if opening.is_some_and(|opening| !self.node.peers().order().admits(by, opening)) => {
+                let why = "a later message overtook this one when the route changed, nothing was delivered";
+                Some(Body::Messaged(not_taken(&Rejection::new(ErrorCode::MemberUnreachable, why))))
             }
             Body::Message(message) => Some(Body::Messaged(self.take_message(message).await)),
             Body::LaneOpened(_)
@@ -424,7 +428,7 @@ impl Peer for Service {
             from.voter = false;
             from.node_id = 0;
         }
-        let member = hello.from.as_ref().map(|from| MemberName(from.member.clone()));
+        let member = hello.from.as_ref().filter(|_| !hello.relayed).map(|from| MemberName(from.member.clone()));
         let answer = self.node.greetings().greeted(hello, Some(caller.open));
         if let (Some(member), Some(at), true) = (member, caller.from, answer.refused.is_empty()) {
             self.node.peers().see(&member, at);
@@ -442,6 +446,22 @@ impl Peer for Service {
             Err(rejection) => rejection.message,
         };
         Ok(Response::new(peer::FormationResponse { refused }))
+    }
+
+    async fn ping(&self, request: Request<peer::PingRequest>) -> Result<Response<peer::PingResponse>, Status> {
+        clients_too(&request)?;
+        let can_relay = self.node.peers().relay_address(&MemberName(request.into_inner().relay_to)).is_some();
+        Ok(Response::new(peer::PingResponse { member: self.node.config().local.name.to_string(), can_relay }))
+    }
+
+    type TunnelStream = BoxStream<'static, Result<peer::TunnelChunk, Status>>;
+
+    async fn tunnel(
+        &self,
+        call: Request<Streaming<peer::TunnelChunk>>,
+    ) -> Result<Response<Self::TunnelStream>, Status> {
+        clients_too(&call)?;
+        Ok(Response::new(tunnel::serve(self.node.peers(), call.into_inner()).await?.map(Ok).boxed()))
     }
 
     type LinkStream = Answers;

@@ -96,7 +96,7 @@ fn seed(which: u8, message: &impl Message) -> Vec<u8> {
 
 fn seeds() -> Vec<Vec<u8>> {
     let partition = || Some(peer::Partition { group: "data".to_owned(), index: 2 });
-    let opening = || Some(peer::Opening { version: 4, newest: 5, from_node: 7, from_run: 8, side: 0 });
+    let opening = || Some(peer::Opening { version: 4, newest: 5, from_node: 7, from_run: 8, side: 0, route: 0 });
     let payload = || bytes::Bytes::from_static(b"payload");
     let session = peer::SessionRef { partition: partition(), session: 3, heard: Vec::new() };
     let propose = peer::ProposeRequest { partition: partition(), bodies: vec![payload(); 2], timeout_ms: 9 };
@@ -140,7 +140,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let partition_group = admin::PartitionGroupSpec { name: "data".to_owned(), ..admin::PartitionGroupSpec::default() };
     vec![
         seed(0, &peer::Frames { opening: opening(), frames, side: 0 }),
-        seed(1, &peer::HelloRequest { wire_version: 4, newest_wire_version: 5, from: Some(from), known: Vec::new() }),
+        seed(1, &peer::HelloRequest { wire_version: 4, newest_wire_version: 5, from: Some(from), ..Default::default() }),
         seed(2, &formation),
         seed(3, &snapshot),
         seed(4, &watch),
