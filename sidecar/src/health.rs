@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use coterie_core::capacity::{MemoryUsage, VolumeUsage};
 use coterie_core::command::{Presence, QueueStatus};
 use coterie_core::{PartitionGroupName, QueueId};
 use coterie_env::Listener;
@@ -64,6 +65,8 @@ async fn metrics(State(shared): State<Shared>) -> Response {
         sessions: shared.node.sessions().count(),
         memberships: shared.node.presences().counts(),
         certificate_expires_s: shared.node.certificate_expires_s(),
+        memory: shared.node.capacity().memory(),
+        volume: shared.node.capacity().volume(),
     };
     ([(header::CONTENT_TYPE, METRICS_TYPE)], exposition(&measured)).into_response()
 }
@@ -87,11 +90,23 @@ struct Measured<'a> {
     sessions: usize,
     memberships: [(Presence, usize); 3],
     certificate_expires_s: Option<u64>,
+    memory: MemoryUsage,
+    volume: Option<VolumeUsage>,
 }
 
 /// The Prometheus text format, version 0.0.4.
 fn exposition(measured: &Measured<'_>) -> String {
-    let Measured { status, queues, requests, relayed_peers, sessions, memberships, certificate_expires_s } = measured;
+    let Measured {
+        status,
+        queues,
+        requests,
+        relayed_peers,
+        sessions,
+        memberships,
+        certificate_expires_s,
+        memory,
+        volume,
+    } = measured;
     let mut text = Text::default();
     text.family("coterie_state", "gauge", "What the sidecar is doing: 1 for the present state.");
     for label in state::State::LABELS {
@@ -127,6 +142,7 @@ fn exposition(measured: &Measured<'_>) -> String {
         text.family("coterie_certificate_expiry_timestamp_seconds", "gauge", help);
         text.sample("coterie_certificate_expiry_timestamp_seconds", &[], *expires_s);
     }
+    text.capacity(*memory, *volume);
     text.queues(queues);
     text.0
 }
@@ -155,6 +171,22 @@ impl Text {
         let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
         let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
         let _ = writeln!(self.0, "{name}{labels} {value}");
+    }
+
+    fn capacity(&mut self, memory: MemoryUsage, volume: Option<VolumeUsage>) {
+        let (free, wanted) = volume.map(|volume| (volume.free_bytes, volume.wanted_bytes())).unzip();
+        for (name, help, bytes) in [
+            ("coterie_memory_limit_bytes", "The memory limit of the cgroup.", memory.limit_bytes),
+            ("coterie_memory_data_bytes", "Estimated memory of the data of all replicas.", Some(memory.state_bytes)),
+            ("coterie_memory_budget_bytes", "Data in memory from which more is refused.", memory.budget_bytes()),
+            ("coterie_volume_free_bytes", "Free space of the volume.", free),
+            ("coterie_volume_reserved_bytes", "Free space below which more data is refused.", wanted),
+        ] {
+            if let Some(bytes) = bytes {
+                self.family(name, "gauge", help);
+                self.sample(name, &[], bytes);
+            }
+        }
     }
 
     fn queues(&mut self, queues: &[(PartitionGroupName, QueueId, QueueStatus)]) {
@@ -237,6 +269,8 @@ mod tests {
             sessions: 2,
             memberships: [(Presence::Stream, 5), (Presence::Lease, 0), (Presence::Probe, 1)],
             certificate_expires_s: Some(1_800_000_000),
+            memory: MemoryUsage { limit_bytes: Some(600), resident_bytes: 90, state_bytes: 70 },
+            volume: Some(VolumeUsage { free_bytes: 500, snapshot_bytes: 50, segment_bytes: 10 }),
         });
         for line in [
             "coterie_state{state=\"running\"} 1",
@@ -248,6 +282,9 @@ mod tests {
             "coterie_partition_read_only{partition_group=\"a\\\"b\",partition=\"1\"} 1",
             "coterie_requests_total{op=\"join\",code=\"ok\"} 3",
             "coterie_sessions 2",
+            "coterie_memory_data_bytes 70",
+            "coterie_memory_budget_bytes 100",
+            "coterie_volume_reserved_bytes 80",
             "coterie_certificate_expiry_timestamp_seconds 1800000000",
             "coterie_memberships{presence=\"stream\"} 5",
             "coterie_queue_tasks{partition_group=\"data\",group=\"g\",queue=\"mail\",state=\"ready\"} 4",

@@ -10,7 +10,7 @@ use coterie_core::config::Config;
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_proto::peer;
-use coterie_replication::{Partition, Ticker};
+use coterie_replication::{Capacity, Partition, Ticker};
 use coterie_store::directory::Identity;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -85,6 +85,7 @@ struct Inner {
     directory: Directory,
     partitions: Partitions,
     ticker: Ticker,
+    capacity: Capacity,
     keepers: Keepers,
     router: Router,
     registry: Arc<Management>,

@@ -280,6 +280,8 @@ impl<K: Ord + Hash + Clone, V: Clone> Chunks<K, V> {
             // Keys that come in order fill their chunks.
             let cut = if at + 1 == items.pairs.len() { CHUNK_MAX } else { CHUNK_MAX / 2 };
             let upper = items.split_off(cut);
+            // The insertion has doubled the capacity, to four times what a half keeps.
+            items.pairs.shrink_to_fit();
             self.chunks.insert(number + 1, Chunk { label: upper.pairs[0].0.clone(), items: Arc::new(upper) });
         }
         None

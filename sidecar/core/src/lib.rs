@@ -4,7 +4,9 @@
 //! group the directory; maps; locks). [`command`] is what goes into its log and comes out of it. [`routing`] says which partition a
 //! primitive lives in, [`placement`] on which members a partition's replicas go, [`primary_backup`] how those keep the same in memory. [`config`] turns files, the operator's
 //! input and local clusters into one validated configuration. [`limits`] bounds everything, [`code`] names every error.
+//! [`capacity`] says what a member refuses when memory or disk space runs short.
 
+pub mod capacity;
 pub mod chunks;
 pub mod code;
 pub mod command;

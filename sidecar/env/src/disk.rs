@@ -27,7 +27,7 @@ pub trait Disk: Send + Sync + 'static {
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Locks a file against every other process until the lock is dropped. `WouldBlock` if somebody else holds it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
-    /// Bytes that can still be written to the file system of `path`.
+    /// Bytes that can still be written to the file system of `path`. A user or group quota does not show here.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
 }
 
@@ -51,6 +51,11 @@ pub trait File: Send + Sync + 'static {
 
 /// A held lock; dropping it releases it.
 pub trait Lock: Send + Sync + 'static {}
+
+/// Whether a write failed because the volume is full (ENOSPC) or a disk quota is used up (EDQUOT).
+pub fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
 
 /// Writes a whole small file so that after a crash it holds either the old content or the new: written beside, synced,
 /// renamed, and the folder synced.

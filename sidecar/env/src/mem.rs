@@ -45,6 +45,7 @@ struct State {
     free_bytes: u64,
     /// What all files together may hold.
     capacity: u64,
+    is_quota: bool,
     silent_sync: bool,
     /// The number of the sync that fails, and the seed for what it writes.
     failing_sync: Option<(u64, u64)>,
@@ -70,6 +71,7 @@ impl Default for State {
             locks: BTreeSet::new(),
             free_bytes: u64::MAX,
             capacity: u64::MAX,
+            is_quota: false,
             silent_sync: false,
             failing_sync: None,
             failing: None,
@@ -197,6 +199,12 @@ impl MemDisk {
     /// How many bytes all files together may hold; a write beyond fails with `StorageFull`, as on a real volume.
     pub fn set_capacity(&self, bytes: u64) {
         self.locked().capacity = bytes;
+    }
+
+    /// As [`MemDisk::set_capacity`], as a user quota: writes fail with `QuotaExceeded`, and [`Disk::free_bytes`] does not show it.
+    pub fn set_quota(&self, bytes: u64) {
+        let mut state = self.locked();
+        (state.capacity, state.is_quota) = (bytes, true);
     }
 
     /// Flips all bits of one durable byte: bit rot. `NotFound` if there is no such file, `UnexpectedEof` if it is shorter.
@@ -414,6 +422,7 @@ impl Disk for MemDisk {
         state.looks += 1;
         match state.failing_looks {
             Some(kind) => Err(io::Error::new(kind, "the disk was told not to say what is free")),
+            None if state.is_quota => Ok(state.free_bytes),
             None => Ok(state.free_bytes.min(state.room())),
         }
     }
@@ -464,7 +473,8 @@ impl MemFile {
         }
         let room = state.room();
         let grows = len.saturating_sub(state.inode(self.inode)?.bytes().len() as u64);
-        if grows > room { Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full")) } else { Ok(()) }
+        let kind = if state.is_quota { io::ErrorKind::QuotaExceeded } else { io::ErrorKind::StorageFull };
+        if grows > room { Err(io::Error::new(kind, "the disk is full")) } else { Ok(()) }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use crate::{Clock, Env, Random};
 
 mod disk;
+mod memory;
 mod network;
 mod spawn;
 
@@ -16,6 +17,7 @@ pub fn real() -> Env {
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom::default()),
         disk: Arc::new(disk::SystemDisk),
+        memory: Arc::new(memory::SystemMemory),
         network: Arc::new(network::SystemNetwork),
         spawn: Arc::new(spawn::SystemSpawn),
     }

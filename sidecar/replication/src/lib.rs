@@ -26,11 +26,13 @@
 //! | how the membership changes | `reconfiguration` |
 //! | what is stored and sent | `codec`, `snapshots` |
 //! | how a partition lives in memory | `memory`, and [`coterie_core::primary_backup`] |
+//! | when memory or the volume is full | `capacity`, `room`, and [`coterie_core::capacity`] |
 //! | how watches stay exact | `watch` |
 //! | Raft's timers and limits | `timing` |
 
 mod acks;
 mod admission;
+mod capacity;
 mod codec;
 mod freshness;
 #[cfg(feature = "fuzz")]
@@ -56,6 +58,7 @@ pub mod transport;
 mod types;
 mod watch;
 
+pub use capacity::Capacity;
 pub use key::{generation_of, storage_key};
 pub use log_storage::{forget, generation, mark, remember_generation};
 pub use memory::Registry;

@@ -110,6 +110,11 @@ impl LogStorage {
         self.log.admit(demand, bytes)
     }
 
+    /// See [`PartitionLog::last_sealed_index`].
+    pub(crate) fn last_sealed_index(&self) -> Option<u64> {
+        self.log.last_sealed_index()
+    }
+
     /// The last entries, so many at most, as they are kept.
     #[cfg(feature = "sim")]
     pub(crate) fn last(&self, most: u64) -> io::Result<Vec<(u64, Bytes)>> {

@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard}
 use coterie_core::Revision;
 use coterie_core::command::{self, Command, Envelope, Outcome};
 use coterie_core::machine::snapshot::Image;
-use coterie_core::machine::{Machine, version};
+use coterie_core::machine::{Footprint, Machine, version};
 use coterie_core::{ErrorCode, Rejection};
 use coterie_env::Env;
 use tokio::sync::{Notify, watch};
 
+use crate::capacity::Meter;
 use crate::codec;
 use crate::freshness::Freshness;
 use crate::types::{LogId, SnapshotMeta, Stamp, StoredMembership};
@@ -109,6 +110,7 @@ impl Shot {
 /// One replica's shared part.
 pub(crate) struct Replica {
     pub(crate) env: Env,
+    pub(crate) meter: Meter,
     node: u64,
     state: RwLock<State>,
     /// Locked inside the state's lock only.
@@ -141,7 +143,8 @@ impl std::fmt::Debug for Replica {
 
 impl Replica {
     /// `state` came from a snapshot if `state.last` is set.
-    pub(crate) fn new(env: Env, node: u64, state: State, policy: SnapshotPolicy) -> Arc<Self> {
+    pub(crate) fn new(env: Env, node: u64, state: State, policy: SnapshotPolicy, meter: Meter) -> Arc<Self> {
+        meter.changed(&state.machine);
         let from_snapshot = state.last.map(|_| state.machine.revision());
         Arc::new(Self {
             ahead_ms: AtomicI64::new(ahead_ms(&env, state.machine.time_ms())),
@@ -149,6 +152,7 @@ impl Replica {
             freshness: Mutex::default(),
             version: AtomicU32::new(state.machine.version()),
             unreadable: OnceLock::new(),
+            meter,
             node,
             env,
             hub: Mutex::new(Hub::new(from_snapshot)),
@@ -192,6 +196,7 @@ impl Replica {
         while changes.peek().is_some() {
             self.apply_some(&mut changes, &mut outcomes)?;
         }
+        self.meter.changed(&self.state().machine);
         Ok(outcomes)
     }
 
@@ -266,8 +271,14 @@ impl Replica {
         Ok(())
     }
 
+    /// The estimated size of the applied state.
+    pub(crate) fn footprint(&self) -> Footprint {
+        self.meter.measure(&self.state().machine)
+    }
+
     /// Counts towards the next snapshot, and asks for it when it is due.
     pub(crate) fn count(&self, entries: u64, bytes: u64) {
+        self.meter.count(bytes);
         self.commands_since_snapshot.fetch_add(entries, Ordering::Relaxed);
         self.bytes_since_snapshot.fetch_add(bytes, Ordering::Relaxed);
         if self.is_snapshot_due() {
@@ -332,6 +343,7 @@ impl Replica {
         let mut hub = self.hub.lock().expect("no holder panics");
         self.ahead_ms.store(ahead_ms(&self.env, new.machine.time_ms()), Ordering::Relaxed);
         let old = std::mem::replace(&mut *state, new);
+        self.meter.changed(&state.machine);
         let applied = state.applied();
         tell(&mut hub, applied.revision);
         self.version.store(state.machine.version(), Ordering::Release);

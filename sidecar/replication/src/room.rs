@@ -2,19 +2,21 @@
 //!
 //! ```text
 //!  follower ── every answer to a heartbeat or an append carries its Room ──▶ leader: Rooms
-//!                                                                             │ a majority short: growth is refused
-//!                                                                             └ itself short, another not: gives the lead away
+//!                                                                             │ one short of memory, or a majority of disk space: refuses
+//!                                                                             └ itself short of disk space, another not: hands over
 //! ```
 //!
 //! A follower says that it is short as soon as its own volume would refuse growth. It then still takes what a leader sends
 //! from its reserve, so there is room left for what ends sessions, and nothing that is promised waits for a majority that
-//! cannot be.
+//! cannot be. One replica that is short of memory is enough to refuse: it has to apply whatever is committed, and would be killed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use coterie_core::MemberName;
+use coterie_core::capacity::{Shortage, WriteClass};
+use coterie_core::machine::version;
 use serde::{Deserialize, Serialize};
 
 use crate::transport::Target;
@@ -22,13 +24,44 @@ use crate::transport::Target;
 /// For how long a follower's word counts: several heartbeats. One that is silent for longer is no matter of room.
 const ROOM_MS: u64 = 2_000;
 
-/// Whether a replica's volume takes what applications write.
+/// Whether a replica takes what applications write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Room {
     /// It does.
     Ample,
     /// It does not; a sentence says how much is missing.
     Short(String),
+    /// It takes some classes of commands. Programs read this from [`version::SECOND`] on.
+    Limited { memory: Option<Shortage>, volume: Option<Shortage> },
+}
+
+impl Room {
+    /// The form that every program of a partition of this machine version reads.
+    pub(crate) fn for_version(self, machine_version: u32) -> Self {
+        match self {
+            Self::Limited { memory, volume } if machine_version < version::SECOND => {
+                volume.or(memory).map_or(Self::Ample, |shortage| Self::Short(shortage.reason))
+            }
+            room => room,
+        }
+    }
+
+    /// Why the replica's memory does not take this class.
+    pub(crate) fn memory_refuses(&self, class: WriteClass) -> Option<&str> {
+        match self {
+            Self::Ample | Self::Short(_) => None,
+            Self::Limited { memory, volume: _ } => memory.as_ref()?.refuses(class),
+        }
+    }
+
+    /// Why the replica's volume does not take this class.
+    pub(crate) fn volume_refuses(&self, class: WriteClass) -> Option<&str> {
+        match self {
+            Self::Ample => None,
+            Self::Short(reason) => (class < WriteClass::Essential).then_some(reason),
+            Self::Limited { memory: _, volume } => volume.as_ref()?.refuses(class),
+        }
+    }
 }
 
 /// An answer to an append or a heartbeat.
@@ -60,11 +93,20 @@ impl Rooms {
         self.heard().insert(from.node.0, Heard { member: from.member.clone(), room, at_ms });
     }
 
-    /// Why these voters cannot take what applications write although this replica, one of them, can: those that are short,
-    /// each with its sentence. `None` if a majority can.
-    pub(crate) fn short_majority(&self, voters: impl FnOnce() -> BTreeSet<u64>, now_ms: u64) -> Option<String> {
+    /// Why the followers cannot take this class of commands, with their names. `None` if they can.
+    pub(crate) fn refusal(
+        &self,
+        class: WriteClass,
+        voters: impl FnOnce() -> BTreeSet<u64>,
+        now_ms: u64,
+    ) -> Option<String> {
         let heard = self.heard();
-        let short: Vec<_> = heard.iter().filter_map(|(node, heard)| Some((node, heard.short(now_ms)?))).collect();
+        let fresh = || heard.iter().filter(|(_, heard)| heard.is_fresh(now_ms));
+        if let Some((member, reason)) = fresh().find_map(|(_, it)| Some((&it.member, it.room.memory_refuses(class)?))) {
+            return Some(format!("a replica has no room: {member}: {reason}"));
+        }
+        let short: Vec<_> =
+            fresh().filter_map(|(node, heard)| Some((node, heard.room.volume_refuses(class)?))).collect();
         if short.is_empty() {
             return None;
         }
@@ -74,12 +116,14 @@ impl Rooms {
             return None;
         }
         let sentences = short.iter().map(|(node, sentence)| format!("{}: {sentence}", heard[node].member));
-        Some(sentences.collect::<Vec<_>>().join("; "))
+        Some(format!("a majority of its replicas has no room: {}", sentences.collect::<Vec<_>>().join("; ")))
     }
 
-    /// Whether a follower has said lately that it has room.
+    /// Whether a follower has said lately that its volume has room.
     pub(crate) fn is_ample(&self, node: u64, now_ms: u64) -> bool {
-        self.heard().get(&node).is_some_and(|heard| heard.is_fresh(now_ms) && heard.room == Room::Ample)
+        self.heard()
+            .get(&node)
+            .is_some_and(|heard| heard.is_fresh(now_ms) && heard.room.volume_refuses(WriteClass::Data).is_none())
     }
 
     /// A command was refused because this replica's own volume is full.
@@ -101,13 +145,6 @@ impl Heard {
     fn is_fresh(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.at_ms) < ROOM_MS
     }
-
-    fn short(&self, now_ms: u64) -> Option<&str> {
-        match &self.room {
-            Room::Short(sentence) if self.is_fresh(now_ms) => Some(sentence),
-            Room::Short(_) | Room::Ample => None,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -126,6 +163,14 @@ mod tests {
     }
 
     #[test]
+    fn a_partition_of_the_first_version_is_told_of_a_shortage_in_the_first_form() {
+        let memory = Some(Shortage { up_to: WriteClass::Data, reason: "7 bytes left".to_owned() });
+        let room = Room::Limited { memory, volume: None };
+        assert_eq!(room.clone().for_version(version::FIRST), short());
+        assert_eq!(room.clone().for_version(version::SECOND), room);
+    }
+
+    #[test]
     fn growth_stops_when_so_many_are_short_that_the_others_are_no_majority() {
         // Voters, and how many of the followers are short: is that a reason?
         for (voters, shorts, is_reason) in
@@ -135,7 +180,7 @@ mod tests {
             for node in 2..=voters {
                 rooms.note(&target(node), if node < 2 + shorts { short() } else { Room::Ample }, 100);
             }
-            let reason = rooms.short_majority(|| (1..=voters).collect(), 100);
+            let reason = rooms.refusal(WriteClass::Data, || (1..=voters).collect(), 100);
             assert_eq!(reason.is_some(), is_reason, "{voters} {shorts}");
             assert!(reason.is_none_or(|reason| reason.contains("member-2: 7 bytes left")));
         }
@@ -146,14 +191,14 @@ mod tests {
         let rooms = Rooms::default();
         let voters = || BTreeSet::from([1, 2]);
         rooms.note(&target(2), short(), 100);
-        assert!(rooms.short_majority(voters, 100 + ROOM_MS - 1).is_some());
-        assert!(rooms.short_majority(voters, 100 + ROOM_MS).is_none());
+        assert!(rooms.refusal(WriteClass::Data, voters, 100 + ROOM_MS - 1).is_some());
+        assert!(rooms.refusal(WriteClass::Data, voters, 100 + ROOM_MS).is_none());
         assert!(!rooms.is_ample(2, 100));
         rooms.note(&target(2), Room::Ample, 200);
-        assert!(rooms.short_majority(voters, 200).is_none());
+        assert!(rooms.refusal(WriteClass::Data, voters, 200).is_none());
         assert!(rooms.is_ample(2, 200) && !rooms.is_ample(2, 200 + ROOM_MS));
         // One that is no voter is not counted.
         rooms.note(&target(9), short(), 300);
-        assert!(rooms.short_majority(voters, 300).is_none());
+        assert!(rooms.refusal(WriteClass::Data, voters, 300).is_none());
     }
 }

@@ -85,6 +85,7 @@ pub(crate) struct Hub {
     ring: VecDeque<Arc<Told>>,
     /// What the ring keeps.
     bytes: usize,
+    bytes_max: usize,
     /// Every event of the partition after this one is in the ring.
     floor: EventId,
     watchers: BTreeMap<Primitive, BTreeMap<u64, Arc<Queue>>>,
@@ -166,12 +167,18 @@ impl Hub {
         Self {
             ring: VecDeque::new(),
             bytes: 0,
+            bytes_max: EVENTS_BYTES_MAX,
             floor: floor_at(revision),
             watchers: BTreeMap::new(),
             next_watcher: 0,
             closed: false,
             may_undo: false,
         }
+    }
+
+    /// Bounds the ring by the replica's share of memory, from the next event on.
+    pub(crate) fn limit_bytes(&mut self, bytes: usize) {
+        self.bytes_max = bytes.min(EVENTS_BYTES_MAX);
     }
 
     /// From now on what was told may turn out never to have been.
@@ -198,7 +205,7 @@ impl Hub {
             }
             self.bytes += event.kept;
             self.ring.push_back(event);
-            while self.ring.len() > EVENTS_KEPT || self.bytes > EVENTS_BYTES_MAX {
+            while self.ring.len() > EVENTS_KEPT || self.bytes > self.bytes_max {
                 let Some(oldest) = self.ring.pop_front() else { break };
                 self.bytes -= oldest.kept;
                 self.floor = oldest.id;

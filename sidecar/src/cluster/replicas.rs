@@ -220,6 +220,7 @@ pub(super) async fn open_partition(node: &Node, store: &Store, id: &PartitionId,
         snapshots: store.snapshots.clone(),
         transport: Arc::new(node.peers().clone()),
         ticker: node.ticker().clone(),
+        capacity: node.capacity().clone(),
         snapshot_entries: store.sizes.snapshot_entries,
         machine_version: node.versions().machine,
     };
@@ -271,6 +272,7 @@ pub(crate) fn in_memory(node: &Node, id: &PartitionId, generation: u64, registry
         transport: Arc::new(node.peers().clone()),
         registry,
         ticker: node.ticker().clone(),
+        capacity: node.capacity().clone(),
         machine_version: node.versions().machine,
     }
 }

@@ -7,11 +7,11 @@ use coterie_core::Run;
 use coterie_core::command::MemberKind;
 use coterie_core::config::{Config, Security};
 use coterie_env::Env;
-use coterie_replication::{Ticker, Timing};
+use coterie_replication::{Capacity, Ticker, Timing};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::Inner;
+use super::{Inner, Node};
 use crate::api::serve::Ending;
 use crate::directory::Directory;
 use crate::greetings::{Greetings, Own};
@@ -45,12 +45,13 @@ pub(super) struct Assembly {
     pub(super) issued: Option<Arc<Issued>>,
 }
 
-/// Puts the parts together; nothing runs yet but the ticker.
+/// Puts the parts together; nothing runs yet but the timers of the ticker and the capacity.
 pub(super) fn assemble(assembly: Assembly) -> Inner {
     let Assembly { env, config, run, versions, store, identities, tls, issued } = assembly;
     let sender = Sender { node: identities.identity().node_id, run, wire: versions.wire };
     let partitions = Partitions::default();
     let ticker = Ticker::start(&env, Timing::from(config.timing));
+    let capacity = Capacity::start(&env, store.as_ref().map(|store| store.log.clone()));
     let own = Own {
         run,
         versions,
@@ -117,6 +118,7 @@ pub(super) fn assemble(assembly: Assembly) -> Inner {
         directory,
         partitions,
         ticker,
+        capacity,
         keepers,
         router,
         registry,
@@ -132,5 +134,12 @@ pub(super) fn assemble(assembly: Assembly) -> Inner {
         seen_groups: std::sync::Mutex::default(),
         draining: tokio::sync::Mutex::new(false),
         stopped: AtomicBool::new(false),
+    }
+}
+
+impl Node {
+    /// The memory and the volume that all replicas share.
+    pub(crate) fn capacity(&self) -> &Capacity {
+        &self.0.capacity
     }
 }

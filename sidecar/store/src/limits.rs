@@ -41,6 +41,13 @@ pub const RESERVE_SEGMENTS_HARD: u64 = 1;
 /// below the reserve.
 pub const SPACE_LOOK_PAUSE: Duration = Duration::from_millis(500);
 
+/// Looks at the free space between two tries to prepare a segment under a used-up quota. A try writes up to a segment of zeros.
+pub const QUOTA_RETRY_LOOKS: u32 = 4;
+
+/// Bytes of the next segment that are filled for each byte appended. A used-up quota shows only when that fails, and three quarters
+/// of the active segment are then left for appends in flight and for deletions.
+pub const FILL_PER_APPENDED_BYTE: u64 = 4;
+
 /// Bytes of the next segment filled with zeros in one step; a request waits at most for one step.
 pub const FILL_STEP_BYTES: u64 = 1 << 20;
 

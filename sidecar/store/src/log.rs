@@ -39,7 +39,8 @@
 //! A segment goes when no partition needs it: every later record of a partition makes some earlier one needless, and
 //! `purge` its entries. Segments go from the oldest only. An idle partition must not hold them, so once there are more
 //! than [`crate::limits::SEGMENTS_BEFORE_COPYING`] segments beside twice the live bytes, the writer copies what is live
-//! in the oldest one to the end of the log: its votes, commit and purge positions, and its entries.
+//! in the oldest one to the end of the log: its votes, commit and purge positions, and its entries. [`Log::reclaim`] has it do
+//! so earlier.
 //!
 //! Before anything is promised, [`Log::admit`] is asked; the writer measures the volume for it. Below two segments of free disk growth
 //! is refused with `StorageFull`, whatever room the present segment has, and taken again once there is room; votes,
@@ -239,6 +240,23 @@ impl Log {
         self.handle.shared.admit(demand, bytes)
     }
 
+    /// Free bytes of the volume once the queued appends are written; 0 if unknown. As recent as [`Log::admit`].
+    pub fn free_bytes(&self) -> u64 {
+        let state = self.handle.shared.lock();
+        state.space(self.segment_bytes()).free.unwrap_or(0).saturating_sub(state.queued_bytes as u64)
+    }
+
+    /// Bytes of one segment.
+    pub fn segment_bytes(&self) -> u64 {
+        self.handle.shared.segment_bytes
+    }
+
+    /// Frees the segments that are sealed at this moment as soon as little in them is live, however few they are.
+    pub fn reclaim(&self) {
+        let mut state = self.handle.shared.lock();
+        state.reclaim_before = state.active_segment();
+    }
+
     /// Bytes of segments that the log occupies, without the next one that is being prepared.
     pub fn disk_bytes(&self) -> u64 {
         self.handle.shared.lock().segments.values().map(|segment| segment.len).sum()
@@ -317,6 +335,14 @@ impl PartitionLog {
     /// As [`Log::admit`].
     pub fn admit(&self, demand: Demand, bytes: usize) -> io::Result<()> {
         self.handle.shared.admit(demand, bytes)
+    }
+
+    /// The last entry in a sealed segment. A purge up to it lets go of every segment but the active one.
+    pub fn last_sealed_index(&self) -> Option<u64> {
+        let state = self.handle.shared.lock();
+        let active = state.active_segment();
+        let entries = state.partitions.get(&self.key)?.written_entries();
+        entries.filter(|(_, at)| at.segment < active).map(|(index, _)| index).max()
     }
 
     /// The partition's name.

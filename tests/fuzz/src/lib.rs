@@ -77,6 +77,7 @@ pub fn still(disk: &MemDisk) -> Env {
         clock: Arc::new(Still),
         random: Arc::new(SeededRandom::new(1)),
         disk: Arc::new(disk.clone()),
+        memory: Arc::new(coterie_env::FixedMemory(None)),
         network: Arc::new(Still),
         spawn: Arc::new(Still),
     }

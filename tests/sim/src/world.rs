@@ -21,6 +21,7 @@ pub fn env(disk: impl Disk, random: &Arc<SeededRandom>, skew: &Skew, process: &P
         clock: Arc::new(SimClock(skew.clone())),
         random: random.clone(),
         disk: Arc::new(disk),
+        memory: Arc::new(coterie_env::FixedMemory(None)),
         network: Arc::new(SimNetwork(process.clone())),
         spawn: Arc::new(SimSpawn(process.clone())),
     }

@@ -91,7 +91,7 @@ impl Results {
 }
 
 impl Client {
-    pub(super) fn results(&self) -> impl Iterator<Item = &(u128, Kept)> {
+    pub(super) fn results(&self) -> impl ExactSizeIterator<Item = &(u128, Kept)> {
         self.results.0.iter()
     }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coterie_mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
+use super::footprint::{Footprint, Overhead};
 use super::{Machine, Step, validate};
 use crate::chunks::Chunks;
 use crate::code::{ErrorCode, Rejection};
@@ -48,6 +49,12 @@ impl Maps {
         self.bytes += bytes(&map.entries);
         self.fences += map.fences.len();
         self.by_name.push(name, map).then_some(())
+    }
+
+    pub(super) fn measure(&self, total: &mut Footprint) {
+        total.add(Overhead::ENTRY, self.entries, self.bytes);
+        total.add(Overhead::RECORD, self.fences, 0);
+        self.by_name.keys().for_each(|name| total.add(Overhead::COLLECTION, 1, 2 * name.as_str().len()));
     }
 
     pub(super) fn named(&self) -> &Chunks<MapName, Map> {

@@ -41,8 +41,8 @@ use serde::{Deserialize, Serialize};
 use crate::chunks::Chunks;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
-    Command, Envelope, Event, EventKind, GroupEvent, GroupOp, GroupView, LockOp, MapOp, MemberRecord, Outcome,
-    PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord, QueueStatus, Standing, View,
+    Command, DirectoryOp, Envelope, Event, EventKind, GroupEvent, GroupOp, GroupView, LockOp, MapOp, MemberRecord,
+    Outcome, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord, QueueStatus, Standing, View,
 };
 use crate::ids::{
     EventId, GroupName, LockName, MapName, MemberName, PartitionGroupName, Primitive, PrimitiveKind, QueueId, Revision,
@@ -59,6 +59,8 @@ mod asked;
 mod group;
 
 mod election;
+
+mod footprint;
 
 pub mod lock;
 
@@ -80,6 +82,7 @@ pub mod version;
 mod tests;
 
 pub use directory::check_wanted;
+pub use footprint::Footprint;
 
 use dedup::{Dedup, Verdict};
 use group::Group;
@@ -455,6 +458,12 @@ impl Machine {
                 LockOp::Acquire { .. } => false,
             },
             Command::Queue { id, op } => self.queues.gives_back(id, op),
+            Command::Directory(DirectoryOp::ForgetPrimitive(address)) => {
+                self.directory.primitives.get(address).is_some_and(|record| !record.is_gone)
+            }
+            Command::Directory(DirectoryOp::DeletePartitionGroup { name, force: _ }) => {
+                self.directory.partition_groups.contains_key(name)
+            }
             Command::OpenSession { .. }
             | Command::CloseSession(_)
             | Command::ExpireSessions(_)

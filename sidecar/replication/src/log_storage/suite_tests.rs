@@ -76,7 +76,13 @@ impl StoreBuilder<TypeConfig, LogStorage, GapFilling> for OnMemDisk {
         let log = Log::open(&env, dir, options).unwrap();
         let snapshots = Arc::new(Snapshots::new(&env, dir).unwrap());
         let state = State { machine: Machine::new(0), last: None, membership: StoredMembership::default() };
-        let replica = Replica::new(env.clone(), 1, state, SnapshotPolicy { entries: 1_000, bytes: 1_000_000 });
+        let replica = Replica::new(
+            env.clone(),
+            1,
+            state,
+            SnapshotPolicy { entries: 1_000, bytes: 1_000_000 },
+            Default::default(),
+        );
         let inner = StateMachine::new(replica.clone(), SnapshotFile::new(env, snapshots, "data", MACHINE_VERSION));
         Ok(((), LogStorage::open(log.partition("data")).unwrap(), GapFilling { inner, replica }))
     }

@@ -8,7 +8,7 @@ use coterie_core::primary_backup::{Next, Place};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::message::{StateBegins, StatePart, Way, encode_append};
+use super::message::{StateBegins, StatePart, Way, decode_answer, encode_append};
 use super::{Memory, Parts};
 use crate::codec;
 use crate::timing::{PIPELINE_BYTES_MAX, PIPELINE_MAX, SNAPSHOT_PATIENCE};
@@ -35,7 +35,7 @@ pub(super) async fn run(memory: Arc<Memory>, to: Run, target: Target, mut wake: 
             }
         }
         let end = match transport.lane(&target, id) {
-            Ok(mut lane) => feed(&memory, to, &mut *lane, &mut wake).await,
+            Ok(mut lane) => feed(&memory, to, &target, &mut *lane, &mut wake).await,
             Err(_) => End::Broken,
         };
         memory.known().protocol.lost(to);
@@ -68,7 +68,7 @@ pub(super) async fn run(memory: Arc<Memory>, to: Run, target: Target, mut wake: 
     }
 }
 
-async fn feed(memory: &Memory, to: Run, lane: &mut dyn Lane, wake: &mut watch::Receiver<()>) -> End {
+async fn feed(memory: &Memory, to: Run, target: &Target, lane: &mut dyn Lane, wake: &mut watch::Receiver<()>) -> End {
     let Parts { run, generation, timing, .. } = &memory.parts;
     let way = Way { from: *run, to };
     // The sizes of what is not answered.
@@ -102,7 +102,8 @@ async fn feed(memory: &Memory, to: Run, lane: &mut dyn Lane, wake: &mut watch::R
             biased;
             answer = answer => {
                 let Ok(Ok(payload)) = answer else { return End::Broken };
-                let Ok(answer) = codec::decode_message(*generation, &payload) else { return End::Broken };
+                let Ok((answer, room)) = decode_answer(*generation, &payload) else { return End::Broken };
+                memory.rooms().note(target, room, memory.now_ms());
                 unanswered.pop_front();
                 due = Instant::now() + timing.append_timeout();
                 memory.answered(to, &answer);

@@ -3,15 +3,16 @@
 //! | what | layout, after version and generation |
 //! |---|---|
 //! | append | [`Head`], then for each entry its epoch and length (8 and 4 bytes, little endian) and its body |
-//! | answer | [`Answer`] |
+//! | answer | [`Answer`]; from a backup that is short of memory then its [`Room`] |
 //! | state | one [`StateBegins`]; its pieces, each behind a 1; a 0 |
 
 use bytes::Bytes;
 use coterie_core::Run;
-use coterie_core::primary_backup::{Append, Entry, Place};
+use coterie_core::primary_backup::{Answer, Append, Entry, Place};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{Error, message, open, put, take};
+use crate::room::Room;
 
 const WHAT: &str = "append to a replica in memory";
 
@@ -78,6 +79,26 @@ pub(super) fn decode_append(generation: u64, payload: &Bytes) -> Result<(Way, Ap
     Ok((way, Append { epoch, previous, entries, committed, sent_ms, number }))
 }
 
+/// Only [`Room::Limited`] is sent: programs that do not know it take nothing behind the answer.
+pub(super) fn encode_answer(generation: u64, answer: &Answer, room: &Room) -> Bytes {
+    let mut bytes = message(generation);
+    put(&mut bytes, answer);
+    if matches!(room, Room::Limited { .. }) {
+        put(&mut bytes, room);
+    }
+    bytes.into()
+}
+
+/// What [`encode_answer`] made.
+pub(super) fn decode_answer(generation: u64, payload: &Bytes) -> Result<(Answer, Room), Error> {
+    let what = "answer of a backup";
+    let rest = open(generation, payload)?;
+    let (answer, used) = take(what, &rest)?;
+    let rest = &rest[used..];
+    let (room, used) = if rest.is_empty() { (Room::Ample, 0) } else { take(what, rest)? };
+    if used == rest.len() { Ok((answer, room)) } else { Err(Error::Long { what }) }
+}
+
 /// The first message of a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StateBegins {
@@ -142,7 +163,7 @@ mod tests {
         #[test]
         fn no_bytes_make_it_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let bytes = Bytes::from(bytes);
-            let _ = (decode_append(0, &bytes), StatePart::decode(&bytes));
+            let _ = (decode_append(0, &bytes), decode_answer(0, &bytes), StatePart::decode(&bytes));
         }
     }
 }

@@ -28,6 +28,7 @@ use crate::lease::Lease;
 use crate::partition::{Leadership, Membership, ProposeError, ReplicaStatus, unknown};
 use crate::proposer::Round;
 use crate::replica::{ApplyError, Change, Replica};
+use crate::room::Rooms;
 use crate::ticker::Ticker;
 use crate::timing::{APPEND_BYTES_MAX, Timing};
 use crate::transport::{Target, Transport};
@@ -66,6 +67,7 @@ pub(crate) struct Parts {
     pub(crate) timing: Timing,
     pub(crate) machine_version: u32,
     pub(crate) replica: Arc<Replica>,
+    pub(crate) rooms: Rooms,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) registry: Arc<dyn Registry>,
     pub(crate) closed: watch::Receiver<bool>,
@@ -162,6 +164,10 @@ impl Memory {
 
     pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shown.clone()
+    }
+
+    pub(crate) fn rooms(&self) -> &Rooms {
+        &self.parts.rooms
     }
 
     /// Lets time pass, until the partition is closed.
@@ -344,6 +350,9 @@ impl Memory {
     fn advance(&self) {
         let Parts { replica, node, .. } = &self.parts;
         let _one = self.applying.lock().expect("a replica whose state machine panicked must not go on");
+        let share_bytes = replica.meter.capacity.history_bytes();
+        let (kept_bytes, sending_bytes) =
+            (LOG_BYTES_MAX.min(share_bytes), LOG_BYTES_SENDING.min(share_bytes.saturating_mul(2)));
         loop {
             let applied = replica.state().applied().index;
             let entries: Vec<(Place, Entry, bool)> = {
@@ -351,9 +360,9 @@ impl Memory {
                 let after =
                     |(run, other): (&Run, &Other)| Some(other.is_sent?.max(known.protocol.held_by(*run).unwrap_or(0)));
                 let sent = known.others.iter().filter_map(after).min();
-                match sent.filter(|_| known.protocol.log_bytes() < LOG_BYTES_SENDING) {
-                    Some(sent) => known.protocol.forget(applied.min(sent), LOG_BYTES_MAX),
-                    None => known.protocol.forget(applied, LOG_BYTES_MAX),
+                match sent.filter(|_| known.protocol.log_bytes() < sending_bytes) {
+                    Some(sent) => known.protocol.forget(applied.min(sent), kept_bytes),
+                    None => known.protocol.forget(applied, kept_bytes),
                 }
                 let led = known.protocol.reign().map(|reign| reign.epoch);
                 let committed = known.protocol.ready_after(applied).take(APPLY_CHUNK);
@@ -366,6 +375,7 @@ impl Memory {
             let prepared = entries.into_iter().map(|(place, entry, is_own)| {
                 // Whose it is says only whether its clock is this one's.
                 let id = log_id(place.epoch, if is_own { node.0 } else { 0 }, place.index);
+                replica.meter.count(entry.body.len() as u64);
                 Ok((id, self.prepare(id, &entry)?))
             });
             let applied = prepared.collect::<Result<Vec<(LogId, Change)>, ApplyError>>();

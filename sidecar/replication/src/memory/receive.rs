@@ -11,7 +11,7 @@ use futures_util::stream::{BoxStream, once, unfold};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::message::{StateBegins, StatePart, Way, decode_append};
+use super::message::{StateBegins, StatePart, Way, decode_append, encode_answer};
 use super::{Memory, Parts};
 use crate::codec::{self, log_id};
 use crate::replica::State;
@@ -27,6 +27,8 @@ enum Error {
     AnotherRun,
     #[error("the state ends early")]
     Short,
+    #[error("the state does not fit into the memory limit of this member")]
+    MemoryLimit,
     #[error("restore the state: {0}")]
     Restore(#[from] command::Error),
     #[error("this replica has heard of a later primary")]
@@ -53,13 +55,13 @@ impl Memory {
     }
 
     fn take_append(&self, payload: &Bytes) -> Result<Bytes, Error> {
-        let Parts { generation, run, .. } = &self.parts;
+        let Parts { generation, run, replica, .. } = &self.parts;
         let (Way { from, to }, append) = decode_append(*generation, payload)?;
         if to != *run {
             return Err(Error::AnotherRun);
         }
         let answer = self.append(from, append).ok_or(Error::Ended)?;
-        Ok(codec::encode_message(*generation, &answer))
+        Ok(encode_answer(*generation, &answer, &replica.meter.room(0).for_version(replica.version())))
     }
 
     /// Takes the state, and answers once it is this replica's.
@@ -87,8 +89,13 @@ impl Memory {
             return Err(Error::AnotherRun);
         }
         let mut restorer = Restorer::knowing(*machine_version);
+        let mut received_bytes = 0;
         loop {
             let payload = next().await?;
+            received_bytes += payload.len() as u64;
+            if !replica.meter.capacity.memory().can_restore(received_bytes) {
+                return Err(Error::MemoryLimit);
+            }
             match StatePart::decode(&payload)? {
                 StatePart::Piece(piece) => restorer.take(&piece).inspect_err(|error| {
                     if error.is_of_unknown_version() {

@@ -48,6 +48,14 @@ impl Engine {
         }
     }
 
+    /// What the other replicas have said of their room.
+    pub(super) fn rooms(&self) -> &Rooms {
+        match self {
+            Self::Raft(durable) => &durable.rooms,
+            Self::Memory(memory) => memory.rooms(),
+        }
+    }
+
     /// Takes a round, in this term only if one is given, and tells it what came of it. False once it takes none any more.
     pub(crate) async fn write(&self, term: Option<u64>, proposal: Proposal, round: Round) -> bool {
         let durable = match self {

@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use super::engine::Durable;
 use super::{Engine, Inner, Partition};
 use crate::codec::{self, Kind};
+use crate::replica::Replica;
 use crate::room::{Answered, Room};
 use crate::runtime::seeded;
 use crate::snapshots::{Answers, LoadError, Offer, ReceiveError, Receiving, SnapshotData, done};
@@ -31,6 +32,8 @@ enum Error {
     Receive(#[from] ReceiveError),
     #[error("the sender of the snapshot is gone")]
     Gone,
+    #[error("the snapshot does not fit into the memory limit of this member")]
+    MemoryLimit,
     #[error("the volume takes nothing: {0}")]
     Log(#[from] std::io::Error),
     #[error("this replica has just started and may have answered a leader before: it votes again within a lease")]
@@ -68,7 +71,7 @@ impl Partition {
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
                     self.inner.replica.heard();
                 }
-                Ok(codec::encode_message(generation, &Answered { answer, room: room(durable) }))
+                Ok(codec::encode_message(generation, &Answered { answer, room: room(&self.inner.replica) }))
             }
             Kind::Configuration => Err(codec::Error::Kind(kind).into()),
             Kind::Vote => {
@@ -122,7 +125,7 @@ impl Partition {
                 if !matches!(answer, Err(StreamAppendError::HigherVote(_))) {
                     partition.inner.replica.heard();
                 }
-                let answered = Answered { answer, room: room(&durable) };
+                let answered = Answered { answer, room: room(&partition.inner.replica) };
                 Ok(codec::encode_message(partition.inner.generation, &answered))
             }
             Err(fatal) => Err(fatal.to_string()),
@@ -203,6 +206,9 @@ impl Partition {
         let has_as_much = replica.state().last >= offer.meta.last_log_id;
         let data = match has_as_much {
             true => SnapshotData::NotNeeded,
+            false if !replica.meter.capacity.memory().can_restore(offer.label().bytes) => {
+                return Err(Error::MemoryLimit);
+            }
             false => {
                 SnapshotData::Received(file.receive(&mut from, &offer).await.inspect_err(|error| match error {
                     ReceiveError::Restore(LoadError::Restore(error)) if error.is_of_unknown_version() => {
@@ -262,11 +268,8 @@ fn is_higher(ours: &Vote, theirs: &Vote) -> bool {
     ours.leader_id > theirs.leader_id
 }
 
-/// What the leader is told of this replica's volume: as if the largest command were to be taken, so that a lead that
+/// What the leader is told of this replica's room: as if the largest command were to be taken, so that a lead that
 /// is given to it for its room does not go on at once.
-fn room(durable: &Durable) -> Room {
-    match durable.log.admit(Demand::Growth, coterie_core::limits::REQUEST_BYTES_MAX) {
-        Err(error) if error.kind() == ErrorKind::StorageFull => Room::Short(error.to_string()),
-        _ => Room::Ample,
-    }
+fn room(replica: &Replica) -> Room {
+    replica.meter.room(coterie_core::limits::REQUEST_BYTES_MAX).for_version(replica.version())
 }

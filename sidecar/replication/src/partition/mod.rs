@@ -16,6 +16,7 @@ use openraft::errors::Fatal;
 use tokio::sync::{Mutex, watch};
 
 use crate::admission::Admission;
+use crate::capacity::Capacity;
 use crate::key::storage_key;
 use crate::lease::{Lease, Restarted};
 use crate::log_storage::LogStorage;
@@ -84,6 +85,8 @@ pub struct Options {
     pub transport: Arc<dyn Transport>,
     /// The process's timer; of the same [`Timing`] on all replicas.
     pub ticker: Ticker,
+    /// The process's memory and volume.
+    pub capacity: Capacity,
     /// Applied commands after which a snapshot is taken; [`SNAPSHOT_ENTRIES`] unless there is a reason.
     pub snapshot_entries: u64,
     /// The newest version of the machine that this program knows; [`coterie_core::machine::MACHINE_VERSION`] but in
@@ -117,6 +120,8 @@ pub struct InMemory {
     pub registry: Arc<dyn Registry>,
     /// The process's timer; of the same [`Timing`] on all replicas.
     pub ticker: Ticker,
+    /// The process's memory and volume.
+    pub capacity: Capacity,
     /// The newest version of the machine that this program knows.
     pub machine_version: u32,
 }
@@ -203,6 +208,7 @@ impl Partition {
             snapshots,
             transport,
             ticker,
+            capacity,
             snapshot_entries,
             machine_version,
         } = options;
@@ -214,7 +220,7 @@ impl Partition {
         state.machine = state.machine.knowing(machine_version);
         let state_is_pristine = state.last.is_none();
         let policy = SnapshotPolicy { entries: snapshot_entries, bytes: SNAPSHOT_BYTES };
-        let replica = Replica::new(env.clone(), node.0, state, policy);
+        let replica = Replica::new(env.clone(), node.0, state, policy, capacity.meter(true));
         if file.current().is_some() {
             replica.note_snapshot(file.bytes());
         }
@@ -246,7 +252,8 @@ impl Partition {
         let (closing, closed) = watch::channel(false);
         let times = leadership::Times { timing, ticker, restarted, log: log.clone(), lost: lost.clone() };
         let leadership = leadership::spawn(&env, raft.clone(), replica.clone(), times, hands_over, closed.clone());
-        maintain::spawn(&env, raft.clone(), replica.clone(), file.clone(), closed);
+        maintain::follow_capacity(replica.clone(), closed.clone());
+        maintain::spawn(&env, raft.clone(), replica.clone(), file.clone(), log.clone(), closed);
         let admission = Arc::default();
         let reconfiguring = Mutex::default();
         let durable = Durable { node, raft, log, file, rooms, lease, restarted, lost, reconfiguring };
@@ -285,6 +292,7 @@ impl Partition {
             transport,
             registry,
             ticker,
+            capacity,
             machine_version,
         } = options;
         let timing = ticker.timing();
@@ -295,12 +303,14 @@ impl Partition {
             Beginning::State(machine) => State::of(*machine, 1),
         };
         let never = SnapshotPolicy { entries: u64::MAX, bytes: u64::MAX };
-        let replica = Replica::new(env.clone(), node.0, state, never);
+        let replica = Replica::new(env.clone(), node.0, state, never, capacity.meter(false));
         if is_asynchronous {
             replica.with_state_and_hub(|_, hub| hub.may_undo());
         }
         let (closing, closed) = watch::channel(false);
+        maintain::follow_capacity(replica.clone(), closed.clone());
         let parts = memory::Parts {
+            rooms: Rooms::default(),
             env: env.clone(),
             id: id.clone(),
             node,

@@ -4,8 +4,10 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_core::capacity::WriteClass;
 use coterie_core::command::{self, Envelope, Outcome};
 use coterie_core::{ErrorCode, MemberName, Rejection, Revision};
+use coterie_env::disk::is_out_of_space;
 use coterie_store::log::Demand;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -16,6 +18,7 @@ use super::engine::Durable;
 use super::{Engine, Inner, Partition, left};
 use crate::admission::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX, Permit};
 use crate::proposer::{Answer, Group, Queued};
+use crate::room::Room;
 use crate::types::TypeConfig;
 
 /// Why there is no answer to a proposal or a linearizable read.
@@ -43,8 +46,7 @@ impl Partition {
     /// Not proposed, and never will be: [`ProposeError::NotLeader`], and all codes but [`ErrorCode::Unknown`]. With that
     /// one the command may or may not be applied, now or later; a retry with the same request id is applied once.
     ///
-    /// A volume that is too full for what applications write still takes what keeps the cluster in order
-    /// ([`coterie_core::command::Command::is_upkeep`]).
+    /// Replicas that are short of memory or disk space refuse commands by their [`WriteClass`].
     pub async fn propose(&self, body: Bytes, timeout: Duration) -> Result<(Revision, Outcome), ProposeError> {
         self.propose_one(Demand::Growth, None, body, timeout).await
     }
@@ -224,24 +226,31 @@ impl Partition {
             let message = format!("{} has {IN_FLIGHT_MAX} commands or 8 MiB on their way; retry later", self.inner.id);
             ProposeError::rejected(ErrorCode::Overloaded, message)
         })?;
-        let Engine::Raft(durable) = &self.inner.engine else { return Ok(permit) };
-        // What the commands are need not be known while there is room.
-        let are_needed = || bodies.iter().all(|body| self.is_needed(body));
-        let admitted = match durable.log.admit(demand, bytes) {
-            Err(error) if error.kind() == ErrorKind::StorageFull && demand == Demand::Growth && are_needed() => {
-                durable.log.admit(Demand::Reserve, bytes)
-            }
-            Ok(()) if demand == Demand::Growth => match self.short_majority(durable) {
-                Some(reason) if !are_needed() => {
-                    let message = format!("{} takes no writes and answers reads, as {reason}", self.inner.id);
-                    return Err(ProposeError::rejected(ErrorCode::StorageFull, message));
-                }
-                Some(_) | None => Ok(()),
-            },
-            admitted => admitted,
-        };
-        admitted.map_err(|error| self.refused_by_log(durable, &error))?;
+        if demand == Demand::Growth {
+            self.check_room(bodies, bytes)?;
+        }
+        if let Engine::Raft(durable) = &self.inner.engine {
+            self.admit_in_log(durable, Demand::Reserve, bytes)?;
+        }
         Ok(permit)
+    }
+
+    /// Refuses commands for which this replica or its followers lack memory or disk space.
+    fn check_room(&self, bodies: &[Bytes], bytes: usize) -> Result<(), ProposeError> {
+        let Inner { id, member, replica, engine, .. } = &*self.inner;
+        let room = replica.meter.room(bytes);
+        // Commands are not decoded while there is room for all of them.
+        if room == Room::Ample && self.followers_refuse(WriteClass::Data).is_none() {
+            return Ok(());
+        }
+        let class = bodies.iter().map(|body| self.class_of(body)).min().unwrap_or(WriteClass::Essential);
+        let volume = room.volume_refuses(class).inspect(|_| engine.rooms().note_refused());
+        let message = match (volume.or(room.memory_refuses(class)), self.followers_refuse(class)) {
+            (Some(reason), _) => format!("{member}, which leads {id}, takes no writes and answers reads: {reason}"),
+            (None, Some(reason)) => format!("{id} takes no writes and answers reads, as {reason}"),
+            (None, None) => return Ok(()),
+        };
+        Err(ProposeError::rejected(ErrorCode::StorageFull, message))
     }
 
     /// Why a command does not get into the log: some replica might not know its version, and end. All programs know those up
@@ -268,7 +277,7 @@ impl Partition {
         let Inner { id, member, .. } = &*self.inner;
         let (code, message) = match error.kind() {
             ErrorKind::WouldBlock => (ErrorCode::Overloaded, format!("{member}, which leads {id}, is busy: {error}")),
-            ErrorKind::StorageFull => {
+            _ if is_out_of_space(error) => {
                 durable.rooms.note_refused();
                 let message = format!("{member}, which leads {id}, takes no writes and answers reads: {error}");
                 (ErrorCode::StorageFull, message)
@@ -278,35 +287,36 @@ impl Partition {
         ProposeError::rejected(code, message)
     }
 
-    /// Whether a command is taken from the reserve.
-    fn is_needed(&self, body: &[u8]) -> bool {
-        command::decode::<Envelope>("command", body).is_ok_and(|Envelope { request: _, command }| {
-            command.is_upkeep() || self.inner.replica.state().machine.gives_back(&command)
-        })
+    fn class_of(&self, body: &[u8]) -> WriteClass {
+        let class = |envelope: Envelope| WriteClass::of(&envelope.command, &self.inner.replica.state().machine);
+        command::decode("command", body).map_or(WriteClass::Data, class)
     }
 
     /// Why writes are refused, for want of room or of replicas in sync, or would be if this replica led; `None` while they are taken.
     pub fn read_only(&self) -> Option<String> {
-        let durable = match &self.inner.engine {
-            Engine::Raft(durable) => durable,
-            Engine::Memory(memory) => return memory.read_only(),
-        };
-        match durable.log.admit(Demand::Growth, 0) {
-            Err(error) if error.kind() == ErrorKind::StorageFull => Some(error.to_string()),
-            Err(_) | Ok(()) => self.short_majority(durable),
-        }
+        let Inner { member, replica, engine, .. } = &*self.inner;
+        let (room, class) = (replica.meter.room(0), WriteClass::Data);
+        let own = room.volume_refuses(class).or(room.memory_refuses(class)).map(|reason| format!("{member}: {reason}"));
+        own.or_else(|| self.followers_refuse(class)).or_else(|| match engine {
+            Engine::Raft(_) => None,
+            Engine::Memory(memory) => memory.read_only(),
+        })
     }
 
-    /// Why a majority would refuse growth, if this replica leads.
-    fn short_majority(&self, durable: &Durable) -> Option<String> {
-        let Durable { raft, rooms, .. } = durable;
+    /// Why the followers have no room for this class, if this replica leads.
+    fn followers_refuse(&self, class: WriteClass) -> Option<String> {
         // What was heard while it led before counts for nothing.
         if !self.inner.leadership.borrow().leading {
             return None;
         }
-        let voters = || raft.server_metrics().borrow_watched().membership_config.voter_ids().collect();
-        let reason = rooms.short_majority(voters, self.inner.env.clock.monotonic_ms())?;
-        Some(format!("a majority of its replicas has no room: {reason}"))
+        let voters = || match &self.inner.engine {
+            Engine::Raft(durable) => {
+                durable.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
+            }
+            // Backups have no volume to be short of.
+            Engine::Memory(_) => [self.inner.node.0].into(),
+        };
+        self.inner.engine.rooms().refusal(class, voters, self.inner.env.clock.monotonic_ms())
     }
 
     pub(super) fn fatal(&self, fatal: &Fatal<TypeConfig>) -> ProposeError {

@@ -36,7 +36,7 @@ impl Offer {
     }
 
     /// What the whole file will be.
-    pub(super) fn label(&self) -> Label {
+    pub(crate) fn label(&self) -> Label {
         let meta = codec::encode_mark(&self.meta).into();
         Label { meta, pieces: self.pieces, bytes: self.bytes, checksum: self.checksum }
     }

@@ -156,9 +156,8 @@ impl SnapshotFile {
         self.0.current().map_or(0, |current| current.stored.len())
     }
 
-    /// Whether the volume has room for the next one, if it is larger than the present one by at most this.
-    pub(crate) async fn has_room(&self, growth: u64) -> io::Result<bool> {
-        let bytes = self.bytes().saturating_add(growth);
+    /// Whether the volume has this many bytes free for the next one.
+    pub(crate) async fn has_room(&self, bytes: u64) -> io::Result<bool> {
         let inner = self.0.clone();
         beside(&self.0.env, "snapshot-room", async move { inner.snapshots.has_room(bytes) }).await?
     }
@@ -166,7 +165,7 @@ impl SnapshotFile {
     /// Makes the snapshot of a state, durably, unless there is one of as much already. What was received of another one is
     /// given up.
     ///
-    /// `StorageFull` if it does not fit, `Interrupted` once this is closed; then nothing is left of it.
+    /// `StorageFull` or `QuotaExceeded` if it does not fit, `Interrupted` once this is closed; then nothing is left of it.
     pub(crate) async fn make(&self, shot: Shot) -> io::Result<()> {
         let Shot { meta, image, .. } = shot;
         let inner = self.0.clone();

@@ -62,7 +62,7 @@ fn replica(world: &World, term: u64, entries: u64) -> Arc<Replica> {
     let leader = openraft::impls::leader_id_adv::LeaderId { term, node_id: 1 };
     let last = Some(LogId::new(leader, entries));
     let state = State { machine, last, membership: StoredMembership::default() };
-    Replica::new(world.env.clone(), 1, state, SnapshotPolicy { entries: 1, bytes: 1 })
+    Replica::new(world.env.clone(), 1, state, SnapshotPolicy { entries: 1, bytes: 1 }, Default::default())
 }
 
 /// A snapshot of about so many pieces.

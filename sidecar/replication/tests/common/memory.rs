@@ -67,6 +67,8 @@ pub struct Grid {
     next_run: u64,
     client: Client,
     is_asynchronous: bool,
+    /// Of the processes that start from here on.
+    pub memory_limit_bytes: Option<u64>,
 }
 
 impl Grid {
@@ -87,8 +89,16 @@ impl Grid {
         };
         let id = PartitionId { group: "data".into(), index: 1 };
         let (net, running) = (SharedNet::default(), BTreeMap::new());
-        let mut grid =
-            Self { id, net, management, running, next_run: replicas + 1, client: Client::new(), is_asynchronous };
+        let mut grid = Self {
+            id,
+            net,
+            management,
+            running,
+            next_run: replicas + 1,
+            client: Client::new(),
+            is_asynchronous,
+            memory_limit_bytes: None,
+        };
         for node in 1..=replicas {
             grid.open(node, Run(node));
         }
@@ -96,7 +106,8 @@ impl Grid {
     }
 
     fn open(&mut self, node: u64, run: Run) {
-        let env = self.management.env.clone();
+        let memory = Arc::new(coterie_env::FixedMemory(self.memory_limit_bytes));
+        let env = Env { memory, ..self.management.env.clone() };
         let partition = Partition::in_memory(InMemory {
             id: self.id.clone(),
             node: NodeId(node),
@@ -108,6 +119,7 @@ impl Grid {
             is_asynchronous: self.is_asynchronous,
             transport: Arc::new(Links { own: node, net: self.net.clone() }),
             registry: Arc::new(Way { own: node, management: self.management.clone() }),
+            capacity: coterie_replication::Capacity::start(&env, None),
             ticker: Ticker::start(&env, Timing::NORMAL),
             machine_version: coterie_core::machine::MACHINE_VERSION,
             env,
@@ -235,7 +247,7 @@ impl Grid {
     }
 }
 
-fn put(key: &str, value: impl Into<Bytes>) -> Command {
+pub fn put(key: &str, value: impl Into<Bytes>) -> Command {
     let op = MapOp::Put { key: key.into(), value: value.into(), only: Condition::Always };
     Command::Map { name: "m".into(), op }
 }

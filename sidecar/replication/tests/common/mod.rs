@@ -14,9 +14,9 @@ use coterie_core::machine::MACHINE_VERSION;
 use coterie_core::{ErrorCode, GroupName, MemberName, NodeId, PartitionId, RequestId, Revision};
 use coterie_env::mem::MemDisk;
 use coterie_env::random::uuid_v7;
-use coterie_env::{Disk, Env};
+use coterie_env::{Disk, Env, FixedMemory};
 use coterie_replication::{
-    Leadership, Options, Partition, ProposeError, Target, Ticker, Timing, Transport, storage_key, transport,
+    Capacity, Leadership, Options, Partition, ProposeError, Target, Ticker, Timing, Transport, storage_key, transport,
 };
 use coterie_store::log::{self, Log};
 use coterie_store::snapshots::{Piece, Place, Snapshots};
@@ -286,6 +286,7 @@ struct Machine {
     member: MemberName,
     disk: MemDisk,
     stall: delays::DiskStall,
+    memory: FixedMemory,
     log: Option<Log>,
     running: Option<Partition>,
     /// The newest version of the machine that its program knows.
@@ -298,6 +299,7 @@ impl Machine {
             member,
             disk: MemDisk::new(),
             stall: delays::DiskStall::default(),
+            memory: FixedMemory(None),
             log: None,
             running: None,
             machine_version: MACHINE_VERSION,
@@ -413,6 +415,7 @@ impl Cluster {
         let env = Env {
             disk: Arc::new(machine.disk.clone()),
             spawn: Arc::new(machine.stall.clone()),
+            memory: Arc::new(machine.memory),
             ..coterie_env::real::real()
         };
         let dir = Path::new("/data");
@@ -425,6 +428,7 @@ impl Cluster {
             node: NodeId(node),
             member: machine.member.clone(),
             generation: self.generation,
+            capacity: Capacity::start(&env, Some(log.clone())),
             log,
             snapshots: Arc::new(Snapshots::new(&env, dir).unwrap()),
             transport: Arc::new(Links { own: node, net: self.net.clone() }),
@@ -458,6 +462,13 @@ impl Cluster {
     /// From its next start on, a machine's program knows this version of the state machine.
     pub fn know(&mut self, node: u64, machine_version: u32) {
         self.machines.get_mut(&node).unwrap().machine_version = machine_version;
+    }
+
+    /// Restarts a machine with this memory limit.
+    pub async fn restart_with_memory(&mut self, node: u64, limit_bytes: u64) {
+        self.crash(node).await;
+        self.machines.get_mut(&node).unwrap().memory = FixedMemory(Some(limit_bytes));
+        self.start(node).await;
     }
 
     /// A machine with an empty disk that has never heard of the partition.

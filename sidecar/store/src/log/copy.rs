@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::format::Change;
 use super::segment::{Location, Segment};
+use super::space::Demand;
 use super::state::{Partition, State};
 use super::writer::Writer;
 use crate::limits;
@@ -34,13 +35,20 @@ pub(super) fn plan(state: &State, active: u32, segment_bytes: u64) -> Plan {
     let needless: Vec<_> = state.segments.range(..needed).map(|(_, segment)| segment.clone()).collect();
     let kept = (state.segments.len() - needless.len()) as u64;
     let allowed = limits::SEGMENTS_BEFORE_COPYING + 2 * state.live_bytes() / segment_bytes;
-    let copies = match state.segments.get(&needed) {
-        Some(oldest) if kept > allowed => {
+    let is_due = kept > allowed;
+    let mut copies: Vec<Copies> = match state.segments.get(&needed) {
+        Some(oldest) if is_due || needed < state.reclaim_before => {
             let partitions = state.partitions.iter();
             partitions.filter_map(|(key, partition)| copies_of(key, partition, oldest)).collect()
         }
         _ => Vec::new(),
     };
+    let bytes: u64 = copies.iter().flat_map(|copies| &copies.entries).map(|(_, at)| at.footprint()).sum();
+    // A copy that runs out of space fails the log. Votes and positions alone fit into what is kept for them.
+    let fits = bytes == 0 || state.space(segment_bytes).take(Demand::Reserve, bytes).is_ok();
+    if !(fits && (is_due || bytes <= segment_bytes / 16)) {
+        copies.clear();
+    }
     Plan { needless, copies }
 }
 

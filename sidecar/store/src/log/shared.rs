@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 
 use super::format::Change;
 use super::segment::{Location, Segment};
-use super::space::{Demand, Space};
+use super::space::Demand;
 use super::state::{Found, Op, Phase, State};
 use super::{Done, completion};
 use crate::limits;
@@ -80,8 +80,7 @@ impl Shared {
             return Err(io::Error::new(io::ErrorKind::WouldBlock, sentence));
         }
         let wanted = (state.queued_bytes + bytes) as u64;
-        let free = state.free_bytes.clone();
-        let space = Space { free, prepared: state.prepared_bytes, segment: self.segment_bytes };
+        let space = state.space(self.segment_bytes);
         space.take(demand, wanted).map_err(|shortage| io::Error::new(io::ErrorKind::StorageFull, shortage))
     }
 

@@ -17,7 +17,8 @@
 //! second row, and it leads with an entry of the third.
 //!
 //! The volume is looked at by the log's writer, after each flush and twice a second, never by who asks: what is known is
-//! half a second old, or as old as the flush that is under way. A volume that does not answer has no room.
+//! half a second old, or as old as the flush that is under way. A volume that does not answer has no room. Nor has one that
+//! reports free space and refuses the next segment, as under a user quota, until that segment is prepared.
 //!
 //! So a volume that runs full stops growing while it can still start, elect leaders, drop its log and take snapshots, and
 //! one that somebody else has filled to the last byte still has the room that was prepared. **Limit:** when that is used

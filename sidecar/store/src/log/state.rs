@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use super::format::Change;
 use super::segment::{Location, Segment};
+use super::space::Space;
 use super::{Done, LogState};
 use crate::limits::{CACHED_ENTRY_OVERHEAD, INDEX_MAX};
 
@@ -30,6 +31,10 @@ pub(super) struct State {
     cache_bytes_max: usize,
     /// Of the volume at the last look, or why it could not be asked.
     pub(super) free_bytes: Result<u64, Arc<str>>,
+    /// The next segment did not fit although the volume reports free space.
+    pub(super) is_over_quota: bool,
+    /// Segments before this one are freed early: see [`super::Log::reclaim`].
+    pub(super) reclaim_before: u32,
     /// The writer is to look when it is idle.
     pub(super) look_due: bool,
     /// What the active segment and the full spare one still take.
@@ -292,6 +297,8 @@ impl State {
             cached_bytes: 0,
             cache_bytes_max,
             free_bytes: Err("it was not looked at yet".into()),
+            is_over_quota: false,
+            reclaim_before: 0,
             look_due: true,
             prepared_bytes: 0,
             phase: Phase::Open,
@@ -424,6 +431,17 @@ impl State {
     /// The oldest segment that holds what a restart needs.
     pub(super) fn oldest_needed(&self) -> Option<u32> {
         self.partitions.values().filter_map(Partition::oldest_needed).min()
+    }
+
+    /// The segment that is being written.
+    pub(super) fn active_segment(&self) -> u32 {
+        self.segments.last_key_value().map_or(0, |(seq, _)| *seq)
+    }
+
+    /// The space that appends can use.
+    pub(super) fn space(&self, segment: u64) -> Space {
+        let free = if self.is_over_quota { Ok(0) } else { self.free_bytes.clone() };
+        Space { free, prepared: self.prepared_bytes, segment }
     }
 
     /// Bytes that a restart needs, without padding.

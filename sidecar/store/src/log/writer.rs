@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_env::disk::is_out_of_space;
 use coterie_env::{Disk, Env, Random};
 use coterie_mutants::{Mutant, Point, is_on, rarely};
 
@@ -39,6 +40,8 @@ pub(super) struct Writer {
     spare: Option<Blank>,
     /// Goes before the spare, so that none has to be filled while one is freed as often as one is needed.
     recycled: Option<Blank>,
+    /// Looks at the free space that pass before the spare is tried again under a used-up quota.
+    quota_retry_looks: u32,
     buffer: Vec<u8>,
     /// Segments may have become needless since the last look.
     untidy: bool,
@@ -91,6 +94,7 @@ pub(super) fn start(
         next_batch,
         spare: None,
         recycled: None,
+        quota_retry_looks: 0,
         buffer: Vec::new(),
         untidy: true,
         needless: VecDeque::new(),
@@ -171,6 +175,9 @@ impl Writer {
             }
             Work::Look => {
                 self.shared.look();
+                self.quota_retry_looks = self.quota_retry_looks.saturating_sub(1);
+                let state = self.shared.lock();
+                self.untidy |= state.segments.range(..state.reclaim_before).next().is_some();
                 Ok(Next::Again)
             }
             Work::Free => {
@@ -241,7 +248,7 @@ impl Writer {
             if result.is_ok() {
                 self.shared.look();
                 // In step with what is written, so that the next segment is ready when this one is full; nobody waits for that.
-                result = self.prepare_spare(2 * self.buffer.len() as u64).map(drop);
+                result = self.prepare_spare(limits::FILL_PER_APPENDED_BYTE * self.buffer.len() as u64).map(drop);
             }
         }
         result
@@ -327,28 +334,38 @@ impl Writer {
         if self.spare.as_ref().is_some_and(Blank::is_full) {
             return Ok(Next::Wait);
         }
-        let disk = self.shared.disk.as_ref();
-        let mut spare = match self.spare.take() {
-            Some(spare) => spare,
-            None => {
-                if !self.has_ample_room() {
-                    return Ok(Next::Wait);
-                }
-                Blank::begin(disk, &self.shared.folder, SPARE, self.shared.segment_bytes)?
-            }
-        };
-        match spare.fill(bytes) {
-            // Somebody else fills the volume. What was prepared of this segment is given back, for those who need it now.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                tracing::warn!(folder = %self.shared.folder.display(), "the volume is full");
-                spare.discard(disk)?;
-                return Ok(Next::Wait);
-            }
-            filled => filled?,
+        if self.spare.is_none() && !self.has_ample_room() {
+            return Ok(Next::Wait);
         }
-        self.spare = Some(spare);
-        self.shared.lock().prepared_bytes = self.prepared_bytes();
-        Ok(Next::Again)
+        match self.extend_spare(bytes) {
+            // What was prepared of this segment is given back, for the snapshots that free space.
+            Err(error) if is_out_of_space(&error) => {
+                if let Some(spare) = self.spare.take() {
+                    spare.discard(self.shared.disk.as_ref())?;
+                }
+                let is_over_quota = self.has_ample_room();
+                self.quota_retry_looks = if is_over_quota { limits::QUOTA_RETRY_LOOKS } else { 0 };
+                if !std::mem::replace(&mut self.shared.lock().is_over_quota, is_over_quota) {
+                    tracing::warn!(folder = %self.shared.folder.display(), %error, "the volume is full");
+                }
+                Ok(Next::Wait)
+            }
+            Err(error) => Err(error),
+            Ok(()) => {
+                let mut state = self.shared.lock();
+                state.prepared_bytes = self.prepared_bytes();
+                state.is_over_quota &= !self.spare.as_ref().is_some_and(Blank::is_full);
+                Ok(Next::Again)
+            }
+        }
+    }
+
+    fn extend_spare(&mut self, bytes: u64) -> io::Result<()> {
+        let spare = match self.spare.take() {
+            Some(spare) => spare,
+            None => Blank::begin(self.shared.disk.as_ref(), &self.shared.folder, SPARE, self.shared.segment_bytes)?,
+        };
+        self.spare.insert(spare).fill(bytes)
     }
 
     /// What can be written without another byte of the volume.
@@ -379,7 +396,7 @@ impl Writer {
     /// Whether another file may be kept prepared. A volume that does not say how much is free may have nothing.
     fn has_ample_room(&self) -> bool {
         let free = self.shared.disk.free_bytes(&self.shared.folder).unwrap_or(0);
-        free >= self.shared.segment_bytes * (limits::RESERVE_SEGMENTS + 1)
+        self.quota_retry_looks == 0 && free >= self.shared.segment_bytes * (limits::RESERVE_SEGMENTS + 1)
     }
 
     /// Old segments are looked at again.

@@ -14,6 +14,7 @@ use crate::limits::{
     KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, SETTLED_OF_PARTITION_BYTES_MAX, TASKS_BYTES_MAX,
     TASKS_MAX,
 };
+use crate::machine::footprint::{Footprint, Overhead};
 use crate::machine::recovery::ATTEMPTS_LEAP;
 
 /// The task queues of one partition, and how much they hold together, which a snapshot leaves out.
@@ -84,6 +85,15 @@ impl Queues {
         let queue = self.by_id.remove(id)?;
         self.count(queue.load(), Load::default());
         Some(queue)
+    }
+
+    pub(in crate::machine) fn measure(&self, total: &mut Footprint) {
+        let Load { tasks, bytes, key_bytes, settled_bytes } = self.load;
+        total.add(Overhead::RECORD, tasks, bytes + key_bytes + settled_bytes);
+        total.add(Overhead::COLLECTION, self.by_id.len(), 0);
+        for queue in self.by_id.values() {
+            total.add(Overhead::RECORD, queue.settled.len() + queue.consumers.len(), 0);
+        }
     }
 
     pub(in crate::machine) fn named(&self) -> &Chunks<QueueId, Arc<Queue>> {

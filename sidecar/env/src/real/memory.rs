@@ -1,0 +1,94 @@
+//! The memory limit of the process's cgroup, v1 or v2. See cgroups(7) and proc_pid_mountinfo(5).
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::Memory;
+
+/// cgroup v1 shows "no limit" as a number close to `i64::MAX`.
+const UNLIMITED_FROM_BYTES: u64 = 1 << 62;
+
+pub(super) struct SystemMemory;
+
+impl Memory for SystemMemory {
+    fn limit_bytes(&self) -> Option<u64> {
+        limit_bytes(|path| fs::read_to_string(path).ok())
+    }
+
+    fn resident_bytes(&self) -> u64 {
+        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next());
+        kib.and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) * 1024
+    }
+}
+
+/// The lowest limit of the process's cgroup and its visible ancestors. The cgroup is looked up each time, as a process can be moved.
+fn limit_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let cgroups = read(Path::new("/proc/self/cgroup"))?;
+    let mounts = read(Path::new("/proc/self/mountinfo"))?;
+    let files = mounts.lines().filter_map(|mount| limit_files(mount, &cgroups)).flatten();
+    files.filter_map(|file| read(&file)?.trim().parse().ok()).filter(|bytes| *bytes < UNLIMITED_FROM_BYTES).min()
+}
+
+/// The files under one mount that may hold a limit for this process.
+fn limit_files(mount: &str, cgroups: &str) -> Option<Vec<PathBuf>> {
+    let lists = |list: &str, name: &str| list.split(',').any(|item| item == name);
+    let (location, file_system) = mount.split_once(" - ")?;
+    let mut file_system = file_system.split(' ');
+    let (controller, names): (_, &[_]) = match (file_system.next()?, file_system.nth(1)?) {
+        ("cgroup2", _) => ("", &["memory.max", "memory.high"]),
+        ("cgroup", options) if lists(options, "memory") => ("memory", &["memory.limit_in_bytes"]),
+        _ => return None,
+    };
+    let cgroup = cgroups.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        lists(controllers, controller).then_some(Path::new(path))
+    })?;
+    // The kernel escapes spaces and backslashes here, and systemd's unit names contain the latter.
+    let mut location = location.split(' ').skip(3).map(|path| path.replace("\\040", " ").replace("\\134", "\\"));
+    let (root, mount_point) = (location.next()?, PathBuf::from(location.next()?));
+    let folders = cgroup.strip_prefix(root).ok()?.ancestors().map(|folder| mount_point.join(folder));
+    Some(folders.flat_map(|folder| names.iter().map(move |name| folder.join(name))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const V1: &str = "cgroup cgroup rw,memory";
+    const V2: &str = "cgroup2 cgroup2 rw,nsdelegate";
+
+    fn limit(cgroups: &str, root: &str, file_system: &str, files: &[(&str, &str)]) -> Option<u64> {
+        let mounts = format!("1 0 8:1 / / rw - ext4 /dev/sda rw\n2 1 0:9 {root} /cg ro shared:4 - {file_system}\n");
+        let process = [("/proc/self/cgroup", cgroups), ("/proc/self/mountinfo", &mounts)];
+        limit_bytes(|path| {
+            process.iter().chain(files).find(|(name, _)| Path::new(name) == path).map(|(_, text)| format!("{text}\n"))
+        })
+    }
+
+    #[test]
+    fn a_container_finds_its_limit_with_and_without_a_cgroup_namespace() {
+        assert_eq!(limit("0::/", "/", V2, &[("/cg/memory.max", "512"), ("/cg/memory.high", "max")]), Some(512));
+        let files = [("/cg/memory.limit_in_bytes", "512")];
+        assert_eq!(limit("5:cpu:/x\n4:memory:/pod/a:b\n0::/", "/pod/a:b", V1, &files), Some(512));
+        assert_eq!(limit("4:memory:/a\\x2db", "/a\\134x2db", V1, &files), Some(512));
+    }
+
+    #[test]
+    fn the_lowest_limit_of_the_ancestors_counts() {
+        let files = [("/cg/a/b/memory.max", "900"), ("/cg/a/memory.max", "512"), ("/cg/c/memory.max", "1")];
+        assert_eq!(limit("0::/a/b", "/", V2, &files), Some(512));
+    }
+
+    #[test]
+    fn an_unlimited_cgroup_has_no_limit() {
+        assert_eq!(limit("0::/", "/", V2, &[("/cg/memory.max", "max")]), None);
+        assert_eq!(limit("4:memory:/", "/", V1, &[("/cg/memory.limit_in_bytes", "9223372036854771712")]), None);
+        assert_eq!(limit_bytes(|_| None), None);
+    }
+
+    #[test]
+    fn a_running_process_has_resident_memory() {
+        assert!(SystemMemory.resident_bytes() > 0);
+    }
+}

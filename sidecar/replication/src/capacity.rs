@@ -1,0 +1,245 @@
+//! Measures the memory and disk space that the replicas of a process share. [`coterie_core::capacity`] decides.
+//!
+//! ```text
+//!  Machine::footprint ──▶ Meter (one a replica) ──▶ Capacity ◀── the cgroup's limit, the volume's free space
+//!                                                      ├──▶ Room: admission here, and on the leader
+//!                                                      └──▶ early compaction
+//! ```
+
+use std::io::ErrorKind;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use coterie_core::capacity::{MemoryUsage, Shortage, VolumeUsage, WriteClass};
+use coterie_core::machine::{Footprint, Machine};
+use coterie_env::Env;
+use coterie_store::log::{Demand, Log};
+use tokio::sync::watch;
+
+use crate::room::Room;
+
+/// Between two readings of the memory limit. No estimate is older than this.
+const REFRESH_PAUSE: Duration = Duration::from_millis(500);
+/// Refreshes after a snapshot by which the files that it replaces are freed.
+const SETTLING_REFRESHES: u32 = 3;
+/// A replica spends one step of [`Machine::footprint`] on this many applied bytes, so the cost per command stays level.
+const BYTES_PER_STEP: u64 = 16;
+
+/// The memory and the volume of one process. Clones are the same; the default has no limits.
+#[derive(Clone, Default)]
+pub struct Capacity(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    log: Option<Log>,
+    totals: Mutex<Totals>,
+    refreshed: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct Totals {
+    memory: MemoryUsage,
+    replicas: u64,
+    snapshot_bytes: u64,
+    /// Snapshots that are being written.
+    writing: u32,
+    /// What was free before those began, less what was logged since. They use space that was kept for them, so they must not stop
+    /// writes.
+    free_before_bytes: u64,
+    settling_refreshes: u32,
+}
+
+impl Capacity {
+    /// Starts to follow the memory limit, and the volume of the log if the process has one.
+    pub fn start(env: &Env, log: Option<Log>) -> Self {
+        let capacity = Self(Arc::new(Shared { log, ..Shared::default() }));
+        capacity.refresh(env);
+        let (shared, world) = (Arc::downgrade(&capacity.0), env.clone());
+        let task = async move {
+            let mut was_short = false;
+            loop {
+                tokio::time::sleep(REFRESH_PAUSE).await;
+                let Some(capacity) = shared.upgrade().map(Self) else { return };
+                capacity.refresh(&world);
+                let shortage = capacity.memory().shortage().or_else(|| capacity.volume_shortage(0));
+                match (&shortage, was_short) {
+                    (Some(Shortage { reason, .. }), false) => {
+                        tracing::warn!(%reason, "capacity reached, refusing writes")
+                    }
+                    (None, true) => tracing::info!("capacity available, accepting writes"),
+                    (Some(_), true) | (None, false) => {}
+                }
+                was_short = shortage.is_some();
+            }
+        };
+        env.spawn.spawn("capacity", Box::pin(task));
+        capacity
+    }
+
+    fn refresh(&self, env: &Env) {
+        let (limit_bytes, resident_bytes) = (env.memory.limit_bytes(), env.memory.resident_bytes());
+        let mut totals = self.totals();
+        totals.memory = MemoryUsage { limit_bytes, resident_bytes, ..totals.memory };
+        totals.settling_refreshes = totals.settling_refreshes.saturating_sub(1);
+        if totals.writing == 0 && totals.settling_refreshes == 0 {
+            totals.free_before_bytes = 0;
+        }
+        drop(totals);
+        if let Some(log) = self.0.log.as_ref().filter(|_| self.needs_compaction()) {
+            log.reclaim();
+        }
+        self.0.refreshed.send_replace(());
+    }
+
+    /// The memory of the process.
+    pub fn memory(&self) -> MemoryUsage {
+        self.totals().memory
+    }
+
+    /// Its volume, if it has one.
+    pub fn volume(&self) -> Option<VolumeUsage> {
+        let log = self.0.log.as_ref()?;
+        let (free_bytes, snapshot_bytes) = (log.free_bytes(), self.totals().snapshot_bytes);
+        Some(VolumeUsage { free_bytes, snapshot_bytes, segment_bytes: log.segment_bytes() })
+    }
+
+    fn volume_shortage(&self, append_bytes: usize) -> Option<Shortage> {
+        if let Err(error) = self.0.log.as_ref()?.admit(Demand::Growth, append_bytes)
+            && error.kind() == ErrorKind::StorageFull
+        {
+            return Some(Shortage { up_to: WriteClass::Consumption, reason: error.to_string() });
+        }
+        let volume = self.volume()?;
+        let free_bytes = volume.free_bytes.max(self.totals().free_before_bytes);
+        VolumeUsage { free_bytes, ..volume }.shortage()
+    }
+
+    pub(crate) fn needs_compaction(&self) -> bool {
+        self.volume().is_some_and(|volume| volume.needs_compaction())
+    }
+
+    /// Changes after each refresh.
+    pub(crate) fn refreshed(&self) -> watch::Receiver<()> {
+        self.0.refreshed.subscribe()
+    }
+
+    /// A snapshot is being written until the guard is dropped.
+    pub(crate) fn begin_snapshot(&self) -> SnapshotGuard<'_> {
+        let free_bytes = self.volume().map_or(0, |volume| volume.free_bytes);
+        let mut totals = self.totals();
+        totals.free_before_bytes =
+            if totals.writing == 0 { free_bytes } else { free_bytes.max(totals.free_before_bytes) };
+        totals.writing += 1;
+        SnapshotGuard(self)
+    }
+
+    /// One replica's share of [`MemoryUsage::history_bytes`].
+    pub(crate) fn history_bytes(&self) -> usize {
+        let totals = self.totals();
+        usize::try_from(totals.memory.history_bytes() / totals.replicas.max(1)).unwrap_or(usize::MAX)
+    }
+
+    /// Counts one more replica; a durable one needs space for snapshots.
+    pub(crate) fn meter(&self, is_durable: bool) -> Meter {
+        self.totals().replicas += 1;
+        Meter { capacity: self.clone(), is_durable, reading: Mutex::new(Some(Reading::default())) }
+    }
+
+    fn totals(&self) -> MutexGuard<'_, Totals> {
+        self.0.totals.lock().expect("no holder panics")
+    }
+}
+
+/// See [`Capacity::begin_snapshot`].
+pub(crate) struct SnapshotGuard<'a>(&'a Capacity);
+
+impl Drop for SnapshotGuard<'_> {
+    fn drop(&mut self) {
+        let mut totals = self.0.totals();
+        totals.writing -= 1;
+        totals.settling_refreshes = SETTLING_REFRESHES;
+    }
+}
+
+/// One replica's part of the totals. The default counts nothing.
+#[derive(Default)]
+pub(crate) struct Meter {
+    pub(crate) capacity: Capacity,
+    is_durable: bool,
+    /// `None` once the replica is closed. Locked before the totals.
+    reading: Mutex<Option<Reading>>,
+}
+
+#[derive(Default)]
+struct Reading {
+    footprint: Footprint,
+    applied_since_bytes: u64,
+    is_stale: bool,
+}
+
+impl Meter {
+    /// Counts bytes of log entries that are about to be applied.
+    pub(crate) fn count(&self, bytes: u64) {
+        if let Some(reading) = &mut *self.reading() {
+            reading.applied_since_bytes += bytes;
+        }
+        if self.is_durable {
+            let mut totals = self.capacity.totals();
+            totals.free_before_bytes = totals.free_before_bytes.saturating_sub(bytes);
+        }
+    }
+
+    /// The machine has changed. Measures it if enough was applied to pay for that.
+    pub(crate) fn changed(&self, machine: &Machine) {
+        let Some(reading) = &mut *self.reading() else { return };
+        reading.is_stale = true;
+        if reading.applied_since_bytes / BYTES_PER_STEP >= reading.footprint.steps {
+            self.record(reading, machine.footprint());
+        }
+    }
+
+    /// Measures the machine if it has changed.
+    pub(crate) fn measure(&self, machine: &Machine) -> Footprint {
+        let Some(reading) = &mut *self.reading() else { return Footprint::default() };
+        if reading.is_stale {
+            self.record(reading, machine.footprint());
+        }
+        reading.footprint
+    }
+
+    fn record(&self, reading: &mut Reading, footprint: Footprint) {
+        let before = std::mem::replace(reading, Reading { footprint, ..Reading::default() }).footprint;
+        let mut totals = self.capacity.totals();
+        totals.memory.state_bytes = totals.memory.state_bytes - before.memory_bytes + footprint.memory_bytes;
+        if self.is_durable {
+            totals.snapshot_bytes = totals.snapshot_bytes - before.snapshot_bytes + footprint.snapshot_bytes;
+        }
+    }
+
+    /// What this replica is short of, given an append of this size.
+    pub(crate) fn room(&self, append_bytes: usize) -> Room {
+        let volume = if self.is_durable { self.capacity.volume_shortage(append_bytes) } else { None };
+        match (self.capacity.memory().shortage(), volume) {
+            (None, None) => Room::Ample,
+            (memory, volume) => Room::Limited { memory, volume },
+        }
+    }
+
+    /// Takes the replica out of the totals.
+    pub(crate) fn close(&self) {
+        if let Some(mut reading) = self.reading().take() {
+            self.record(&mut reading, Footprint::default());
+            self.capacity.totals().replicas -= 1;
+        }
+    }
+
+    fn reading(&self) -> MutexGuard<'_, Option<Reading>> {
+        self.reading.lock().expect("no holder panics")
+    }
+}
+
+impl Drop for Meter {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
