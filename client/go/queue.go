@@ -27,7 +27,7 @@ type Queue struct {
 
 // SubmitOptions are what a producer may say of its tasks.
 type SubmitOptions struct {
-	// MaxAttempts is how often a task is given to a consumer at most, 1 to 1,000; then it is a dead letter. 0: 5.
+	// MaxAttempts is how often consumers may begin a task, 1 to 1,000; then it is a dead letter. 0: 5.
 	MaxAttempts uint32
 	// Priority: higher ones are given first; among equals, the one that came first.
 	Priority uint8
@@ -38,7 +38,7 @@ type SubmitOptions struct {
 	Delay time.Duration
 	// Retention: then it waits for a consumer so long at most, and is a dead letter after that. 0: as long as it takes.
 	Retention time.Duration
-	// Hold: a consumer may hold it so long, a second or more, unless it says [Task.Extend]; then another is given it. 0: as long
+	// Hold: a consumer may work on it so long, a second or more, unless it says [Task.Extend]; then another is given it. 0: as long
 	// as that consumer is there.
 	Hold time.Duration
 	// Member: only consumers of this member of the group are given a task, see [Queue.ConsumeAs]; it fails when the member leaves.
@@ -303,11 +303,21 @@ func (t *Task) Fail(ctx context.Context, reason string) error {
 	})
 }
 
-// Requeue gives it back: somebody else is to try, unless this was the last attempt.
-func (t *Task) Requeue(ctx context.Context) error {
+// Requeue gives it back: somebody else is to try, unless this was the last attempt. The pause before that is 250 ms and doubles
+// with each attempt, up to a minute.
+func (t *Task) Requeue(ctx context.Context) error { return t.requeue(ctx, nil) }
+
+// RequeueAfter is [Task.Requeue] with a pause of this length, up to 366 days.
+func (t *Task) RequeueAfter(ctx context.Context, delay time.Duration) error {
+	delayMs := wireMilliseconds(delay)
+	return t.requeue(ctx, &delayMs)
+}
+
+func (t *Task) requeue(ctx context.Context, delayMs *uint64) error {
 	group := t.queue.group
 	return settle(ctx, group.client, group.client.tasks.Requeue, &wire.RequeueRequest{
 		Group: group.name, PartitionGroup: group.partition, Queue: t.queue.name, Task: t.task.Task, Attempt: t.task.Attempt,
+		DelayMs: delayMs,
 	})
 }
 

@@ -298,3 +298,37 @@ func TestATaskIsSubmittedOnceUnderAKeyAndIsAnothersWhenItIsHeldForTooLong(t *tes
 	}
 	must(t, taken.Ack(within(t)))
 }
+
+func TestWaitingTasksAreListedCancelledAndPurged(t *testing.T) {
+	producer, consumer := queues(t)
+	var submitted, listed []uint64
+	for range 102 { // more than a page
+		task, err := producer.Submit(within(t), []byte("letter"))
+		must(t, err)
+		submitted = append(submitted, task.ID())
+	}
+	next, _ := consume(t, consumer, 1)
+	must(t, next().RequeueAfter(within(t), time.Hour))
+	held := next()
+	for task, err := range producer.WaitingTasks(within(t)) {
+		must(t, err)
+		if string(task.Value) != "letter" || task.Delayed != (task.ID == submitted[0]) {
+			t.Errorf("a waiting task is %+v", task)
+		}
+		listed = append(listed, task.ID)
+	}
+	if want := slices.Concat(submitted[:1], submitted[2:]); !slices.Equal(listed, want) {
+		t.Errorf("listed %v, want %v", listed, want)
+	}
+	for id, want := range map[uint64]bool{submitted[0]: true, held.ID(): false} {
+		if cancelled, err := producer.Cancel(within(t), id); cancelled != want || err != nil {
+			t.Errorf("cancelling task %d: %v, %v", id, cancelled, err)
+		}
+	}
+	if _, err := producer.Submitted(submitted[0]).End(within(t)); !errors.Is(err, ErrTaskFailed) {
+		t.Errorf("the producer got %v", err)
+	}
+	if count, err := producer.PurgeWaiting(within(t)); count != 100 || err != nil {
+		t.Errorf("purged %d, %v", count, err)
+	}
+}

@@ -155,6 +155,8 @@ pub const GIVEN_KEPT: usize = 4 * coterie_core::limits::CREDIT_MAX as usize;
 /// How long the end of a consumer waits for that of others, in milliseconds: an application that dies ends all of its own at
 /// one moment, and what one has left is not for the next of them.
 pub const LEAVE_TOGETHER_MS: u64 = 1;
+/// How long reads of task results are collected for one command, in milliseconds: a busy queue logs 20 of them a second.
+pub const MARK_READ_BATCH_MS: u64 = 50;
 
 /// Messages that the applications beside this sidecar have under way; fewer than requests, since answers are requests, too.
 pub const MESSAGES_SENT_MAX: usize = 512;

@@ -11,7 +11,7 @@
 //! settled are given to others. It says how much it can take only once its feed is there. When that has missed something, it is
 //! given what it holds and has not seen.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -29,15 +29,17 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::deadline::Deadline;
-use crate::limits::{FEED_LINGER_MS, LEAVE_TOGETHER_MS, RETRY_PAUSE_MS_MAX};
+use crate::limits::{FEED_LINGER_MS, RETRY_PAUSE_MS_MAX};
 use crate::retry::Pauses;
 use crate::router::Router;
 use crate::sessions::{Session, Sessions};
 use crate::watch::{Item, Watch};
 
 mod feed;
+mod reports;
 
 use feed::{Fed, Feed};
+use reports::Reports;
 
 /// A tenth of a request's time is left to find out how a task stands that has not come to an end.
 const PART_FOR_THE_ANSWER: u32 = 10;
@@ -52,8 +54,7 @@ struct Inner {
     sessions: Sessions,
     stopping: CancellationToken,
     feeds: Mutex<BTreeMap<Place, Feed>>,
-    /// Consumers that have ended, of which the partition has not been told.
-    leaving: Mutex<BTreeMap<Place, BTreeSet<ConsumerId>>>,
+    reports: Mutex<Reports>,
     /// No holder of a task is told of a later time: this sidecar is about to end its sessions.
     last_ms: AtomicU64,
 }
@@ -113,10 +114,11 @@ struct Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        if let Some(feed) = self.tasks.feeds().get_mut(&self.place) {
-            feed.consumers.remove(&self.consumer);
-        }
-        self.tasks.leave(&self.place, self.consumer);
+        let received = self.tasks.feeds().get_mut(&self.place).and_then(|feed| {
+            feed.consumers.remove(&self.consumer)?;
+            Some(feed.delivered_through)
+        });
+        self.tasks.leave(&self.place, self.consumer, received.unwrap_or(Revision::MAX));
     }
 }
 
@@ -141,9 +143,9 @@ impl Drop for Asking {
 impl Tasks {
     /// Nobody consumes yet. `stopping` ends everything.
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
-        let (env, stopping, feeds, leaving) = (env.clone(), stopping.clone(), Mutex::default(), Mutex::default());
+        let (env, stopping, feeds, reports) = (env.clone(), stopping.clone(), Mutex::default(), Mutex::default());
         let last_ms = AtomicU64::new(u64::MAX);
-        Self(Arc::new(Inner { env, router, sessions, stopping, feeds, leaving, last_ms }))
+        Self(Arc::new(Inner { env, router, sessions, stopping, feeds, reports, last_ms }))
     }
 
     /// Becomes a consumer that holds at most `credit` tasks at once, and is also given what is for this member alone.
@@ -381,7 +383,9 @@ impl Tasks {
             Item::Event(event) => {
                 *after = event.id;
                 match &event.kind {
-                    EventKind::Queue(QueueEvent::Delivered(delivery)) => feed.deliver(delivery.clone()),
+                    EventKind::Queue(QueueEvent::Delivered(delivery)) => {
+                        feed.deliver(event.id.revision, delivery.clone())
+                    }
                     EventKind::Queue(QueueEvent::Settled { task, result }) => feed.end(*task, result.clone()),
                     // Nobody is told anything more: whoever waits asks, and learns it.
                     EventKind::Queue(QueueEvent::Deleted) => {
@@ -430,10 +434,10 @@ impl Tasks {
             let query = Query::Held { queue: place.queue.clone(), consumer, after };
             let read = self.0.router.read(&place.partition, query, ReadKind::Linearizable, deadline).await?;
             let Answer::Held(Some(held)) = read.answer else { return Ok(false) };
-            let Some(last) = held.last() else { return Ok(true) };
-            after = last.task;
+            let Some(last) = held.iter().map(|delivery| delivery.task).max() else { return Ok(true) };
+            after = last;
             if let Some(feed) = self.feeds().get_mut(place) {
-                held.into_iter().for_each(|delivery| feed.deliver(delivery));
+                held.into_iter().for_each(|delivery| feed.deliver(read.revision, delivery));
             }
         }
     }
@@ -458,31 +462,8 @@ impl Tasks {
         let (router, command) = (&self.0.router, place.command(op));
         let answer = router.write_until_answered(request, &place.partition, &command, &self.0.stopping).await;
         if let Some(Ok(Reply::Consumer { consumer, session: _ })) = answer {
-            self.leave(place, consumer);
+            self.leave(place, consumer, Revision(0));
         }
-    }
-
-    /// Tells the partition that a consumer has ended, together with those that end at the same moment.
-    fn leave(&self, place: &Place, consumer: ConsumerId) {
-        let mut leaving = self.leaving();
-        let with = leaving.entry(place.clone()).or_default();
-        let is_first = with.is_empty();
-        with.insert(consumer);
-        drop(leaving);
-        if is_first {
-            let (tasks, place) = (self.clone(), place.clone());
-            self.spawn("consumers-leave", async move {
-                tokio::time::sleep(Duration::from_millis(LEAVE_TOGETHER_MS)).await;
-                let Some(leaving) = tasks.leaving().remove(&place) else { return };
-                let command = place.command(QueueOp::Leave(leaving));
-                // Whatever it is answered, they are there no more.
-                tasks.0.router.write_until_done(&place.partition, &command, &tasks.0.stopping).await;
-            });
-        }
-    }
-
-    fn leaving(&self) -> MutexGuard<'_, BTreeMap<Place, BTreeSet<ConsumerId>>> {
-        self.0.leaving.lock().expect("no panic while the lock is held")
     }
 
     fn feeds(&self) -> MutexGuard<'_, BTreeMap<Place, Feed>> {

@@ -202,3 +202,15 @@ async def test_a_task_is_for_one_member_or_for_everyone(queues: list[Queue], cli
         }
         with pytest.raises(Error, match="1 of 2 members failed"):
             await for_all.end()
+
+
+async def test_waiting_tasks_are_listed_cancelled_and_purged(queues: list[Queue]) -> None:
+    delayed, held, *ready = [await queues[0].submit(b"letter") for _ in range(102)]  # more than a page
+    async with queues[1].consume() as tasks:
+        await (await anext(tasks)).requeue(delay=3_600)
+        listed = [(task.id, task.delayed, task.attempts) async for task in queues[0].waiting_tasks()]
+        assert listed == [(delayed.id, True, 1), *((task.id, False, 0) for task in ready)]
+        assert (await queues[0].cancel(delayed.id), await queues[0].cancel(held.id)) == (True, False)
+        with pytest.raises(Error, match="cancelled"):
+            await delayed.end()
+        assert await queues[0].purge_waiting() == len(ready)

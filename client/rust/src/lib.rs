@@ -19,7 +19,7 @@
 //! | a membership: who leads, until when, and how the session is | [`Member`], [`Leadership`], [`SessionState`] |
 //! | changes, in order | [`Watch`], [`Event`], and [`Group::on_join`] and its siblings |
 //! | a member list that keeps itself up to date | [`View`] |
-//! | tasks with retries, replies and dead letters | [`Queue`], [`Submitted`], [`Consumer`], [`Task`], [`DeadLetters`] |
+//! | tasks with retries, replies and dead letters | [`Queue`], [`Submitted`], [`Consumer`], [`Task`], [`WaitingTasks`], [`DeadLetters`] |
 //! | messages to members, with answers | [`Messages`], [`Receiver`], [`Message`] |
 //! | keys with values, compare-and-set, watches | [`Map`], [`Entry`], [`Pages`], [`MapWatch`] |
 //! | a fair lock with a fencing token | [`Lock`], [`LockGuard`], [`Token`] |
@@ -43,6 +43,7 @@ pub use member::{Leadership, Member};
 pub use message::{Message, Messages, Receiver};
 pub use queue::{
     CompleteWhen, Consumer, DeadLetter, DeadLetters, MemberEnd, Queue, QueueInfo, SubmitOptions, Submitted, Task, To,
+    WaitingTask, WaitingTasks,
 };
 pub use types::{
     Consistency, Event, EventKind, GroupConfig, GroupInfo, LeaveReason, MemberId, MemberInfo, Presence, Replication,

@@ -19,8 +19,11 @@ use crate::pauses::Pauses;
 use crate::reopened::Reopened;
 use crate::types::MemberId;
 pub use dead::{DeadLetter, DeadLetters};
+pub use waiting::{WaitingTask, WaitingTasks};
 
 mod dead;
+mod listing;
+mod waiting;
 
 /// How many tasks a consumer can hold at once.
 const CREDIT_MAX: u32 = 256;
@@ -30,7 +33,7 @@ const SETTLE_TIMEOUTS: u32 = 4;
 /// What a producer may say of its tasks (S44).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SubmitOptions {
-    /// How often a task is given to a consumer at most, 1 to 1,000; then it is a dead letter. `None`: 5.
+    /// How often consumers may begin a task, 1 to 1,000; then it is a dead letter. `None`: 5.
     pub max_attempts: Option<u32>,
     /// Higher ones are given first; among equals, the one that came first.
     pub priority: u8,
@@ -41,7 +44,7 @@ pub struct SubmitOptions {
     pub delay: Duration,
     /// Then it waits for a consumer so long at most, and is a dead letter after that. `None`: as long as it takes.
     pub retention: Option<Duration>,
-    /// A consumer may hold it so long, a second or more, unless it says [`Task::extend`]; then another is given it. `None`: as
+    /// A consumer may work on it so long, a second or more, unless it says [`Task::extend`]; then another is given it. `None`: as
     /// long as that consumer is there.
     pub hold: Option<Duration>,
     /// Who is given it.
@@ -264,8 +267,8 @@ impl Submitted {
     }
 
     /// Waits until a consumer has settled the task, however long that takes, also across a restart of the sidecar and
-    /// another leader; gives the reply, if there is one (S47, S57). Ask soon: a queue keeps the last 10,000 ends, and 1 MiB of
-    /// replies.
+    /// another leader; gives the reply, if there is one (S47, S57). The result is kept until it is read, within the limits
+    /// that docs/api.md states.
     ///
     /// # Errors
     /// [`Error::TaskFailed`] if it is a dead letter (S61); whatever cannot be cured by waiting.
@@ -408,13 +411,26 @@ impl Task {
         Ok(())
     }
 
-    /// Somebody else is to try, unless this was the last attempt.
+    /// Somebody else is to try, unless this was the last attempt. The pause before that is 250 ms and doubles with each attempt,
+    /// up to a minute.
     ///
     /// # Errors
     /// As [`Task::ack`].
     pub async fn requeue(self) -> Result<(), Error> {
+        self.give_back(None).await
+    }
+
+    /// As [`Task::requeue`], with a pause of this length; up to 366 days.
+    ///
+    /// # Errors
+    /// As [`Task::ack`].
+    pub async fn requeue_after(self, delay: Duration) -> Result<(), Error> {
+        self.give_back(Some(milliseconds(delay))).await
+    }
+
+    async fn give_back(self, delay_ms: Option<u64>) -> Result<(), Error> {
         let ((group, partition_group, queue), v1::Task { task, attempt, value: _ }) = (self.queue.address(), self.task);
-        let request = v1::RequeueRequest { group, partition_group, queue, task, attempt };
+        let request = v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms };
         settle(&self.queue, Request::Requeue(request), 0).await?;
         Ok(())
     }

@@ -30,7 +30,7 @@ pub use lock::{Holder, LeaveReason as LockLeaveReason, LockEvent, LockOp, LockVi
 pub use map::{Condition, Entry, MapEvent, MapOp, MapView, Page};
 pub use queue::{
     Addressee, Awaits, DeadLetter, DeadLetters, DeadPage, Delivery, MemberResult, QueueEvent, QueueOp, QueueStatus,
-    QueueView, Settlement, Submission, TaskResult, TaskStatus, Times,
+    QueueView, Settlement, Submission, TaskResult, TaskStatus, Times, WaitingPage, WaitingTask,
 };
 
 /// A command with the identity of the request that it serves.
@@ -294,7 +294,7 @@ pub enum Query {
         /// How many at most, 1 to [`crate::limits::PAGE_ENTRIES_MAX`].
         limit: u32,
     },
-    /// What a consumer holds, in the order of submission, up to about [`crate::limits::PAGE_BYTES_MAX`].
+    /// What a consumer holds: the lowest ids, up to about [`crate::limits::PAGE_BYTES_MAX`], in the order of delivery.
     Held {
         /// Of which queue.
         queue: QueueId,
@@ -312,6 +312,15 @@ pub enum Query {
     },
     /// Which run of a sidecar is recorded. Only in the management group.
     Run(MemberName),
+    /// Ready and delayed tasks of a queue, in the order of their submission.
+    WaitingTasks {
+        /// Which queue.
+        queue: QueueId,
+        /// Only those after this one; 0: from the first.
+        after: TaskId,
+        /// How many at most, 1 to [`crate::limits::PAGE_ENTRIES_MAX`].
+        limit: u32,
+    },
 }
 
 /// The answer of a query.
@@ -345,6 +354,8 @@ pub enum Answer {
     Member(Option<(MemberId, MemberName)>),
     /// The run of a sidecar; `None` if it is not known.
     Run(Option<Run>),
+    /// Waiting tasks.
+    WaitingTasks(WaitingPage),
 }
 
 /// A primitive as it is at one revision: what a watch begins with.

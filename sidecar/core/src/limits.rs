@@ -59,9 +59,33 @@ pub const DEAD_AT_ONCE: usize = 10_000;
 pub const ATTEMPTS_MAX: u32 = 1_000;
 /// How often it is, unless its producer says otherwise.
 pub const ATTEMPTS_DEFAULT: u32 = 5;
-/// Results of awaited tasks that a queue keeps, for producers that ask later.
+/// Waiting tasks that one command cancels: other commands wait for it.
+pub const CANCELLED_AT_ONCE: usize = DEAD_AT_ONCE;
+/// The pause after the first requeue without a delay. It doubles, so the default attempts span 3.75 s.
+pub const BACKOFF_MS_FIRST: u64 = 250;
+/// The longest such pause: a task runs this soon after an outage ends.
+pub const BACKOFF_MS_MAX: u64 = 60_000;
+/// Doubtful attempts that a task is spared in a row. A rolling restart rarely stops three consumers right before the same task.
+pub const DOUBTFUL_ATTEMPTS_MAX: u8 = 2;
+/// Crashes of its consumers after which a task is delivered alone. A single crash costs no parallelism.
+pub const CRASHES_UNTIL_SUSPECT: u8 = 2;
+/// How long it stays alone. Short, because consumers that collect batches or run long tasks in parallel wait meanwhile.
+pub const ISOLATION_MS: u64 = 1_500;
+/// Bytes of a reply that counts as small: a status or an id, which many producers never read.
+pub const SMALL_REPLY_BYTES_MAX: usize = 1024;
+/// Memory of the unread small results of one partition: 524,288 results without a reply.
+pub const UNREAD_SMALL_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Memory of the unread large results of one partition above which submissions are refused.
+pub const UNREAD_LARGE_SUBMIT_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The same above which large replies are refused. The difference is room for tasks that are already accepted.
+pub const UNREAD_LARGE_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The age at which an unread large result may make room, so that a producer that is gone does not block its queue for ever.
+pub const UNREAD_KEPT_MS: u64 = 3_600_000;
+/// Results that a queue keeps after they were read, for producers that ask again.
 pub const SETTLED_KEPT: usize = 10_000;
-/// Bytes of them; the last one is kept whatever it has.
+/// Bytes of them.
+pub const READ_RESULTS_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The same at machine version 1; the last one is kept whatever it has.
 pub const SETTLED_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of those of all queues of one partition.
 pub const SETTLED_OF_PARTITION_BYTES_MAX: usize = 64 * 1024 * 1024;

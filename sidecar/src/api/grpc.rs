@@ -326,6 +326,27 @@ impl Tasks for Services {
     async fn purge(&self, request: Request<v1::DeadRequest>) -> Result<Response<v1::DeadResponse>, Status> {
         unary!(self, request, purge)
     }
+
+    async fn list_waiting(
+        &self,
+        request: Request<v1::ListWaitingRequest>,
+    ) -> Result<Response<v1::ListWaitingResponse>, Status> {
+        unary!(self, request, list_waiting)
+    }
+
+    async fn cancel_task(
+        &self,
+        request: Request<v1::CancelTaskRequest>,
+    ) -> Result<Response<v1::CancelTasksResponse>, Status> {
+        unary!(self, request, cancel_task)
+    }
+
+    async fn purge_waiting(
+        &self,
+        request: Request<v1::PurgeWaitingRequest>,
+    ) -> Result<Response<v1::CancelTasksResponse>, Status> {
+        unary!(self, request, purge_waiting)
+    }
 }
 
 #[tonic::async_trait]

@@ -28,7 +28,10 @@ mod tasks;
 
 use locks::{acquire, create_lock, get_lock, release_lock, renew_lock};
 use maps::{create_map, delete_entry, drop_map, get_entry, list_entries, put_entry, watch_map};
-use tasks::{ack, consume, extend, fail, get_queue, list_dead, purge, redrive, requeue, submit, wait_task};
+use tasks::{
+    ack, cancel_task, consume, extend, fail, get_queue, list_dead, list_waiting, purge, purge_waiting, redrive,
+    requeue, submit, wait_task,
+};
 
 macro_rules! routes {
     ($($path:literal => { $($method:ident $handler:path),+ })+) => {
@@ -62,6 +65,9 @@ routes! {
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/fail" => { POST fail }
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/requeue" => { POST requeue }
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/extend" => { POST extend }
+    "/v1/groups/{group}/queues/{queue}/tasks/{task}/cancel" => { POST cancel_task }
+    "/v1/groups/{group}/queues/{queue}/waiting" => { GET list_waiting }
+    "/v1/groups/{group}/queues/{queue}/waiting/purge" => { POST purge_waiting }
     "/v1/groups/{group}/queues/{queue}/dead" => { GET list_dead }
     "/v1/groups/{group}/queues/{queue}/dead/redrive" => { POST redrive }
     "/v1/groups/{group}/queues/{queue}/dead/purge" => { POST purge }

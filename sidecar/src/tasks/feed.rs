@@ -21,6 +21,8 @@ pub(super) struct Feed {
     ended_bytes: usize,
     /// Of tasks above this one every end was seen, and is in `ended` unless somebody was told.
     pub(super) complete_after: TaskId,
+    /// No delivery of a later revision was passed to a consumer.
+    pub(super) delivered_through: Revision,
     /// Somebody has come since the last look whether anybody is there.
     pub(super) used: bool,
 }
@@ -90,11 +92,13 @@ impl Feed {
             results: BTreeMap::new(),
             ended_bytes: 0,
             complete_after: TaskId(TaskId::of(revision).0.saturating_sub(1)),
+            delivered_through: Revision(0),
             used: true,
         }
     }
 
-    pub(super) fn deliver(&mut self, delivery: Delivery) {
+    pub(super) fn deliver(&mut self, revision: Revision, delivery: Delivery) {
+        self.delivered_through = self.delivered_through.max(revision);
         // Consumers of other sidecars are told by theirs.
         if let Some(consumer) = self.consumers.get_mut(&delivery.consumer) {
             consumer.give(delivery);
@@ -159,7 +163,7 @@ mod tests {
         assert!(waiting.try_recv() == Err(oneshot::error::TryRecvError::Closed) && feed.complete_after == task(20_000));
         let delivery = |attempt| Delivery { consumer: ConsumerId(7), task: task(5), attempt, value: "a".into() };
         for attempt in [1, 1, 2] {
-            feed.deliver(delivery(attempt));
+            feed.deliver(Revision(20_001), delivery(attempt));
         }
         assert_eq!((tasks.try_recv(), tasks.try_recv()), (Ok(delivery(1)), Ok(delivery(2))), "each attempt once");
         assert_eq!(tasks.try_recv(), Err(mpsc::error::TryRecvError::Empty));

@@ -135,7 +135,10 @@ impl Client {
             // It does not get to it.
             0 => {}
             1 => {
-                let message = v1::RequeueRequest { group, queue, task, attempt, ..v1::RequeueRequest::default() };
+                // The backoff of later attempts would outlast the run.
+                let delay_ms = (attempt > 2).then_some(100);
+                let message =
+                    v1::RequeueRequest { group, queue, task, attempt, delay_ms, ..v1::RequeueRequest::default() };
                 let call = self.tasks.requeue(request(message, TIMEOUT));
                 self.who.answer(&format!("requeue {task}"), TIMEOUT, call).await;
             }

@@ -299,7 +299,7 @@ const (
 	TaskStatus_TASK_STATUS_READY       TaskStatus = 1 // it waits for a consumer
 	TaskStatus_TASK_STATUS_HELD        TaskStatus = 2 // a consumer has it
 	TaskStatus_TASK_STATUS_DONE        TaskStatus = 3
-	TaskStatus_TASK_STATUS_FAILED      TaskStatus = 4 // it is a dead letter, unless that was purged
+	TaskStatus_TASK_STATUS_FAILED      TaskStatus = 4 // it is a dead letter, unless that was purged or the task was cancelled
 	TaskStatus_TASK_STATUS_DELAYED     TaskStatus = 5 // it waits for its delay to pass
 	TaskStatus_TASK_STATUS_LEFT        TaskStatus = 6 // only of a member: it left the group before
 )
@@ -5157,13 +5157,13 @@ type SubmitRequest struct {
 	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
 	Value          []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"` // up to 1 MiB
 	CompleteWhen   CompleteWhen           `protobuf:"varint,5,opt,name=complete_when,json=completeWhen,proto3,enum=coterie.v1.CompleteWhen" json:"complete_when,omitempty"`
-	MaxAttempts    uint32                 `protobuf:"varint,6,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"` // how often it is given to a consumer at most: 1 to 1,000, default 5
+	MaxAttempts    uint32                 `protobuf:"varint,6,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"` // how often consumers may begin it: 1 to 1,000, default 5
 	Priority       uint32                 `protobuf:"varint,7,opt,name=priority,proto3" json:"priority,omitempty"`                          // 0 to 255; higher ones are given first, and among equals the one that came first
 	Detached       bool                   `protobuf:"varint,8,opt,name=detached,proto3" json:"detached,omitempty"`                          // answer as soon as it is accepted; `Wait` tells what came of it
 	// Times, to a tenth of a second; up to 366 days. 0: there is no such time.
 	DelayMs     uint64 `protobuf:"varint,9,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`              // it is not given to a consumer before so much has passed
 	RetentionMs uint64 `protobuf:"varint,10,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"` // then it waits for one so long at most; after that it is a dead letter
-	HoldMs      uint64 `protobuf:"varint,11,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                // a consumer may hold it so long, 1,000 or more, unless it extends that; then another is given it
+	HoldMs      uint64 `protobuf:"varint,11,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                // a consumer may work on it so long, 1,000 or more, unless it extends that; then another is given it
 	// Names the task for its producers, with up to 253 bytes: another submission under it is the same task. The last 10,000 keys
 	// of a queue are kept, with up to 1 MiB.
 	Key string `protobuf:"bytes,12,opt,name=key,proto3" json:"key,omitempty"`
@@ -5910,8 +5910,10 @@ type RequeueRequest struct {
 	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
 	Task           uint64                 `protobuf:"varint,4,opt,name=task,proto3" json:"task,omitempty"`
 	Attempt        uint32                 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The pause before the next delivery, up to 366 days; 0: none. Unset: 250 ms, doubled with each attempt, up to a minute.
+	DelayMs       *uint64 `protobuf:"varint,6,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequeueRequest) Reset() {
@@ -5975,6 +5977,13 @@ func (x *RequeueRequest) GetTask() uint64 {
 func (x *RequeueRequest) GetAttempt() uint32 {
 	if x != nil {
 		return x.Attempt
+	}
+	return 0
+}
+
+func (x *RequeueRequest) GetDelayMs() uint64 {
+	if x != nil && x.DelayMs != nil {
+		return *x.DelayMs
 	}
 	return 0
 }
@@ -6625,6 +6634,398 @@ func (x *DeadResponse) GetCount() uint64 {
 	return 0
 }
 
+type ListWaitingRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	After          uint64                 `protobuf:"varint,4,opt,name=after,proto3" json:"after,omitempty"` // the last task of the page before
+	Limit          uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"` // 1 to 1,000; default 100
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListWaitingRequest) Reset() {
+	*x = ListWaitingRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWaitingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWaitingRequest) ProtoMessage() {}
+
+func (x *ListWaitingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWaitingRequest.ProtoReflect.Descriptor instead.
+func (*ListWaitingRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *ListWaitingRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListWaitingRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *ListWaitingRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ListWaitingRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *ListWaitingRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type ListWaitingResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tasks         []*WaitingTask         `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWaitingResponse) Reset() {
+	*x = ListWaitingResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWaitingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWaitingResponse) ProtoMessage() {}
+
+func (x *ListWaitingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWaitingResponse.ProtoReflect.Descriptor instead.
+func (*ListWaitingResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *ListWaitingResponse) GetTasks() []*WaitingTask {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *ListWaitingResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type WaitingTask struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Status        TaskStatus             `protobuf:"varint,3,opt,name=status,proto3,enum=coterie.v1.TaskStatus" json:"status,omitempty"` // ready or delayed
+	Priority      uint32                 `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
+	Attempts      uint32                 `protobuf:"varint,5,opt,name=attempts,proto3" json:"attempts,omitempty"`                          // how often it was delivered
+	Member        uint64                 `protobuf:"varint,6,opt,name=member,proto3" json:"member,omitempty"`                              // the member that it is for; 0: any consumer
+	SubmittedMs   uint64                 `protobuf:"varint,7,opt,name=submitted_ms,json=submittedMs,proto3" json:"submitted_ms,omitempty"` // in Unix milliseconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitingTask) Reset() {
+	*x = WaitingTask{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitingTask) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitingTask) ProtoMessage() {}
+
+func (x *WaitingTask) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitingTask.ProtoReflect.Descriptor instead.
+func (*WaitingTask) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *WaitingTask) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+func (x *WaitingTask) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *WaitingTask) GetStatus() TaskStatus {
+	if x != nil {
+		return x.Status
+	}
+	return TaskStatus_TASK_STATUS_UNSPECIFIED
+}
+
+func (x *WaitingTask) GetPriority() uint32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *WaitingTask) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *WaitingTask) GetMember() uint64 {
+	if x != nil {
+		return x.Member
+	}
+	return 0
+}
+
+func (x *WaitingTask) GetSubmittedMs() uint64 {
+	if x != nil {
+		return x.SubmittedMs
+	}
+	return 0
+}
+
+type CancelTaskRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	Task           uint64                 `protobuf:"varint,4,opt,name=task,proto3" json:"task,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *CancelTaskRequest) Reset() {
+	*x = CancelTaskRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelTaskRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelTaskRequest) ProtoMessage() {}
+
+func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelTaskRequest.ProtoReflect.Descriptor instead.
+func (*CancelTaskRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *CancelTaskRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *CancelTaskRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *CancelTaskRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *CancelTaskRequest) GetTask() uint64 {
+	if x != nil {
+		return x.Task
+	}
+	return 0
+}
+
+type PurgeWaitingRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PurgeWaitingRequest) Reset() {
+	*x = PurgeWaitingRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeWaitingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeWaitingRequest) ProtoMessage() {}
+
+func (x *PurgeWaitingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeWaitingRequest.ProtoReflect.Descriptor instead.
+func (*PurgeWaitingRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *PurgeWaitingRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *PurgeWaitingRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *PurgeWaitingRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+type CancelTasksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelTasksResponse) Reset() {
+	*x = CancelTasksResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelTasksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelTasksResponse) ProtoMessage() {}
+
+func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
+func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *CancelTasksResponse) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // As many operations as the sender has at hand.
 type OperationBatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6635,7 +7036,7 @@ type OperationBatch struct {
 
 func (x *OperationBatch) Reset() {
 	*x = OperationBatch{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6647,7 +7048,7 @@ func (x *OperationBatch) String() string {
 func (*OperationBatch) ProtoMessage() {}
 
 func (x *OperationBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6660,7 +7061,7 @@ func (x *OperationBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationBatch.ProtoReflect.Descriptor instead.
 func (*OperationBatch) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{88}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *OperationBatch) GetOperations() []*Operation {
@@ -6720,6 +7121,9 @@ type Operation struct {
 	//	*Operation_SetCandidate
 	//	*Operation_WatchGroup
 	//	*Operation_SelfState
+	//	*Operation_ListWaiting
+	//	*Operation_CancelTask
+	//	*Operation_PurgeWaiting
 	Request       isOperation_Request `protobuf_oneof:"request"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6727,7 +7131,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6739,7 +7143,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6752,7 +7156,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{89}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -7168,6 +7572,33 @@ func (x *Operation) GetSelfState() *SelfRequest {
 	return nil
 }
 
+func (x *Operation) GetListWaiting() *ListWaitingRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_ListWaiting); ok {
+			return x.ListWaiting
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetCancelTask() *CancelTaskRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_CancelTask); ok {
+			return x.CancelTask
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetPurgeWaiting() *PurgeWaitingRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_PurgeWaiting); ok {
+			return x.PurgeWaiting
+		}
+	}
+	return nil
+}
+
 type isOperation_Request interface {
 	isOperation_Request()
 }
@@ -7340,6 +7771,18 @@ type Operation_SelfState struct {
 	SelfState *SelfRequest `protobuf:"bytes,49,opt,name=self_state,json=selfState,proto3,oneof"`
 }
 
+type Operation_ListWaiting struct {
+	ListWaiting *ListWaitingRequest `protobuf:"bytes,51,opt,name=list_waiting,json=listWaiting,proto3,oneof"`
+}
+
+type Operation_CancelTask struct {
+	CancelTask *CancelTaskRequest `protobuf:"bytes,52,opt,name=cancel_task,json=cancelTask,proto3,oneof"`
+}
+
+type Operation_PurgeWaiting struct {
+	PurgeWaiting *PurgeWaitingRequest `protobuf:"bytes,53,opt,name=purge_waiting,json=purgeWaiting,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Request() {}
 
 func (*Operation_Get) isOperation_Request() {}
@@ -7424,6 +7867,12 @@ func (*Operation_WatchGroup) isOperation_Request() {}
 
 func (*Operation_SelfState) isOperation_Request() {}
 
+func (*Operation_ListWaiting) isOperation_Request() {}
+
+func (*Operation_CancelTask) isOperation_Request() {}
+
+func (*Operation_PurgeWaiting) isOperation_Request() {}
+
 type Cancel struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -7432,7 +7881,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7444,7 +7893,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7457,7 +7906,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{90}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{96}
 }
 
 type ResultBatch struct {
@@ -7469,7 +7918,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7481,7 +7930,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7494,7 +7943,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{91}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ResultBatch) GetResults() []*Result {
@@ -7553,6 +8002,9 @@ type Result struct {
 	//	*Result_WatchGroup
 	//	*Result_SelfState
 	//	*Result_Begun
+	//	*Result_ListWaiting
+	//	*Result_CancelTask
+	//	*Result_PurgeWaiting
 	Response      isResult_Response `protobuf_oneof:"response"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7560,7 +8012,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7572,7 +8024,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7585,7 +8037,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{92}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Result) GetId() uint64 {
@@ -7998,6 +8450,33 @@ func (x *Result) GetBegun() *Begun {
 	return nil
 }
 
+func (x *Result) GetListWaiting() *ListWaitingResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_ListWaiting); ok {
+			return x.ListWaiting
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetCancelTask() *CancelTasksResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_CancelTask); ok {
+			return x.CancelTask
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetPurgeWaiting() *CancelTasksResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_PurgeWaiting); ok {
+			return x.PurgeWaiting
+		}
+	}
+	return nil
+}
+
 type isResult_Response interface {
 	isResult_Response()
 }
@@ -8178,6 +8657,18 @@ type Result_Begun struct {
 	Begun *Begun `protobuf:"bytes,50,opt,name=begun,proto3,oneof"` // first of all that an operation says that is answered by several
 }
 
+type Result_ListWaiting struct {
+	ListWaiting *ListWaitingResponse `protobuf:"bytes,51,opt,name=list_waiting,json=listWaiting,proto3,oneof"`
+}
+
+type Result_CancelTask struct {
+	CancelTask *CancelTasksResponse `protobuf:"bytes,52,opt,name=cancel_task,json=cancelTask,proto3,oneof"`
+}
+
+type Result_PurgeWaiting struct {
+	PurgeWaiting *CancelTasksResponse `protobuf:"bytes,53,opt,name=purge_waiting,json=purgeWaiting,proto3,oneof"`
+}
+
 func (*Result_Failure) isResult_Response() {}
 
 func (*Result_Put) isResult_Response() {}
@@ -8266,6 +8757,12 @@ func (*Result_SelfState) isResult_Response() {}
 
 func (*Result_Begun) isResult_Response() {}
 
+func (*Result_ListWaiting) isResult_Response() {}
+
+func (*Result_CancelTask) isResult_Response() {}
+
+func (*Result_PurgeWaiting) isResult_Response() {}
+
 type Begun struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -8274,7 +8771,7 @@ type Begun struct {
 
 func (x *Begun) Reset() {
 	*x = Begun{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8286,7 +8783,7 @@ func (x *Begun) String() string {
 func (*Begun) ProtoMessage() {}
 
 func (x *Begun) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8299,7 +8796,7 @@ func (x *Begun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Begun.ProtoReflect.Descriptor instead.
 func (*Begun) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{93}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{99}
 }
 
 type Ended struct {
@@ -8310,7 +8807,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8322,7 +8819,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8335,7 +8832,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{94}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{100}
 }
 
 // As the metadata of a failed unary call.
@@ -8350,7 +8847,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8362,7 +8859,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8375,7 +8872,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{95}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Failure) GetCode() string {
@@ -8412,7 +8909,7 @@ type SendRequest struct {
 
 func (x *SendRequest) Reset() {
 	*x = SendRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8424,7 +8921,7 @@ func (x *SendRequest) String() string {
 func (*SendRequest) ProtoMessage() {}
 
 func (x *SendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8437,7 +8934,7 @@ func (x *SendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendRequest.ProtoReflect.Descriptor instead.
 func (*SendRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{96}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SendRequest) GetGroup() string {
@@ -8485,7 +8982,7 @@ type SendResponse struct {
 
 func (x *SendResponse) Reset() {
 	*x = SendResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8497,7 +8994,7 @@ func (x *SendResponse) String() string {
 func (*SendResponse) ProtoMessage() {}
 
 func (x *SendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8510,7 +9007,7 @@ func (x *SendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendResponse.ProtoReflect.Descriptor instead.
 func (*SendResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{97}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SendResponse) GetMember() uint64 {
@@ -8539,7 +9036,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8551,7 +9048,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8564,7 +9061,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{98}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReceiveRequest) GetGroup() string {
@@ -8608,7 +9105,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8620,7 +9117,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8633,7 +9130,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{99}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ReceiveResponse) GetKind() isReceiveResponse_Kind {
@@ -8687,7 +9184,7 @@ type DirectMessage struct {
 
 func (x *DirectMessage) Reset() {
 	*x = DirectMessage{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8699,7 +9196,7 @@ func (x *DirectMessage) String() string {
 func (*DirectMessage) ProtoMessage() {}
 
 func (x *DirectMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8712,7 +9209,7 @@ func (x *DirectMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectMessage.ProtoReflect.Descriptor instead.
 func (*DirectMessage) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{100}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DirectMessage) GetMessage() uint64 {
@@ -8739,7 +9236,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8751,7 +9248,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8764,7 +9261,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{101}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ReplyRequest) GetMessage() uint64 {
@@ -8789,7 +9286,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8801,7 +9298,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8814,7 +9311,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{102}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{108}
 }
 
 var File_coterie_v1_coterie_proto protoreflect.FileDescriptor
@@ -9252,13 +9749,15 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04task\x18\x04 \x01(\x04R\x04task\x12\x18\n" +
 	"\aattempt\x18\x05 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"\x93\x01\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"\xc0\x01\n" +
 	"\x0eRequeueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04task\x18\x04 \x01(\x04R\x04task\x12\x18\n" +
-	"\aattempt\x18\x05 \x01(\rR\aattempt\"\xab\x01\n" +
+	"\aattempt\x18\x05 \x01(\rR\aattempt\x12\x1e\n" +
+	"\bdelay_ms\x18\x06 \x01(\x04H\x00R\adelayMs\x88\x01\x01B\v\n" +
+	"\t_delay_ms\"\xab\x01\n" +
 	"\rExtendRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
@@ -9309,11 +9808,39 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04task\x18\x04 \x01(\x04R\x04task\"$\n" +
 	"\fDeadResponse\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\x95\x01\n" +
+	"\x12ListWaitingRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\x04R\x05after\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\"X\n" +
+	"\x13ListWaitingResponse\x12-\n" +
+	"\x05tasks\x18\x01 \x03(\v2\x17.coterie.v1.WaitingTaskR\x05tasks\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xda\x01\n" +
+	"\vWaitingTask\x12\x12\n" +
+	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12.\n" +
+	"\x06status\x18\x03 \x01(\x0e2\x16.coterie.v1.TaskStatusR\x06status\x12\x1a\n" +
+	"\bpriority\x18\x04 \x01(\rR\bpriority\x12\x1a\n" +
+	"\battempts\x18\x05 \x01(\rR\battempts\x12\x16\n" +
+	"\x06member\x18\x06 \x01(\x04R\x06member\x12!\n" +
+	"\fsubmitted_ms\x18\a \x01(\x04R\vsubmittedMs\"|\n" +
+	"\x11CancelTaskRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04task\x18\x04 \x01(\x04R\x04task\"j\n" +
+	"\x13PurgeWaitingRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\"+\n" +
+	"\x13CancelTasksResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\"G\n" +
 	"\x0eOperationBatch\x125\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x15.coterie.v1.OperationR\n" +
-	"operations\"\xcc\x13\n" +
+	"operations\"\x9b\x15\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -9368,11 +9895,15 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\vwatch_group\x180 \x01(\v2\x18.coterie.v1.WatchRequestH\x00R\n" +
 	"watchGroup\x128\n" +
 	"\n" +
-	"self_state\x181 \x01(\v2\x17.coterie.v1.SelfRequestH\x00R\tselfStateB\t\n" +
+	"self_state\x181 \x01(\v2\x17.coterie.v1.SelfRequestH\x00R\tselfState\x12C\n" +
+	"\flist_waiting\x183 \x01(\v2\x1e.coterie.v1.ListWaitingRequestH\x00R\vlistWaiting\x12@\n" +
+	"\vcancel_task\x184 \x01(\v2\x1d.coterie.v1.CancelTaskRequestH\x00R\n" +
+	"cancelTask\x12F\n" +
+	"\rpurge_waiting\x185 \x01(\v2\x1f.coterie.v1.PurgeWaitingRequestH\x00R\fpurgeWaitingB\t\n" +
 	"\arequest\"\b\n" +
 	"\x06Cancel\";\n" +
 	"\vResultBatch\x12,\n" +
-	"\aresults\x18\x01 \x03(\v2\x12.coterie.v1.ResultR\aresults\"\xe2\x12\n" +
+	"\aresults\x18\x01 \x03(\v2\x12.coterie.v1.ResultR\aresults\"\xb4\x14\n" +
 	"\x06Result\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\afailure\x18\a \x01(\v2\x13.coterie.v1.FailureH\x00R\afailure\x12+\n" +
@@ -9424,7 +9955,11 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"watchGroup\x129\n" +
 	"\n" +
 	"self_state\x181 \x01(\v2\x18.coterie.v1.SelfResponseH\x00R\tselfState\x12)\n" +
-	"\x05begun\x182 \x01(\v2\x11.coterie.v1.BegunH\x00R\x05begunB\n" +
+	"\x05begun\x182 \x01(\v2\x11.coterie.v1.BegunH\x00R\x05begun\x12D\n" +
+	"\flist_waiting\x183 \x01(\v2\x1f.coterie.v1.ListWaitingResponseH\x00R\vlistWaiting\x12B\n" +
+	"\vcancel_task\x184 \x01(\v2\x1f.coterie.v1.CancelTasksResponseH\x00R\n" +
+	"cancelTask\x12F\n" +
+	"\rpurge_waiting\x185 \x01(\v2\x1f.coterie.v1.CancelTasksResponseH\x00R\fpurgeWaitingB\n" +
 	"\n" +
 	"\bresponse\"\a\n" +
 	"\x05Begun\"\a\n" +
@@ -9529,7 +10064,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\aAcquire\x12\x1a.coterie.v1.AcquireRequest\x1a\x1b.coterie.v1.AcquireResponse\x12D\n" +
 	"\x05Renew\x12\x1c.coterie.v1.RenewLockRequest\x1a\x1d.coterie.v1.RenewLockResponse\x12J\n" +
 	"\aRelease\x12\x1e.coterie.v1.ReleaseLockRequest\x1a\x1f.coterie.v1.ReleaseLockResponse\x123\n" +
-	"\x03Get\x12\x1a.coterie.v1.GetLockRequest\x1a\x10.coterie.v1.Lock2\xb9\x05\n" +
+	"\x03Get\x12\x1a.coterie.v1.GetLockRequest\x1a\x10.coterie.v1.Lock2\xa9\a\n" +
 	"\x05Tasks\x12:\n" +
 	"\x06Submit\x12\x19.coterie.v1.SubmitRequest\x1a\x15.coterie.v1.TaskState\x12:\n" +
 	"\x04Wait\x12\x1b.coterie.v1.WaitTaskRequest\x1a\x15.coterie.v1.TaskState\x12D\n" +
@@ -9541,7 +10076,11 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x03Get\x12\x1b.coterie.v1.GetQueueRequest\x1a\x11.coterie.v1.Queue\x12E\n" +
 	"\bListDead\x12\x1b.coterie.v1.ListDeadRequest\x1a\x1c.coterie.v1.ListDeadResponse\x12<\n" +
 	"\aRedrive\x12\x17.coterie.v1.DeadRequest\x1a\x18.coterie.v1.DeadResponse\x12:\n" +
-	"\x05Purge\x12\x17.coterie.v1.DeadRequest\x1a\x18.coterie.v1.DeadResponse2\xc9\x01\n" +
+	"\x05Purge\x12\x17.coterie.v1.DeadRequest\x1a\x18.coterie.v1.DeadResponse\x12N\n" +
+	"\vListWaiting\x12\x1e.coterie.v1.ListWaitingRequest\x1a\x1f.coterie.v1.ListWaitingResponse\x12L\n" +
+	"\n" +
+	"CancelTask\x12\x1d.coterie.v1.CancelTaskRequest\x1a\x1f.coterie.v1.CancelTasksResponse\x12P\n" +
+	"\fPurgeWaiting\x12\x1f.coterie.v1.PurgeWaitingRequest\x1a\x1f.coterie.v1.CancelTasksResponse2\xc9\x01\n" +
 	"\bMessages\x129\n" +
 	"\x04Send\x12\x17.coterie.v1.SendRequest\x1a\x18.coterie.v1.SendResponse\x12D\n" +
 	"\aReceive\x12\x1a.coterie.v1.ReceiveRequest\x1a\x1b.coterie.v1.ReceiveResponse0\x01\x12<\n" +
@@ -9565,7 +10104,7 @@ func file_coterie_v1_coterie_proto_rawDescGZIP() []byte {
 }
 
 var file_coterie_v1_coterie_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_coterie_v1_coterie_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
+var file_coterie_v1_coterie_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_coterie_v1_coterie_proto_goTypes = []any{
 	(Consistency)(0),              // 0: coterie.v1.Consistency
 	(Presence)(0),                 // 1: coterie.v1.Presence
@@ -9661,37 +10200,43 @@ var file_coterie_v1_coterie_proto_goTypes = []any{
 	(*DeadLetter)(nil),            // 91: coterie.v1.DeadLetter
 	(*DeadRequest)(nil),           // 92: coterie.v1.DeadRequest
 	(*DeadResponse)(nil),          // 93: coterie.v1.DeadResponse
-	(*OperationBatch)(nil),        // 94: coterie.v1.OperationBatch
-	(*Operation)(nil),             // 95: coterie.v1.Operation
-	(*Cancel)(nil),                // 96: coterie.v1.Cancel
-	(*ResultBatch)(nil),           // 97: coterie.v1.ResultBatch
-	(*Result)(nil),                // 98: coterie.v1.Result
-	(*Begun)(nil),                 // 99: coterie.v1.Begun
-	(*Ended)(nil),                 // 100: coterie.v1.Ended
-	(*Failure)(nil),               // 101: coterie.v1.Failure
-	(*SendRequest)(nil),           // 102: coterie.v1.SendRequest
-	(*SendResponse)(nil),          // 103: coterie.v1.SendResponse
-	(*ReceiveRequest)(nil),        // 104: coterie.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),       // 105: coterie.v1.ReceiveResponse
-	(*DirectMessage)(nil),         // 106: coterie.v1.DirectMessage
-	(*ReplyRequest)(nil),          // 107: coterie.v1.ReplyRequest
-	(*ReplyResponse)(nil),         // 108: coterie.v1.ReplyResponse
-	nil,                           // 109: coterie.v1.Member.MetadataEntry
-	nil,                           // 110: coterie.v1.JoinRequest.MetadataEntry
-	nil,                           // 111: coterie.v1.SetMetadataRequest.MetadataEntry
+	(*ListWaitingRequest)(nil),    // 94: coterie.v1.ListWaitingRequest
+	(*ListWaitingResponse)(nil),   // 95: coterie.v1.ListWaitingResponse
+	(*WaitingTask)(nil),           // 96: coterie.v1.WaitingTask
+	(*CancelTaskRequest)(nil),     // 97: coterie.v1.CancelTaskRequest
+	(*PurgeWaitingRequest)(nil),   // 98: coterie.v1.PurgeWaitingRequest
+	(*CancelTasksResponse)(nil),   // 99: coterie.v1.CancelTasksResponse
+	(*OperationBatch)(nil),        // 100: coterie.v1.OperationBatch
+	(*Operation)(nil),             // 101: coterie.v1.Operation
+	(*Cancel)(nil),                // 102: coterie.v1.Cancel
+	(*ResultBatch)(nil),           // 103: coterie.v1.ResultBatch
+	(*Result)(nil),                // 104: coterie.v1.Result
+	(*Begun)(nil),                 // 105: coterie.v1.Begun
+	(*Ended)(nil),                 // 106: coterie.v1.Ended
+	(*Failure)(nil),               // 107: coterie.v1.Failure
+	(*SendRequest)(nil),           // 108: coterie.v1.SendRequest
+	(*SendResponse)(nil),          // 109: coterie.v1.SendResponse
+	(*ReceiveRequest)(nil),        // 110: coterie.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),       // 111: coterie.v1.ReceiveResponse
+	(*DirectMessage)(nil),         // 112: coterie.v1.DirectMessage
+	(*ReplyRequest)(nil),          // 113: coterie.v1.ReplyRequest
+	(*ReplyResponse)(nil),         // 114: coterie.v1.ReplyResponse
+	nil,                           // 115: coterie.v1.Member.MetadataEntry
+	nil,                           // 116: coterie.v1.JoinRequest.MetadataEntry
+	nil,                           // 117: coterie.v1.SetMetadataRequest.MetadataEntry
 }
 var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	8,   // 0: coterie.v1.Group.members:type_name -> coterie.v1.Member
 	7,   // 1: coterie.v1.Group.config:type_name -> coterie.v1.GroupConfig
 	0,   // 2: coterie.v1.Group.consistency:type_name -> coterie.v1.Consistency
-	109, // 3: coterie.v1.Member.metadata:type_name -> coterie.v1.Member.MetadataEntry
+	115, // 3: coterie.v1.Member.metadata:type_name -> coterie.v1.Member.MetadataEntry
 	1,   // 4: coterie.v1.Member.presence:type_name -> coterie.v1.Presence
 	7,   // 5: coterie.v1.CreateGroupRequest.config:type_name -> coterie.v1.GroupConfig
 	49,  // 6: coterie.v1.CreateGroupRequest.replication:type_name -> coterie.v1.Replication
 	0,   // 7: coterie.v1.GetGroupRequest.consistency:type_name -> coterie.v1.Consistency
 	6,   // 8: coterie.v1.ListGroupsResponse.groups:type_name -> coterie.v1.Group
 	7,   // 9: coterie.v1.ConfigureGroupRequest.config:type_name -> coterie.v1.GroupConfig
-	110, // 10: coterie.v1.JoinRequest.metadata:type_name -> coterie.v1.JoinRequest.MetadataEntry
+	116, // 10: coterie.v1.JoinRequest.metadata:type_name -> coterie.v1.JoinRequest.MetadataEntry
 	8,   // 11: coterie.v1.JoinResponse.member:type_name -> coterie.v1.Member
 	6,   // 12: coterie.v1.JoinResponse.group:type_name -> coterie.v1.Group
 	17,  // 13: coterie.v1.JoinStreamResponse.joined:type_name -> coterie.v1.JoinResponse
@@ -9699,7 +10244,7 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	2,   // 15: coterie.v1.JoinStreamResponse.session:type_name -> coterie.v1.SessionState
 	41,  // 16: coterie.v1.JoinStreamResponse.self:type_name -> coterie.v1.SelfState
 	2,   // 17: coterie.v1.RenewResponse.session:type_name -> coterie.v1.SessionState
-	111, // 18: coterie.v1.SetMetadataRequest.metadata:type_name -> coterie.v1.SetMetadataRequest.MetadataEntry
+	117, // 18: coterie.v1.SetMetadataRequest.metadata:type_name -> coterie.v1.SetMetadataRequest.MetadataEntry
 	6,   // 19: coterie.v1.GroupEvent.snapshot:type_name -> coterie.v1.Group
 	6,   // 20: coterie.v1.GroupEvent.resync:type_name -> coterie.v1.Group
 	8,   // 21: coterie.v1.GroupEvent.joined:type_name -> coterie.v1.Member
@@ -9746,191 +10291,205 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	2,   // 62: coterie.v1.ConsumeResponse.session:type_name -> coterie.v1.SessionState
 	0,   // 63: coterie.v1.GetQueueRequest.consistency:type_name -> coterie.v1.Consistency
 	91,  // 64: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
-	95,  // 65: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
-	52,  // 66: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
-	54,  // 67: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
-	56,  // 68: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
-	58,  // 69: coterie.v1.Operation.list:type_name -> coterie.v1.ListEntriesRequest
-	60,  // 70: coterie.v1.Operation.watch:type_name -> coterie.v1.WatchMapRequest
-	67,  // 71: coterie.v1.Operation.acquire:type_name -> coterie.v1.AcquireRequest
-	69,  // 72: coterie.v1.Operation.renew_lock:type_name -> coterie.v1.RenewLockRequest
-	71,  // 73: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
-	73,  // 74: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
-	10,  // 75: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
-	96,  // 76: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
-	63,  // 77: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
-	75,  // 78: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
-	78,  // 79: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
-	79,  // 80: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
-	82,  // 81: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
-	83,  // 82: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
-	84,  // 83: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
-	85,  // 84: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
-	87,  // 85: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
-	89,  // 86: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
-	92,  // 87: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
-	92,  // 88: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
-	102, // 89: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
-	104, // 90: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
-	107, // 91: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
-	9,   // 92: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
-	11,  // 93: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
-	13,  // 94: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
-	14,  // 95: coterie.v1.Operation.delete_group:type_name -> coterie.v1.DeleteGroupRequest
-	16,  // 96: coterie.v1.Operation.join_lease:type_name -> coterie.v1.JoinRequest
-	16,  // 97: coterie.v1.Operation.join:type_name -> coterie.v1.JoinRequest
-	19,  // 98: coterie.v1.Operation.renew:type_name -> coterie.v1.RenewRequest
-	21,  // 99: coterie.v1.Operation.leave:type_name -> coterie.v1.LeaveRequest
-	23,  // 100: coterie.v1.Operation.set_metadata:type_name -> coterie.v1.SetMetadataRequest
-	24,  // 101: coterie.v1.Operation.step_down:type_name -> coterie.v1.StepDownRequest
-	25,  // 102: coterie.v1.Operation.release:type_name -> coterie.v1.ReleaseRequest
-	26,  // 103: coterie.v1.Operation.promote:type_name -> coterie.v1.PromoteRequest
-	27,  // 104: coterie.v1.Operation.evict:type_name -> coterie.v1.EvictRequest
-	28,  // 105: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
-	29,  // 106: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
-	39,  // 107: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
-	98,  // 108: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
-	101, // 109: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
-	53,  // 110: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
-	55,  // 111: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
-	57,  // 112: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
-	59,  // 113: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
-	61,  // 114: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
-	68,  // 115: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
-	70,  // 116: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
-	72,  // 117: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
-	74,  // 118: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
-	6,   // 119: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
-	100, // 120: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
-	64,  // 121: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
-	76,  // 122: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
-	76,  // 123: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
-	80,  // 124: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
-	86,  // 125: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
-	86,  // 126: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
-	86,  // 127: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
-	86,  // 128: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
-	88,  // 129: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
-	90,  // 130: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
-	93,  // 131: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
-	93,  // 132: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
-	103, // 133: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
-	105, // 134: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
-	108, // 135: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
-	6,   // 136: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
-	12,  // 137: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
-	6,   // 138: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
-	15,  // 139: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
-	17,  // 140: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
-	18,  // 141: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
-	20,  // 142: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
-	22,  // 143: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
-	8,   // 144: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
-	6,   // 145: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
-	6,   // 146: coterie.v1.Result.release:type_name -> coterie.v1.Group
-	6,   // 147: coterie.v1.Result.promote:type_name -> coterie.v1.Group
-	6,   // 148: coterie.v1.Result.evict:type_name -> coterie.v1.Group
-	8,   // 149: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
-	30,  // 150: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
-	40,  // 151: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
-	99,  // 152: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
-	106, // 153: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
-	2,   // 154: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
-	9,   // 155: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
-	10,  // 156: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
-	11,  // 157: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
-	13,  // 158: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
-	14,  // 159: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
-	16,  // 160: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
-	16,  // 161: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
-	19,  // 162: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
-	21,  // 163: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
-	23,  // 164: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
-	24,  // 165: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
-	25,  // 166: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
-	26,  // 167: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
-	27,  // 168: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
-	28,  // 169: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
-	29,  // 170: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
-	39,  // 171: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
-	50,  // 172: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
-	52,  // 173: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
-	54,  // 174: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
-	56,  // 175: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
-	58,  // 176: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
-	60,  // 177: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
-	63,  // 178: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
-	65,  // 179: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
-	67,  // 180: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
-	69,  // 181: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
-	71,  // 182: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
-	73,  // 183: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
-	75,  // 184: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
-	78,  // 185: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
-	79,  // 186: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
-	82,  // 187: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
-	83,  // 188: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
-	84,  // 189: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
-	85,  // 190: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
-	87,  // 191: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
-	89,  // 192: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
-	92,  // 193: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
-	92,  // 194: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
-	102, // 195: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
-	104, // 196: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
-	107, // 197: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
-	94,  // 198: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
-	42,  // 199: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
-	6,   // 200: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
-	6,   // 201: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
-	12,  // 202: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
-	6,   // 203: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
-	15,  // 204: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
-	17,  // 205: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
-	18,  // 206: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
-	20,  // 207: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
-	22,  // 208: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
-	8,   // 209: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
-	6,   // 210: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
-	6,   // 211: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
-	6,   // 212: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
-	6,   // 213: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
-	8,   // 214: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
-	30,  // 215: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
-	40,  // 216: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
-	51,  // 217: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
-	53,  // 218: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
-	55,  // 219: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
-	57,  // 220: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
-	59,  // 221: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
-	61,  // 222: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
-	64,  // 223: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
-	66,  // 224: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
-	68,  // 225: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
-	70,  // 226: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
-	72,  // 227: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
-	74,  // 228: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
-	76,  // 229: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
-	76,  // 230: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
-	80,  // 231: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
-	86,  // 232: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
-	86,  // 233: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
-	86,  // 234: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
-	86,  // 235: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
-	88,  // 236: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
-	90,  // 237: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
-	93,  // 238: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
-	93,  // 239: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
-	103, // 240: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
-	105, // 241: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
-	108, // 242: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
-	97,  // 243: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
-	43,  // 244: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
-	200, // [200:245] is the sub-list for method output_type
-	155, // [155:200] is the sub-list for method input_type
-	155, // [155:155] is the sub-list for extension type_name
-	155, // [155:155] is the sub-list for extension extendee
-	0,   // [0:155] is the sub-list for field type_name
+	96,  // 65: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
+	5,   // 66: coterie.v1.WaitingTask.status:type_name -> coterie.v1.TaskStatus
+	101, // 67: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
+	52,  // 68: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
+	54,  // 69: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
+	56,  // 70: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
+	58,  // 71: coterie.v1.Operation.list:type_name -> coterie.v1.ListEntriesRequest
+	60,  // 72: coterie.v1.Operation.watch:type_name -> coterie.v1.WatchMapRequest
+	67,  // 73: coterie.v1.Operation.acquire:type_name -> coterie.v1.AcquireRequest
+	69,  // 74: coterie.v1.Operation.renew_lock:type_name -> coterie.v1.RenewLockRequest
+	71,  // 75: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
+	73,  // 76: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
+	10,  // 77: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
+	102, // 78: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
+	63,  // 79: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
+	75,  // 80: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
+	78,  // 81: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
+	79,  // 82: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
+	82,  // 83: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
+	83,  // 84: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
+	84,  // 85: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
+	85,  // 86: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
+	87,  // 87: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
+	89,  // 88: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
+	92,  // 89: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
+	92,  // 90: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
+	108, // 91: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
+	110, // 92: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
+	113, // 93: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
+	9,   // 94: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
+	11,  // 95: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
+	13,  // 96: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
+	14,  // 97: coterie.v1.Operation.delete_group:type_name -> coterie.v1.DeleteGroupRequest
+	16,  // 98: coterie.v1.Operation.join_lease:type_name -> coterie.v1.JoinRequest
+	16,  // 99: coterie.v1.Operation.join:type_name -> coterie.v1.JoinRequest
+	19,  // 100: coterie.v1.Operation.renew:type_name -> coterie.v1.RenewRequest
+	21,  // 101: coterie.v1.Operation.leave:type_name -> coterie.v1.LeaveRequest
+	23,  // 102: coterie.v1.Operation.set_metadata:type_name -> coterie.v1.SetMetadataRequest
+	24,  // 103: coterie.v1.Operation.step_down:type_name -> coterie.v1.StepDownRequest
+	25,  // 104: coterie.v1.Operation.release:type_name -> coterie.v1.ReleaseRequest
+	26,  // 105: coterie.v1.Operation.promote:type_name -> coterie.v1.PromoteRequest
+	27,  // 106: coterie.v1.Operation.evict:type_name -> coterie.v1.EvictRequest
+	28,  // 107: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
+	29,  // 108: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
+	39,  // 109: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
+	94,  // 110: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
+	97,  // 111: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
+	98,  // 112: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
+	104, // 113: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
+	107, // 114: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
+	53,  // 115: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
+	55,  // 116: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
+	57,  // 117: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
+	59,  // 118: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
+	61,  // 119: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
+	68,  // 120: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
+	70,  // 121: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
+	72,  // 122: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
+	74,  // 123: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
+	6,   // 124: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
+	106, // 125: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
+	64,  // 126: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
+	76,  // 127: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
+	76,  // 128: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
+	80,  // 129: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
+	86,  // 130: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
+	86,  // 131: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
+	86,  // 132: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
+	86,  // 133: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
+	88,  // 134: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
+	90,  // 135: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
+	93,  // 136: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
+	93,  // 137: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
+	109, // 138: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
+	111, // 139: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
+	114, // 140: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
+	6,   // 141: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
+	12,  // 142: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
+	6,   // 143: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
+	15,  // 144: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
+	17,  // 145: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
+	18,  // 146: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
+	20,  // 147: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
+	22,  // 148: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
+	8,   // 149: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
+	6,   // 150: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
+	6,   // 151: coterie.v1.Result.release:type_name -> coterie.v1.Group
+	6,   // 152: coterie.v1.Result.promote:type_name -> coterie.v1.Group
+	6,   // 153: coterie.v1.Result.evict:type_name -> coterie.v1.Group
+	8,   // 154: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
+	30,  // 155: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
+	40,  // 156: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
+	105, // 157: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
+	95,  // 158: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
+	99,  // 159: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
+	99,  // 160: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
+	112, // 161: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
+	2,   // 162: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
+	9,   // 163: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
+	10,  // 164: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
+	11,  // 165: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
+	13,  // 166: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
+	14,  // 167: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
+	16,  // 168: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
+	16,  // 169: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
+	19,  // 170: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
+	21,  // 171: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
+	23,  // 172: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
+	24,  // 173: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
+	25,  // 174: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
+	26,  // 175: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
+	27,  // 176: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
+	28,  // 177: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
+	29,  // 178: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
+	39,  // 179: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
+	50,  // 180: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
+	52,  // 181: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
+	54,  // 182: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
+	56,  // 183: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
+	58,  // 184: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
+	60,  // 185: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
+	63,  // 186: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
+	65,  // 187: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
+	67,  // 188: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
+	69,  // 189: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
+	71,  // 190: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
+	73,  // 191: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
+	75,  // 192: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
+	78,  // 193: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
+	79,  // 194: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
+	82,  // 195: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
+	83,  // 196: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
+	84,  // 197: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
+	85,  // 198: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
+	87,  // 199: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
+	89,  // 200: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
+	92,  // 201: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
+	92,  // 202: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
+	94,  // 203: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
+	97,  // 204: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
+	98,  // 205: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
+	108, // 206: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
+	110, // 207: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
+	113, // 208: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
+	100, // 209: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
+	42,  // 210: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
+	6,   // 211: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
+	6,   // 212: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
+	12,  // 213: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
+	6,   // 214: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
+	15,  // 215: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
+	17,  // 216: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
+	18,  // 217: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
+	20,  // 218: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
+	22,  // 219: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
+	8,   // 220: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
+	6,   // 221: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
+	6,   // 222: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
+	6,   // 223: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
+	6,   // 224: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
+	8,   // 225: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
+	30,  // 226: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
+	40,  // 227: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
+	51,  // 228: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
+	53,  // 229: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
+	55,  // 230: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
+	57,  // 231: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
+	59,  // 232: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
+	61,  // 233: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
+	64,  // 234: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
+	66,  // 235: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
+	68,  // 236: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
+	70,  // 237: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
+	72,  // 238: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
+	74,  // 239: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
+	76,  // 240: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
+	76,  // 241: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
+	80,  // 242: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
+	86,  // 243: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
+	86,  // 244: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
+	86,  // 245: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
+	86,  // 246: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
+	88,  // 247: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
+	90,  // 248: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
+	93,  // 249: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
+	93,  // 250: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
+	95,  // 251: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
+	99,  // 252: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
+	99,  // 253: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
+	109, // 254: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
+	111, // 255: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
+	114, // 256: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
+	103, // 257: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
+	43,  // 258: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
+	211, // [211:259] is the sub-list for method output_type
+	163, // [163:211] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_coterie_v1_coterie_proto_init() }
@@ -9977,7 +10536,8 @@ func file_coterie_v1_coterie_proto_init() {
 		(*ConsumeResponse_Session)(nil),
 	}
 	file_coterie_v1_coterie_proto_msgTypes[76].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[89].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[78].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[95].OneofWrappers = []any{
 		(*Operation_Put)(nil),
 		(*Operation_Get)(nil),
 		(*Operation_Delete)(nil),
@@ -10020,8 +10580,11 @@ func file_coterie_v1_coterie_proto_init() {
 		(*Operation_SetCandidate)(nil),
 		(*Operation_WatchGroup)(nil),
 		(*Operation_SelfState)(nil),
+		(*Operation_ListWaiting)(nil),
+		(*Operation_CancelTask)(nil),
+		(*Operation_PurgeWaiting)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[92].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[98].OneofWrappers = []any{
 		(*Result_Failure)(nil),
 		(*Result_Put)(nil),
 		(*Result_Get)(nil),
@@ -10066,20 +10629,23 @@ func file_coterie_v1_coterie_proto_init() {
 		(*Result_WatchGroup)(nil),
 		(*Result_SelfState)(nil),
 		(*Result_Begun)(nil),
+		(*Result_ListWaiting)(nil),
+		(*Result_CancelTask)(nil),
+		(*Result_PurgeWaiting)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[97].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[99].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[103].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[105].OneofWrappers = []any{
 		(*ReceiveResponse_Message)(nil),
 		(*ReceiveResponse_Session)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[101].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[107].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coterie_v1_coterie_proto_rawDesc), len(file_coterie_v1_coterie_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   106,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

@@ -1402,17 +1402,20 @@ var Locks_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Tasks_Submit_FullMethodName   = "/coterie.v1.Tasks/Submit"
-	Tasks_Wait_FullMethodName     = "/coterie.v1.Tasks/Wait"
-	Tasks_Consume_FullMethodName  = "/coterie.v1.Tasks/Consume"
-	Tasks_Ack_FullMethodName      = "/coterie.v1.Tasks/Ack"
-	Tasks_Fail_FullMethodName     = "/coterie.v1.Tasks/Fail"
-	Tasks_Requeue_FullMethodName  = "/coterie.v1.Tasks/Requeue"
-	Tasks_Extend_FullMethodName   = "/coterie.v1.Tasks/Extend"
-	Tasks_Get_FullMethodName      = "/coterie.v1.Tasks/Get"
-	Tasks_ListDead_FullMethodName = "/coterie.v1.Tasks/ListDead"
-	Tasks_Redrive_FullMethodName  = "/coterie.v1.Tasks/Redrive"
-	Tasks_Purge_FullMethodName    = "/coterie.v1.Tasks/Purge"
+	Tasks_Submit_FullMethodName       = "/coterie.v1.Tasks/Submit"
+	Tasks_Wait_FullMethodName         = "/coterie.v1.Tasks/Wait"
+	Tasks_Consume_FullMethodName      = "/coterie.v1.Tasks/Consume"
+	Tasks_Ack_FullMethodName          = "/coterie.v1.Tasks/Ack"
+	Tasks_Fail_FullMethodName         = "/coterie.v1.Tasks/Fail"
+	Tasks_Requeue_FullMethodName      = "/coterie.v1.Tasks/Requeue"
+	Tasks_Extend_FullMethodName       = "/coterie.v1.Tasks/Extend"
+	Tasks_Get_FullMethodName          = "/coterie.v1.Tasks/Get"
+	Tasks_ListDead_FullMethodName     = "/coterie.v1.Tasks/ListDead"
+	Tasks_Redrive_FullMethodName      = "/coterie.v1.Tasks/Redrive"
+	Tasks_Purge_FullMethodName        = "/coterie.v1.Tasks/Purge"
+	Tasks_ListWaiting_FullMethodName  = "/coterie.v1.Tasks/ListWaiting"
+	Tasks_CancelTask_FullMethodName   = "/coterie.v1.Tasks/CancelTask"
+	Tasks_PurgeWaiting_FullMethodName = "/coterie.v1.Tasks/PurgeWaiting"
 )
 
 // TasksClient is the client API for Tasks service.
@@ -1434,7 +1437,7 @@ type TasksClient interface {
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// Settles it: it failed, and becomes a dead letter. Its producer is told the reason.
 	Fail(ctx context.Context, in *FailRequest, opts ...grpc.CallOption) (*SettleResponse, error)
-	// Gives it back: somebody else is to try, unless this was the last attempt.
+	// Gives it back: somebody else is to try after a pause, unless this was the last attempt.
 	Requeue(ctx context.Context, in *RequeueRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// Its holder needs a task for longer than its `hold_ms`.
 	Extend(ctx context.Context, in *ExtendRequest, opts ...grpc.CallOption) (*SettleResponse, error)
@@ -1447,6 +1450,12 @@ type TasksClient interface {
 	Redrive(ctx context.Context, in *DeadRequest, opts ...grpc.CallOption) (*DeadResponse, error)
 	// Removes dead letters, at most 10,000 at a time.
 	Purge(ctx context.Context, in *DeadRequest, opts ...grpc.CallOption) (*DeadResponse, error)
+	// Lists ready and delayed tasks in the order of their submission, a page at a time.
+	ListWaiting(ctx context.Context, in *ListWaitingRequest, opts ...grpc.CallOption) (*ListWaitingResponse, error)
+	// Removes a task if it is ready or delayed. Its producer reads `failed` with the reason `cancelled`.
+	CancelTask(ctx context.Context, in *CancelTaskRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error)
+	// Cancels all ready and delayed tasks, at most 10,000 at a time.
+	PurgeWaiting(ctx context.Context, in *PurgeWaitingRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error)
 }
 
 type tasksClient struct {
@@ -1576,6 +1585,36 @@ func (c *tasksClient) Purge(ctx context.Context, in *DeadRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *tasksClient) ListWaiting(ctx context.Context, in *ListWaitingRequest, opts ...grpc.CallOption) (*ListWaitingResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListWaitingResponse)
+	err := c.cc.Invoke(ctx, Tasks_ListWaiting_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tasksClient) CancelTask(ctx context.Context, in *CancelTaskRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelTasksResponse)
+	err := c.cc.Invoke(ctx, Tasks_CancelTask_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tasksClient) PurgeWaiting(ctx context.Context, in *PurgeWaitingRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelTasksResponse)
+	err := c.cc.Invoke(ctx, Tasks_PurgeWaiting_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TasksServer is the server API for Tasks service.
 // All implementations must embed UnimplementedTasksServer
 // for forward compatibility.
@@ -1595,7 +1634,7 @@ type TasksServer interface {
 	Ack(context.Context, *AckRequest) (*SettleResponse, error)
 	// Settles it: it failed, and becomes a dead letter. Its producer is told the reason.
 	Fail(context.Context, *FailRequest) (*SettleResponse, error)
-	// Gives it back: somebody else is to try, unless this was the last attempt.
+	// Gives it back: somebody else is to try after a pause, unless this was the last attempt.
 	Requeue(context.Context, *RequeueRequest) (*SettleResponse, error)
 	// Its holder needs a task for longer than its `hold_ms`.
 	Extend(context.Context, *ExtendRequest) (*SettleResponse, error)
@@ -1608,6 +1647,12 @@ type TasksServer interface {
 	Redrive(context.Context, *DeadRequest) (*DeadResponse, error)
 	// Removes dead letters, at most 10,000 at a time.
 	Purge(context.Context, *DeadRequest) (*DeadResponse, error)
+	// Lists ready and delayed tasks in the order of their submission, a page at a time.
+	ListWaiting(context.Context, *ListWaitingRequest) (*ListWaitingResponse, error)
+	// Removes a task if it is ready or delayed. Its producer reads `failed` with the reason `cancelled`.
+	CancelTask(context.Context, *CancelTaskRequest) (*CancelTasksResponse, error)
+	// Cancels all ready and delayed tasks, at most 10,000 at a time.
+	PurgeWaiting(context.Context, *PurgeWaitingRequest) (*CancelTasksResponse, error)
 	mustEmbedUnimplementedTasksServer()
 }
 
@@ -1650,6 +1695,15 @@ func (UnimplementedTasksServer) Redrive(context.Context, *DeadRequest) (*DeadRes
 }
 func (UnimplementedTasksServer) Purge(context.Context, *DeadRequest) (*DeadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Purge not implemented")
+}
+func (UnimplementedTasksServer) ListWaiting(context.Context, *ListWaitingRequest) (*ListWaitingResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListWaiting not implemented")
+}
+func (UnimplementedTasksServer) CancelTask(context.Context, *CancelTaskRequest) (*CancelTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelTask not implemented")
+}
+func (UnimplementedTasksServer) PurgeWaiting(context.Context, *PurgeWaitingRequest) (*CancelTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PurgeWaiting not implemented")
 }
 func (UnimplementedTasksServer) mustEmbedUnimplementedTasksServer() {}
 func (UnimplementedTasksServer) testEmbeddedByValue()               {}
@@ -1863,6 +1917,60 @@ func _Tasks_Purge_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Tasks_ListWaiting_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListWaitingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).ListWaiting(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_ListWaiting_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).ListWaiting(ctx, req.(*ListWaitingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Tasks_CancelTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelTaskRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).CancelTask(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_CancelTask_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).CancelTask(ctx, req.(*CancelTaskRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Tasks_PurgeWaiting_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PurgeWaitingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).PurgeWaiting(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_PurgeWaiting_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).PurgeWaiting(ctx, req.(*PurgeWaitingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Tasks_ServiceDesc is the grpc.ServiceDesc for Tasks service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1909,6 +2017,18 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Purge",
 			Handler:    _Tasks_Purge_Handler,
+		},
+		{
+			MethodName: "ListWaiting",
+			Handler:    _Tasks_ListWaiting_Handler,
+		},
+		{
+			MethodName: "CancelTask",
+			Handler:    _Tasks_CancelTask_Handler,
+		},
+		{
+			MethodName: "PurgeWaiting",
+			Handler:    _Tasks_PurgeWaiting_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -11,7 +11,7 @@ sidecar on this machine.
 | one group: join, list, watch | `Group`, `GroupInfo`, `MemberInfo` |
 | a membership: whether it leads, until when, and how the session is | `Member`, `Leadership`, `SessionState` |
 | changes, in order | `Watch` with the events in `coterie.group_event`, `MapWatch` with those in `coterie.map_event` |
-| tasks with retries, replies and dead letters | `Queue`, `Submitted`, `Consumer`, `Task`, `DeadLetter` |
+| tasks with retries, replies and dead letters | `Queue`, `Submitted`, `Consumer`, `Task`, `WaitingTask`, `DeadLetter` |
 | messages to members, and their answers | `Messages`, `Receiver`, `Message` |
 | keys with values, compare-and-set | `Map`, `Entry` |
 | a fair lock with a fencing token | `Lock`, `LockGuard`, `Token` |
@@ -31,7 +31,7 @@ from coterie._lock import Lock, LockGuard, LockInfo
 from coterie._map import Fence, Map, MapWatch
 from coterie._member import Leadership, Member
 from coterie._message import Message, Messages, Receiver
-from coterie._queue import Consumer, DeadLetter, MemberEnd, Queue, QueueInfo, Submitted, Task
+from coterie._queue import Consumer, DeadLetter, MemberEnd, Queue, QueueInfo, Submitted, Task, WaitingTask
 from coterie._types import (
     Consistency,
     GroupConfig,
@@ -82,6 +82,7 @@ __all__ = [
     "Task",
     "Term",
     "Token",
+    "WaitingTask",
     "Watch",
     "group_event",
     "map_event",

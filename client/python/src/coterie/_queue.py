@@ -66,6 +66,25 @@ class DeadLetter:
     """Whom it was for; `None`: any consumer."""
 
 
+@dataclass(frozen=True, slots=True)
+class WaitingTask:
+    """A task that is ready or delayed."""
+
+    id: int
+    """Names the task within its queue."""
+    value: bytes
+    """What is to be done."""
+    delayed: bool
+    """Whether it waits for a delay or a backoff to pass."""
+    priority: int
+    attempts: int
+    """How often it was delivered."""
+    member: MemberId | None
+    """The member that it is for; `None`: any consumer."""
+    submitted: float
+    """When it was submitted, as `time.time()` counts."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Queue(Handle):
     """Each task is given to one consumer at a time, until one says that it is done.
@@ -92,7 +111,7 @@ class Queue(Handle):
         """Adds a task of up to 1 MiB; returns once it is on the disks of a majority. `Submitted.end` tells what comes
         of it.
 
-        It is given to a consumer at most `max_attempts` times, 1 to 1,000 (default 5); then it is a dead letter. Tasks
+        Consumers may begin it at most `max_attempts` times, 1 to 1,000 (default 5); then it is a dead letter. Tasks
         of a higher `priority`, 0 to 255, are given first; among equals, the one that came first.
 
         It counts as processed when a consumer has settled it. With `replied` no consumer can acknowledge it without a
@@ -100,7 +119,7 @@ class Queue(Handle):
         with `task_unknown` once it is done.
 
         It is not given to a consumer before `delay` has passed; then it waits for one for `retention` at most, and is a
-        dead letter after that. A consumer may hold it for `hold`, a second or more, unless it says `Task.extend`; then
+        dead letter after that. A consumer may work on it for `hold`, a second or more, unless it says `Task.extend`; then
         another is given it. All in seconds, to a tenth, up to 366 days; `None`: without end.
 
         With `member` only consumers of that member of the group are given it (`Queue.consume`), and it fails when the
@@ -151,6 +170,33 @@ class Queue(Handle):
         found = await self.connection.read("Tasks/Get", message, v1.Queue)
         oldest = found.oldest_ms / 1_000 if found.oldest_ms else None
         return QueueInfo(found.ready, found.delayed, found.held, found.dead, found.consumers, oldest)
+
+    async def waiting_tasks(self) -> AsyncIterator[WaitingTask]:
+        """The ready and delayed tasks, in the order of their submission. They are read page by page: what changes
+        meanwhile may show."""
+        message = v1.ListWaitingRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
+        while True:
+            page = await self.connection.read("Tasks/ListWaiting", message, v1.ListWaitingResponse)
+            for of in page.tasks:
+                delayed, member = of.status == v1.TASK_STATUS_DELAYED, MemberId(of.member) if of.member else None
+                yield WaitingTask(of.task, of.value, delayed, of.priority, of.attempts, member, of.submitted_ms / 1_000)
+            if not page.more:
+                return
+            message.after = page.tasks[-1].task
+
+    async def cancel(self, task: int) -> bool:
+        """Removes a task if it is ready or delayed, and returns whether it was. Its producer gets `task_failed` with
+        the message `cancelled`."""
+        message = v1.CancelTaskRequest(
+            group=self.group, partition_group=self.partition_group, queue=self.name, task=task
+        )
+        cancelled = await self.connection.write("Tasks/CancelTask", message, v1.CancelTasksResponse, self.request)
+        return cancelled.count > 0
+
+    async def purge_waiting(self) -> int:
+        """Cancels all ready and delayed tasks, at most 10,000 at a time. Returns how many it cancelled."""
+        message = v1.PurgeWaitingRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
+        return (await self.connection.write("Tasks/PurgeWaiting", message, v1.CancelTasksResponse, self.request)).count
 
     async def dead_letters(self) -> AsyncIterator[DeadLetter]:
         """The dead letters, in the order of their submission. They are read page by page: what changes meanwhile may
@@ -285,9 +331,11 @@ class Task:
         """It failed for good, and becomes a dead letter. Up to 253 bytes say why."""
         await self._settle("Fail", v1.FailRequest, reason=reason)
 
-    async def requeue(self) -> None:
-        """Somebody else is to try, unless this was the last attempt."""
-        await self._settle("Requeue", v1.RequeueRequest)
+    async def requeue(self, delay: float | None = None) -> None:
+        """Somebody else is to try after `delay` seconds, unless this was the last attempt. Without a delay the pause
+        is 250 ms and doubles with each attempt, up to a minute."""
+        delay_ms = None if delay is None else _milliseconds(delay or None)
+        await self._settle("Requeue", v1.RequeueRequest, delay_ms=delay_ms)
 
     async def extend(self, hold: float | None = None) -> Deadline:
         """This consumer needs it for so many seconds more, from now on; `None`: for as long as it had at first.
@@ -300,7 +348,7 @@ class Task:
         return Deadline(asked_at + extended.valid_ms / 1_000)
 
     async def _settle(
-        self, call: str, request: Callable[..., Message], **said: str | bytes | int
+        self, call: str, request: Callable[..., Message], **said: str | bytes | int | None
     ) -> v1.SettleResponse:
         queue = self._queue
         message = request(

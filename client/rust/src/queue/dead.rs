@@ -1,13 +1,12 @@
 //! Tasks that nobody has done.
 
-use std::vec;
-
 use bytes::Bytes;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 
 use super::Queue;
+use super::listing::Listing;
 use crate::error::Error;
 use crate::operations::Class;
 use crate::types::MemberId;
@@ -38,7 +37,7 @@ impl From<v1::DeadLetter> for DeadLetter {
 impl Queue {
     /// The dead letters, in the order of their submission. They are read page by page: what changes meanwhile may show.
     pub fn dead_letters(&self) -> DeadLetters {
-        DeadLetters { queue: self.clone(), page: Vec::new().into_iter(), next: Some(0) }
+        DeadLetters { queue: self.clone(), listing: Listing::new() }
     }
 
     /// Makes a dead letter a task again, with as many attempts as before; `None`: all, at most 10,000 at a time. Gives how many there
@@ -58,6 +57,15 @@ impl Queue {
         }
     }
 
+    async fn dead_page(&self, after: u64) -> Result<(Vec<DeadLetter>, bool), Error> {
+        let (group, partition_group, queue) = self.address();
+        let request = v1::ListDeadRequest { group, partition_group, queue, after, limit: 0 };
+        match self.group.client().operations().read(Request::ListDead(request)).await? {
+            Response::ListDead(page) => Ok((page.letters.into_iter().map(Into::into).collect(), page.more)),
+            _ => Err(Error::Protocol { missing: "page" }),
+        }
+    }
+
     async fn change_dead(&self, task: Option<u64>, how: fn(v1::DeadRequest) -> Request) -> Result<Response, Error> {
         if task == Some(0) {
             return Err(Error::refused("invalid_argument", "task: is 0, which is none".to_owned()));
@@ -72,34 +80,12 @@ impl Queue {
 #[derive(Debug)]
 pub struct DeadLetters {
     queue: Queue,
-    page: vec::IntoIter<v1::DeadLetter>,
-    /// After which task the next page begins; `None`: there is none.
-    next: Option<u64>,
+    listing: Listing<DeadLetter>,
 }
 
 impl DeadLetters {
     /// The next one; `None` at the end. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<DeadLetter, Error>> {
-        loop {
-            if let Some(letter) = self.page.next() {
-                return Some(Ok(letter.into()));
-            }
-            match self.read(self.next?).await {
-                Ok(v1::ListDeadResponse { letters, more }) => {
-                    self.next = letters.last().filter(|_| more).map(|last| last.task);
-                    self.page = letters.into_iter();
-                }
-                Err(error) => return Some(Err(error)),
-            }
-        }
-    }
-
-    async fn read(&self, after: u64) -> Result<v1::ListDeadResponse, Error> {
-        let (group, partition_group, queue) = self.queue.address();
-        let request = v1::ListDeadRequest { group, partition_group, queue, after, limit: 0 };
-        match self.queue.group.client().operations().read(Request::ListDead(request)).await? {
-            Response::ListDead(page) => Ok(page),
-            _ => Err(Error::Protocol { missing: "page" }),
-        }
+        self.listing.next(|after| self.queue.dead_page(after), |letter| letter.id).await
     }
 }

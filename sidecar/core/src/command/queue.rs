@@ -55,12 +55,22 @@ pub enum QueueOp {
     },
     /// The partition's leader says that the time of some tasks has come, by the time of this entry.
     PassTime,
+    /// As [`QueueOp::Leave`], with the last revision whose deliveries may have reached each consumer.
+    Disconnect(BTreeMap<ConsumerId, Revision>),
+    /// Removes a waiting task; `None`: all, up to [`crate::limits::CANCELLED_AT_ONCE`].
+    Cancel(Option<TaskId>),
+    /// Producers have read the results of these tasks.
+    MarkRead(BTreeSet<TaskId>),
 }
 
 impl QueueOp {
     /// See [`super::Command::version`].
     pub(super) fn version(&self) -> u32 {
         match self {
+            Self::Settle { how: Settlement::Delayed { .. }, .. }
+            | Self::Disconnect(_)
+            | Self::Cancel(_)
+            | Self::MarkRead(_) => version::SECOND,
             Self::Submit(_)
             | Self::Consume { .. }
             | Self::Credit { .. }
@@ -95,7 +105,7 @@ pub struct Submission {
     pub value: Bytes,
     /// Higher ones are given first; among equals, the one that came first.
     pub priority: u8,
-    /// How often it is given to a consumer at most.
+    /// How often consumers may begin it.
     pub attempts_max: u32,
     /// What its producer waits for.
     pub awaits: Awaits,
@@ -134,8 +144,13 @@ pub enum Settlement {
     Done(Option<Bytes>),
     /// It failed for good: it becomes a dead letter.
     Failed(String),
-    /// Somebody else is to try, unless this was the last attempt.
+    /// Somebody else is to try after a backoff, unless this was the last attempt.
     Returned,
+    /// The same after a delay that the consumer chooses.
+    Delayed {
+        /// 0: at once.
+        delay_ms: u64,
+    },
 }
 
 /// Which dead letters.
@@ -283,6 +298,34 @@ pub struct DeadLetter {
 pub struct DeadPage {
     /// These.
     pub letters: Vec<DeadLetter>,
+    /// Whether there are more after the last of them.
+    pub more: bool,
+}
+
+/// A task that is ready or delayed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitingTask {
+    /// Its id.
+    pub task: TaskId,
+    /// What is to be done.
+    pub value: Bytes,
+    /// Whether it waits for a delay or a backoff to pass.
+    pub is_delayed: bool,
+    /// Higher ones are delivered first.
+    pub priority: u8,
+    /// How often it was delivered.
+    pub attempts: u32,
+    /// The member that it is for.
+    pub member: Option<MemberId>,
+    /// When it was submitted, by the leader's clock, in Unix milliseconds.
+    pub submitted_ms: u64,
+}
+
+/// One page of a queue's waiting tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitingPage {
+    /// In the order of their submission.
+    pub tasks: Vec<WaitingTask>,
     /// Whether there are more after the last of them.
     pub more: bool,
 }

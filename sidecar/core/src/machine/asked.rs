@@ -258,6 +258,10 @@ fn queue(hash: &mut Hash, op: &QueueOp) {
                 }
                 Settlement::Failed(_) => hash.word(3),
                 Settlement::Returned => hash.word(4),
+                Settlement::Delayed { delay_ms } => {
+                    hash.word(5);
+                    hash.word(*delay_ms);
+                }
             }
         }
         QueueOp::Redrive(which) => {
@@ -275,6 +279,18 @@ fn queue(hash: &mut Hash, op: &QueueOp) {
             hash.word(*hold_ms);
         }
         QueueOp::PassTime => hash.word(9),
+        QueueOp::Disconnect(leaving) => {
+            hash.word(10);
+            leaving.keys().for_each(|consumer| hash.word(consumer.0));
+        }
+        QueueOp::Cancel(which) => {
+            hash.word(11);
+            hash.word(which.map_or(0, |task| task.0));
+        }
+        QueueOp::MarkRead(tasks) => {
+            hash.word(12);
+            tasks.iter().for_each(|task| hash.word(task.0));
+        }
     }
 }
 

@@ -23,6 +23,7 @@ impl Machine {
             | Query::Queue(_)
             | Query::Task { .. }
             | Query::DeadLetters { .. }
+            | Query::WaitingTasks { .. }
             | Query::Held { .. }
             | Query::Member { .. } => self.check_primitives_live_here()?,
         }
@@ -52,6 +53,10 @@ impl Machine {
             Query::Revision => Ok(Answer::Revision(self.revision)),
             Query::Queue(id) => Ok(Answer::Queue(self.queues.status(id))),
             Query::Task { queue, task } => Ok(Answer::Task(self.queues.task(queue, *task))),
+            Query::WaitingTasks { queue, after, limit } => {
+                validate::page(*limit)?;
+                Ok(Answer::WaitingTasks(self.queues.waiting_tasks(queue, *after, *limit)))
+            }
             Query::DeadLetters { queue, after, limit } => {
                 validate::page(*limit)?;
                 Ok(Answer::DeadLetters(self.queues.dead_letters(queue, *after, *limit)))

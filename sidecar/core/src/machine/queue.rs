@@ -14,7 +14,8 @@
 //! A task may be for one member alone, or for all: then each has a copy, a task like others, and what came of them is told
 //! together ([`members`]).
 //!
-//! What came of a task is told in an event, and kept for whoever asks later, up to a number and a size of each queue.
+//! Only a task that its consumer has begun ([`progress`]) uses up hold time and [`attempts`]. Its result is sent in an event and
+//! kept for its producer ([`results`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,26 +24,32 @@ use bytes::Bytes;
 use coterie_mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use super::{Step, validate};
+use super::{Step, validate, version};
 use crate::chunks::Chunks;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
     Awaits, Delivery, EventKind, MemberResult, QueueEvent, QueueStatus, Settlement, TaskResult, Times,
 };
 use crate::ids::{ConsumerId, EventId, MemberId, QueueId, Revision, SessionId, TaskId};
-use crate::limits::{GIVEN_AT_ONCE, HELD_BYTES_MAX, SETTLED_BYTES_MAX, SETTLED_KEPT};
-use crate::machine::recovery::ATTEMPTS_LEAP;
+use crate::limits::{GIVEN_AT_ONCE, HELD_BYTES_MAX};
 
+mod attempts;
 mod commands;
 mod keys;
 mod members;
 mod partition;
+mod progress;
+mod results;
 mod times;
+mod waiting;
 
+pub(super) use attempts::ConsumerLosses;
 pub(super) use keys::Keys;
 pub(super) use members::Whole;
 use members::{Free, Place};
 pub(super) use partition::Queues;
+pub(super) use progress::Deliveries;
+use results::{ResultSizes, Results};
 
 /// A task that has not come to an end, or a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,10 +71,10 @@ pub(super) struct Task {
     /// Who alone is given it.
     member: Option<MemberId>,
     state: State,
+    /// A part of its own in a snapshot.
+    #[serde(skip)]
+    losses: ConsumerLosses,
 }
-
-/// About what an end of a task takes in memory that has no answer and no reason.
-const END_BYTES: usize = 128;
 
 /// Tasks that are looked at for one that the only free consumer has not given back.
 const LOOKED_AT: usize = 16;
@@ -77,7 +84,7 @@ enum State {
     Ready,
     Held {
         by: ConsumerId,
-        /// 0: as long as that one is there.
+        /// 0: no timer runs.
         until_ms: u64,
     },
     Dead(String),
@@ -124,6 +131,9 @@ pub(super) struct Consumer {
     held: BTreeSet<TaskId>,
     #[serde(skip)]
     bytes: usize,
+    /// A part of its own in a snapshot.
+    #[serde(skip)]
+    deliveries: Deliveries,
 }
 
 impl Consumer {
@@ -137,7 +147,9 @@ impl Consumer {
     }
 
     fn has_room(&self) -> bool {
-        self.load() < usize::try_from(self.credit).unwrap_or(usize::MAX) && self.bytes < HELD_BYTES_MAX
+        self.load() < usize::try_from(self.credit).unwrap_or(usize::MAX)
+            && self.bytes < HELD_BYTES_MAX
+            && self.deliveries.isolated_until_ms.is_none()
     }
 }
 
@@ -153,12 +165,8 @@ pub(super) struct Queue {
     pub(super) wholes: Chunks<TaskId, Arc<Whole>>,
     #[serde(skip)]
     pub(super) tasks: Chunks<TaskId, Task>,
-    /// What came of tasks, in the order of their ends.
     #[serde(skip)]
-    pub(super) settled: Chunks<(Revision, TaskId), TaskResult>,
-    /// When each of those ended.
-    #[serde(skip)]
-    ended: Chunks<TaskId, Revision>,
+    pub(super) results: Results,
     /// Tasks that wait for a consumer: those for anyone, then each member's.
     #[serde(skip)]
     ready: Chunks<Rank, ()>,
@@ -183,8 +191,9 @@ pub(super) struct Queue {
     /// Room for what may still come of members' tasks, as if each were a task.
     #[serde(skip)]
     reserved: usize,
+    /// Consumers that hold a suspect task alone, by the time at which that ends.
     #[serde(skip)]
-    settled_bytes: usize,
+    isolated: BTreeSet<(u64, ConsumerId)>,
     #[serde(skip)]
     pub(super) keys: Keys,
 }
@@ -198,7 +207,7 @@ struct Load {
     tasks: usize,
     bytes: usize,
     key_bytes: usize,
-    settled_bytes: usize,
+    result_sizes: ResultSizes,
 }
 
 impl Queue {
@@ -218,13 +227,6 @@ impl Queue {
         Some(())
     }
 
-    /// The next result of a snapshot. `None` if it is not the next.
-    pub(super) fn restore_settled(&mut self, at: Revision, id: TaskId, result: TaskResult) -> Option<()> {
-        self.settled_bytes += result.bytes();
-        self.ended.insert(id, at);
-        self.settled.push((at, id), result).then_some(())
-    }
-
     /// All parts of a snapshot have come. `None` if they contradict each other.
     pub(super) fn restored(&mut self) -> Option<()> {
         for consumer in self.consumers.values_mut() {
@@ -237,13 +239,8 @@ impl Queue {
     }
 
     fn load(&self) -> Load {
-        let (tasks, settled_bytes) = (self.tasks.len() + self.reserved, self.settled_size());
-        Load { tasks, bytes: self.bytes, key_bytes: self.keys.bytes(), settled_bytes }
-    }
-
-    /// What is kept of ends takes so much, with what an end takes that says nothing.
-    fn settled_size(&self) -> usize {
-        self.settled_bytes + self.settled.len() * END_BYTES
+        let (tasks, result_sizes) = (self.tasks.len() + self.reserved, self.results.sizes);
+        Load { tasks, bytes: self.bytes, key_bytes: self.keys.bytes(), result_sizes }
     }
 
     /// Enters a task where its state says.
@@ -311,6 +308,15 @@ impl Queue {
         Some(task)
     }
 
+    /// Removes a task that nobody has done, and frees its key. A task for everyone keeps its key until the last copy is gone.
+    fn discard(&mut self, number: TaskId) -> Option<Task> {
+        let task = self.remove(number);
+        if !number.is_copy() || !self.has_copies(number.whole()) {
+            self.keys.forget(number.whole());
+        }
+        task
+    }
+
     fn emit(&mut self, step: &mut Step, id: &QueueId, event: QueueEvent) {
         self.last_event = step.emit(id.into(), EventKind::Queue(event));
     }
@@ -320,7 +326,11 @@ impl Queue {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
         let member = consumer.member;
         self.free.remove(member, consumer.place(id));
+        if let Some(until_ms) = consumer.deliveries.isolated_until_ms {
+            self.isolated.remove(&(until_ms, id));
+        }
         change(consumer);
+        self.isolated.extend(consumer.deliveries.isolated_until_ms.map(|until_ms| (until_ms, id)));
         if consumer.has_room() {
             self.free.insert(member, consumer.place(id));
         }
@@ -359,45 +369,34 @@ impl Queue {
     fn give_to(&mut self, step: &mut Step, id: &QueueId, number: TaskId, consumer: ConsumerId) -> usize {
         let task = self.tasks.get_mut(&number).expect("what is ready is a task");
         task.attempts += 1;
-        let (bytes, until_ms) = (task.value.len(), after(step.time_ms, task.times.hold_ms));
+        let bytes = task.value.len();
         let delivery = Delivery { consumer, task: number, attempt: task.attempts, value: task.value.clone() };
-        self.set_state(number, State::Held { by: consumer, until_ms });
+        self.set_state(number, State::Held { by: consumer, until_ms: 0 });
         self.change(consumer, |consumer| {
             consumer.held.insert(number);
             consumer.bytes += bytes;
             consumer.given = step.revision;
         });
+        if step.version >= version::SECOND {
+            self.record_delivery(step, consumer, number);
+        } else {
+            self.set_hold_timer(step, consumer, number, true);
+        }
         self.emit(step, id, QueueEvent::Delivered(delivery));
         bytes
     }
 
     /// Takes a task from the consumer that holds it, if one does; its state is still to be changed.
-    fn take_back(&mut self, number: TaskId) -> Option<&Task> {
+    fn take_back(&mut self, step: &Step, number: TaskId) -> Option<&mut Task> {
         let Some(Task { state: State::Held { by, .. }, value, .. }) = self.tasks.get(&number) else { return None };
         let (consumer, bytes) = (*by, value.len());
         self.change(consumer, |consumer| {
             consumer.held.remove(&number);
             consumer.bytes -= bytes;
+            consumer.deliveries.remove(number);
         });
-        self.tasks.get(&number)
-    }
-
-    /// A task that a consumer gave back, or left, waits for the next one, or becomes a dead letter.
-    fn try_again(&mut self, step: &mut Step, id: &QueueId, number: TaskId) {
-        let member = self.tasks.get(&number).and_then(|task| task.member);
-        if let Some(member) = member.filter(|member| self.gone.contains(member)) {
-            return self.lose(step, id, number, member);
-        }
-        let Some(task) = self.take_back(number) else { return };
-        if task.attempts < task.attempts_until {
-            let expires_ms = after(step.time_ms, task.times.retention_ms);
-            self.tasks.get_mut(&number).expect("it was just taken back").expires_ms = expires_ms;
-            self.set_state(number, State::Ready);
-        } else {
-            let attempts = task.attempts % ATTEMPTS_LEAP;
-            let reason = format!("it was given to a consumer {attempts} times, and nobody has done it");
-            self.bury(step, id, number, reason);
-        }
+        self.advance(step, consumer, 0);
+        self.tasks.get_mut(&number)
     }
 
     /// A task that nobody holds becomes a dead letter.
@@ -425,35 +424,8 @@ impl Queue {
         self.tell_end(step, id, number, result);
     }
 
-    /// A task begins anew: that it has failed is true no more.
-    fn forget_end(&mut self, number: TaskId) {
-        if let Some(at) = self.ended.remove(&number) {
-            self.settled_bytes -= self.settled.remove(&(at, number)).as_ref().map_or(0, TaskResult::bytes);
-        }
-    }
-
-    fn forget_oldest_end(&mut self) {
-        let oldest = self.settled.keys().next().copied();
-        if let Some((_, number)) = oldest {
-            self.forget_end(number);
-        }
-    }
-
-    /// Forgets the oldest ends until that has given back so many bytes, or there are none.
-    fn forget_ends(&mut self, bytes: usize) {
-        let most = self.settled_size().saturating_sub(bytes);
-        while self.settled_size() > most {
-            self.forget_oldest_end();
-        }
-    }
-
     fn tell_end(&mut self, step: &mut Step, id: &QueueId, number: TaskId, result: TaskResult) {
-        self.settled_bytes += result.bytes();
-        self.ended.insert(number, step.revision);
-        self.settled.insert((step.revision, number), result.clone());
-        while self.settled.len() > SETTLED_KEPT || (self.settled_bytes > SETTLED_BYTES_MAX && self.settled.len() > 1) {
-            self.forget_oldest_end();
-        }
+        self.results.add(step, number, result.clone());
         self.emit(step, id, QueueEvent::Settled { task: number, result });
     }
 
@@ -469,22 +441,20 @@ impl Queue {
         if task.awaits == Awaits::Answer && *how == Settlement::Done(None) {
             return Err(validate::invalid("reply", "is missing; the producer of this task waits for one"));
         }
+        let backoff_ms = if step.version >= version::SECOND { task.backoff_ms() } else { 0 };
+        self.record_report(step, holder, number, attempt);
         match how {
-            Settlement::Returned => {
-                self.try_again(step, id, number);
-                if let Some(task) = self.tasks.get_mut(&number) {
-                    task.returned_by = Some(holder);
-                }
-            }
+            Settlement::Returned => self.requeue(step, id, number, holder, backoff_ms),
+            Settlement::Delayed { delay_ms } => self.requeue(step, id, number, holder, *delay_ms),
             Settlement::Failed(reason) => {
-                self.take_back(number);
+                self.take_back(step, number);
                 self.bury(step, id, number, reason.clone());
             }
             Settlement::Done(_) if is_on(Mutant::RepeatTask) && step.revision.0.is_multiple_of(8) => {
-                self.try_again(step, id, number);
+                self.try_again(step, id, number, 0);
             }
             Settlement::Done(answer) => {
-                self.take_back(number);
+                self.take_back(step, number);
                 if let Some(task) = self.remove(number).filter(|task| task.awaits != Awaits::Nothing) {
                     self.end(step, id, number, task.member, MemberResult::Done(answer.clone()));
                 }

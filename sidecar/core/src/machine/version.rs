@@ -62,6 +62,9 @@ impl Machine {
 
     pub(super) fn raise_version(&mut self, to: u32) -> Outcome {
         self.check_raise(to)?;
+        if self.version < SECOND && to >= SECOND {
+            self.queues.adopt_deliveries();
+        }
         self.version = to;
         Ok(Reply::Done)
     }

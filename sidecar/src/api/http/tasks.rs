@@ -113,10 +113,11 @@ pub(super) async fn fail(State(ops): State<Ops>, asked: Asked) -> Result<Respons
 
 pub(super) async fn requeue(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
     let request = read(&ops, || {
-        asked.only(&[PARTITION_GROUP, "attempt"])?;
+        asked.only(&[PARTITION_GROUP, "attempt", "delay-ms"])?;
         let super::shape::Nothing {} = asked.body()?;
         let ([group, partition_group, queue], task) = (asked.queue(), asked.task()?);
-        Ok(v1::RequeueRequest { group, partition_group, queue, task, attempt: asked.number("attempt")? })
+        let delay_ms = asked.query("delay-ms").map(|_| asked.number("delay-ms")).transpose()?;
+        Ok(v1::RequeueRequest { group, partition_group, queue, task, attempt: asked.number("attempt")?, delay_ms })
     })?;
     Ok(ok(asked.ops(&ops).requeue(&asked.headers, request).await, shape::settled))
 }
@@ -139,6 +140,36 @@ pub(super) async fn get_queue(State(ops): State<Ops>, asked: Asked) -> Result<Re
         Ok(v1::GetQueueRequest { group, partition_group, queue, consistency })
     })?;
     Ok(ok(asked.ops(&ops).get_queue(&asked.headers, request).await, shape::queue))
+}
+
+pub(super) async fn list_waiting(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
+    let request = read(&ops, || {
+        asked.only(&[PARTITION_GROUP, "after", "limit"])?;
+        let [group, partition_group, queue] = asked.queue();
+        let (after, limit) = (asked.number("after")?, asked.number("limit")?);
+        Ok(v1::ListWaitingRequest { group, partition_group, queue, after, limit })
+    })?;
+    Ok(ok(asked.ops(&ops).list_waiting(&asked.headers, request).await, shape::waiting_tasks))
+}
+
+pub(super) async fn cancel_task(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
+    let request = read(&ops, || {
+        asked.only(&[PARTITION_GROUP])?;
+        let super::shape::Nothing {} = asked.body()?;
+        let [group, partition_group, queue] = asked.queue();
+        Ok(v1::CancelTaskRequest { group, partition_group, queue, task: asked.task()? })
+    })?;
+    Ok(ok(asked.ops(&ops).cancel_task(&asked.headers, request).await, shape::cancelled))
+}
+
+pub(super) async fn purge_waiting(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
+    let request = read(&ops, || {
+        asked.only(&[PARTITION_GROUP])?;
+        let super::shape::Nothing {} = asked.body()?;
+        let [group, partition_group, queue] = asked.queue();
+        Ok(v1::PurgeWaitingRequest { group, partition_group, queue })
+    })?;
+    Ok(ok(asked.ops(&ops).purge_waiting(&asked.headers, request).await, shape::cancelled))
 }
 
 pub(super) async fn list_dead(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {

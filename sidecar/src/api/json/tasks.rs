@@ -73,6 +73,27 @@ pub fn queue(queue: &v1::Queue) -> Value {
     })
 }
 
+/// A page of waiting tasks.
+pub fn waiting_tasks(page: &v1::ListWaitingResponse) -> Value {
+    let task = |task: &v1::WaitingTask| {
+        json!({
+            "task": text(task.task),
+            "value": BASE64.encode(&task.value),
+            "status": word(task.status().as_str_name(), STATUS),
+            "priority": task.priority,
+            "attempts": task.attempts,
+            "member": text(task.member),
+            "submitted_ms": text(task.submitted_ms),
+        })
+    };
+    json!({ "tasks": page.tasks.iter().map(task).collect::<Vec<_>>(), "more": page.more })
+}
+
+/// How many tasks were cancelled.
+pub fn cancelled(response: &v1::CancelTasksResponse) -> Value {
+    json!({ "count": text(response.count) })
+}
+
 /// A page of dead letters.
 pub fn dead_letters(page: &v1::ListDeadResponse) -> Value {
     let letter = |letter: &v1::DeadLetter| {

@@ -20,6 +20,8 @@ use crate::node::Node;
 use crate::sessions::RATE_MARGIN;
 use crate::tasks::{Consumer, Place};
 
+mod waiting;
+
 /// A task that was taken, and how it stands.
 pub(in crate::api) struct Taken {
     node: Node,
@@ -39,7 +41,7 @@ impl Taken {
 
     /// How it stood when it was taken.
     pub(in crate::api) fn state(self) -> v1::TaskState {
-        state(self.task, self.status)
+        read_state(&self.node, &self.place, self.task, self.status)
     }
 
     /// How it stands once it has ended, or shortly before the deadline. Whatever comes now, it was taken.
@@ -49,7 +51,7 @@ impl Taken {
             Some(_permit) => node.tasks().wait(&place, task, deadline).await.unwrap_or(status),
             None => status,
         };
-        state(task, status)
+        read_state(&node, &place, task, status)
     }
 }
 
@@ -75,6 +77,7 @@ impl Ops {
             let waits = !detached && submission.awaits != Awaits::Nothing;
             let new = if submission.times.delay_ms > 0 { TaskStatus::Delayed } else { TaskStatus::Ready };
             let op = QueueOp::Submit(submission);
+            self.node().tasks().await_departures(&place, caller.deadline).await;
             let (task, status) = match self.node().tasks().write(&place, caller.request, op, caller.deadline).await? {
                 Reply::Task(task) => (task, new),
                 Reply::KnownTask(task) => (task, self.known(&place, task, caller.deadline).await?),
@@ -109,7 +112,9 @@ impl Ops {
         let (place, task, deadline, status, _permit) = found.await?;
         let node = self.node().clone();
         drop(self);
-        Ok(state(
+        Ok(read_state(
+            &node,
+            &place,
             task,
             match status {
                 ended @ TaskStatus::Settled(_) => ended,
@@ -173,8 +178,8 @@ impl Ops {
         by: &impl Calling,
         request: v1::RequeueRequest,
     ) -> Result<v1::SettleResponse, Rejection> {
-        let v1::RequeueRequest { group, partition_group, queue, task, attempt } = request;
-        let how = async || Ok(Settlement::Returned);
+        let v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms } = request;
+        let how = async || Ok(delay_ms.map_or(Settlement::Returned, |delay_ms| Settlement::Delayed { delay_ms }));
         self.settle("requeue_task", by, [&group, &partition_group, &queue], (task, attempt), how).await
     }
 
@@ -270,8 +275,7 @@ impl Ops {
     ) -> Result<v1::ListDeadResponse, Rejection> {
         self.run("list_dead", by, When::Serving, async |caller| {
             let place = self.queue(&request.group, &request.partition_group, &request.queue, caller.deadline).await?;
-            let limit = if request.limit == 0 { PAGE_ENTRIES_DEFAULT } else { request.limit };
-            validate::page(limit)?;
+            let limit = page_limit(request.limit)?;
             let query = Query::DeadLetters { queue: place.queue, after: TaskId(request.after), limit };
             let router = self.node().router();
             let read = router.read(&place.partition, query, ReadKind::Linearizable, caller.deadline).await?;
@@ -371,6 +375,19 @@ fn task(number: u64) -> Result<TaskId, Rejection> {
         0 => Err(invalid("task", "is missing; give the one that came with the task, or that submitting answered")),
         number => Ok(TaskId(number)),
     }
+}
+
+fn page_limit(limit: u32) -> Result<u32, Rejection> {
+    let limit = if limit == 0 { PAGE_ENTRIES_DEFAULT } else { limit };
+    validate::page(limit).map(|()| limit)
+}
+
+/// The state for a producer. A result in it counts as read.
+fn read_state(node: &Node, place: &Place, task: TaskId, status: TaskStatus) -> v1::TaskState {
+    if matches!(status, TaskStatus::Settled(_)) {
+        node.tasks().mark_read(place, task);
+    }
+    state(task, status)
 }
 
 fn state(task: TaskId, status: TaskStatus) -> v1::TaskState {

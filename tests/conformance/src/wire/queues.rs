@@ -33,7 +33,17 @@ pub trait Queues {
     /// Fail.
     async fn fail(&self, of: &Queue, task: &v1::Task, reason: &str) -> Answer<()>;
     /// Give back.
-    async fn requeue(&self, of: &Queue, task: &v1::Task) -> Answer<()>;
+    async fn requeue(&self, of: &Queue, task: &v1::Task) -> Answer<()> {
+        self.requeue_after(of, task, None).await
+    }
+    /// Give back, perhaps with a delay.
+    async fn requeue_after(&self, of: &Queue, task: &v1::Task, delay_ms: Option<u64>) -> Answer<()>;
+    /// A page of waiting tasks.
+    async fn waiting(&self, of: &Queue, after: u64, limit: u32) -> Answer<v1::ListWaitingResponse>;
+    /// Cancel a waiting task.
+    async fn cancel_task(&self, of: &Queue, task: u64) -> Answer<u64>;
+    /// Cancel all waiting tasks.
+    async fn purge_waiting(&self, of: &Queue) -> Answer<u64>;
     /// Hold a task for longer; gives for how many milliseconds nobody else is given it.
     async fn extend(&self, of: &Queue, task: &v1::Task, hold_ms: u64) -> Answer<u64>;
     /// How a queue stands.
@@ -119,11 +129,29 @@ impl<const STREAMED: bool> Queues for Grpc<STREAMED> {
         self.tasks().fail(self.call(message)).await.map_err(failure).map(|_| ())
     }
 
-    async fn requeue(&self, of: &Queue, task: &v1::Task) -> Answer<()> {
+    async fn requeue_after(&self, of: &Queue, task: &v1::Task, delay_ms: Option<u64>) -> Answer<()> {
         let [group, partition_group, queue] = self.names(of);
         let (task, attempt) = (task.task, task.attempt);
-        let message = v1::RequeueRequest { group, partition_group, queue, task, attempt };
+        let message = v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms };
         self.tasks().requeue(self.call(message)).await.map_err(failure).map(|_| ())
+    }
+
+    async fn waiting(&self, of: &Queue, after: u64, limit: u32) -> Answer<v1::ListWaitingResponse> {
+        let [group, partition_group, queue] = self.names(of);
+        let message = v1::ListWaitingRequest { group, partition_group, queue, after, limit };
+        Ok(self.tasks().list_waiting(self.call(message)).await.map_err(failure)?.into_inner())
+    }
+
+    async fn cancel_task(&self, of: &Queue, task: u64) -> Answer<u64> {
+        let [group, partition_group, queue] = self.names(of);
+        let message = v1::CancelTaskRequest { group, partition_group, queue, task };
+        Ok(self.tasks().cancel_task(self.call(message)).await.map_err(failure)?.into_inner().count)
+    }
+
+    async fn purge_waiting(&self, of: &Queue) -> Answer<u64> {
+        let [group, partition_group, queue] = self.names(of);
+        let message = v1::PurgeWaitingRequest { group, partition_group, queue };
+        Ok(self.tasks().purge_waiting(self.call(message)).await.map_err(failure)?.into_inner().count)
     }
 
     async fn extend(&self, of: &Queue, task: &v1::Task, hold_ms: u64) -> Answer<u64> {
@@ -263,8 +291,34 @@ impl Queues for Http {
         self.settle(of, task, "fail", Some(json!({ "reason": reason }).to_string().into())).await
     }
 
-    async fn requeue(&self, of: &Queue, task: &v1::Task) -> Answer<()> {
-        self.settle(of, task, "requeue", None).await
+    async fn requeue_after(&self, of: &Queue, task: &v1::Task, delay_ms: Option<u64>) -> Answer<()> {
+        let delay = delay_ms.map(|ms| format!("&delay-ms={ms}")).unwrap_or_default();
+        let path = path(of, &format!("/tasks/{}/requeue?attempt={}{delay}", task.task, task.attempt));
+        self.call(self.request(Method::POST, &path)).await.map(|settled| assert!(number(&settled, "revision") > 0))
+    }
+
+    async fn waiting(&self, of: &Queue, after: u64, limit: u32) -> Answer<v1::ListWaitingResponse> {
+        let path = path(of, &format!("/waiting?after={after}&limit={limit}"));
+        let page = self.call(self.request(Method::GET, &path)).await?;
+        let task = |value: &Value| v1::WaitingTask {
+            task: number(value, "task"),
+            value: bytes(value, "value"),
+            status: status(value),
+            priority: count(value, "priority"),
+            attempts: count(value, "attempts"),
+            member: number(value, "member"),
+            submitted_ms: number(value, "submitted_ms"),
+        };
+        Ok(v1::ListWaitingResponse { tasks: list(&page, "tasks", task), more: flag(&page, "more") })
+    }
+
+    async fn cancel_task(&self, of: &Queue, task: u64) -> Answer<u64> {
+        let request = self.request(Method::POST, &path(of, &format!("/tasks/{task}/cancel")));
+        Ok(number(&self.call(request).await?, "count"))
+    }
+
+    async fn purge_waiting(&self, of: &Queue) -> Answer<u64> {
+        Ok(number(&self.call(self.request(Method::POST, &path(of, "/waiting/purge"))).await?, "count"))
     }
 
     async fn extend(&self, of: &Queue, task: &v1::Task, hold_ms: u64) -> Answer<u64> {

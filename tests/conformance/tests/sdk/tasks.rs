@@ -194,3 +194,30 @@ fn a_value_that_is_too_large_disturbs_nobody() {
         assert!(lock.is_held(), "the stream that holds it has not ended");
     });
 }
+
+#[test]
+fn waiting_tasks_are_listed_cancelled_and_purged() {
+    run(async {
+        let group = client(0).await.group(name("sdk-crew"));
+        group.create(None).await.expect("create");
+        let queue = group.queue("mail");
+        let first = queue.submit("first").await.expect("submit");
+        let mut consumer = queue.consume(1);
+        let task = soon("a task comes", consumer.next()).await.expect("the queue is there").expect("a task");
+        assert!(!queue.cancel(first.id()).await.expect("cancel"), "it is held");
+        task.requeue_after(Duration::from_secs(3_600)).await.expect("requeue");
+        let mut waiting = queue.waiting_tasks();
+        let listed = waiting.next().await.expect("one waits").expect("list");
+        assert_eq!(
+            (listed.id, &listed.value[..], listed.delayed, listed.attempts),
+            (first.id(), &b"first"[..], true, 1)
+        );
+        assert!(waiting.next().await.is_none());
+        assert!(queue.cancel(first.id()).await.expect("cancel"));
+        assert!(matches!(first.end().await, Err(Error::TaskFailed { reason }) if reason == "cancelled"));
+        for value in ["held", "ready"] {
+            queue.submit(value).await.expect("submit");
+        }
+        assert_eq!(queue.purge_waiting().await.expect("purge"), 1);
+    });
+}

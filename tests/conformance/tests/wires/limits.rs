@@ -197,7 +197,7 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
 }
 
 /// Every path of the application's API over HTTP, as the tests of both wires use it.
-const PATHS: [&str; 36] = [
+const PATHS: [&str; 39] = [
     "/openapi.json",
     "/v1/groups",
     "/v1/groups/{group}",
@@ -216,9 +216,12 @@ const PATHS: [&str; 36] = [
     "/v1/groups/{group}/queues/{queue}/tasks",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/ack",
+    "/v1/groups/{group}/queues/{queue}/tasks/{task}/cancel",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/extend",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/fail",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/requeue",
+    "/v1/groups/{group}/queues/{queue}/waiting",
+    "/v1/groups/{group}/queues/{queue}/waiting/purge",
     "/v1/groups/{group}/release",
     "/v1/groups/{group}/self",
     "/v1/groups/{group}/step-down",

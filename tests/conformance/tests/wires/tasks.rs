@@ -261,6 +261,67 @@ all_wires! {
         assert!(short.message.starts_with("hold_ms: "), "{short}");
     }
 
+    async fn a_consumer_that_stops_after_an_ack_uses_no_attempt_of_its_other_tasks<W: Wire>() {
+        let ([a, b, _], of) = queue::<W>().await;
+        for _ in 0..3 {
+            a.submit(v1::SubmitRequest { detached: true, max_attempts: 1, ..of.task("mail") }).await.expect("submit");
+        }
+        for left in [2, 1, 0] {
+            let mut tasks = b.consume(&of, 10).await.expect("consume");
+            b.ack(&of, &tasks.task().await, None).await.expect("ack");
+            drop(tasks);
+            until(&a, &of, "the others wait", |seen| (seen.consumers, seen.ready, seen.dead) == (0, left, 0)).await;
+        }
+        a.submit(v1::SubmitRequest { detached: true, max_attempts: 1, ..of.task("poison") }).await.expect("submit");
+        b.consume(&of, 10).await.expect("consume").task().await;
+        until(&a, &of, "a task that was begun is charged", |seen| seen.dead == 1).await;
+    }
+
+    async fn a_requeued_task_pauses_and_waiting_tasks_are_listed_cancelled_and_purged<W: Wire>() {
+        let ([a, b, c], of) = queue::<W>().await;
+        let detached = |value| v1::SubmitRequest { detached: true, priority: 7, ..of.task(value) };
+        a.submit(detached("delayed")).await.expect("submit");
+        let mut tasks = b.consume(&of, 1).await.expect("consume");
+        let (first, requeued) = (tasks.task().await, std::time::Instant::now());
+        b.requeue(&of, &first).await.expect("requeue");
+        let delayed = tasks.task().await;
+        assert!(requeued.elapsed() >= Duration::from_millis(200), "it came after {:?}", requeued.elapsed());
+        let refused = b.requeue_after(&of, &delayed, Some(u64::MAX)).await.expect_err("that is too long");
+        assert!(refused.message.starts_with("delay_ms: "), "{refused}");
+        b.requeue_after(&of, &delayed, Some(3_600_000)).await.expect("requeue");
+        let held = a.submit(detached("held")).await.expect("submit");
+        let ready = a.submit(detached("ready")).await.expect("submit");
+        for (after, expected) in [
+            (0, (delayed.task, TaskStatus::Delayed, 7, 2, true)),
+            (delayed.task, (ready.task, TaskStatus::Ready, 7, 0, false)),
+        ] {
+            let page = c.waiting(&of, after, 1).await.expect("list");
+            let [task] = &page.tasks[..] else { panic!("{page:?}") };
+            assert_eq!((task.task, task.status(), task.priority, task.attempts, page.more), expected);
+        }
+        assert_eq!(c.cancel_task(&of, 0).await.expect_err("0 is not all").code, "invalid_argument");
+        assert_eq!(c.cancel_task(&of, held.task).await.expect("cancel"), 0);
+        let (ended, count) = tokio::join!(a.wait_task(&of, ready.task), c.cancel_task(&of, ready.task));
+        let ended = ended.expect("wait");
+        assert_eq!((count.expect("cancel"), status(&ended), ended.reason.as_str()), (1, TaskStatus::Failed, "cancelled"));
+        assert_eq!(c.purge_waiting(&of).await.expect("purge"), 1);
+        let seen = a.queue(&of).await.expect("get");
+        assert_eq!((seen.ready, seen.delayed, seen.held, seen.dead), (0, 0, 1, 0));
+    }
+
+    async fn large_results_can_be_read_in_any_order_and_again<W: Wire>() {
+        let ([a, b, _], of) = queue::<W>().await;
+        let reply: &'static str = "x".repeat(600_000).leak();
+        let (mut tasks, mut ids) = (b.consume(&of, 1).await.expect("consume"), Vec::new());
+        for _ in 0..2 {
+            ids.push(a.submit(v1::SubmitRequest { detached: true, ..of.task("page") }).await.expect("submit").task);
+            b.ack(&of, &tasks.task().await, Some(reply)).await.expect("ack");
+        }
+        for index in [1, 0, 1] {
+            assert!(a.wait_task(&of, ids[index]).await.expect("wait").reply.is_some_and(|read| read == reply));
+        }
+    }
+
     async fn misuse_of_a_queue_has_a_code_and_a_sentence<W: Wire>() {
         let ([a, _, _], of) = queue::<W>().await;
         let elsewhere = Queue { group: name("nobody"), ..of.clone() };

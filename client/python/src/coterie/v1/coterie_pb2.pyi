@@ -1027,18 +1027,20 @@ class FailRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class RequeueRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "queue", "task", "attempt")
+    __slots__ = ("group", "partition_group", "queue", "task", "attempt", "delay_ms")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     queue: str
     task: int
     attempt: int
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ..., attempt: _Optional[int] = ...) -> None: ...
+    delay_ms: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ..., attempt: _Optional[int] = ..., delay_ms: _Optional[int] = ...) -> None: ...
 
 class ExtendRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task", "attempt", "hold_ms")
@@ -1156,6 +1158,74 @@ class DeadResponse(_message.Message):
     count: int
     def __init__(self, count: _Optional[int] = ...) -> None: ...
 
+class ListWaitingRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "queue", "after", "limit")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    queue: str
+    after: int
+    limit: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ListWaitingResponse(_message.Message):
+    __slots__ = ("tasks", "more")
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    tasks: _containers.RepeatedCompositeFieldContainer[WaitingTask]
+    more: bool
+    def __init__(self, tasks: _Optional[_Iterable[_Union[WaitingTask, _Mapping]]] = ..., more: bool = ...) -> None: ...
+
+class WaitingTask(_message.Message):
+    __slots__ = ("task", "value", "status", "priority", "attempts", "member", "submitted_ms")
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SUBMITTED_MS_FIELD_NUMBER: _ClassVar[int]
+    task: int
+    value: bytes
+    status: TaskStatus
+    priority: int
+    attempts: int
+    member: int
+    submitted_ms: int
+    def __init__(self, task: _Optional[int] = ..., value: _Optional[bytes] = ..., status: _Optional[_Union[TaskStatus, str]] = ..., priority: _Optional[int] = ..., attempts: _Optional[int] = ..., member: _Optional[int] = ..., submitted_ms: _Optional[int] = ...) -> None: ...
+
+class CancelTaskRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "queue", "task")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    queue: str
+    task: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ...) -> None: ...
+
+class PurgeWaitingRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "queue")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    queue: str
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ...) -> None: ...
+
+class CancelTasksResponse(_message.Message):
+    __slots__ = ("count",)
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    def __init__(self, count: _Optional[int] = ...) -> None: ...
+
 class OperationBatch(_message.Message):
     __slots__ = ("operations",)
     OPERATIONS_FIELD_NUMBER: _ClassVar[int]
@@ -1163,7 +1233,7 @@ class OperationBatch(_message.Message):
     def __init__(self, operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ...) -> None: ...
 
 class Operation(_message.Message):
-    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state")
+    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -1210,6 +1280,9 @@ class Operation(_message.Message):
     SET_CANDIDATE_FIELD_NUMBER: _ClassVar[int]
     WATCH_GROUP_FIELD_NUMBER: _ClassVar[int]
     SELF_STATE_FIELD_NUMBER: _ClassVar[int]
+    LIST_WAITING_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_TASK_FIELD_NUMBER: _ClassVar[int]
+    PURGE_WAITING_FIELD_NUMBER: _ClassVar[int]
     id: int
     timeout_ms: int
     client_id: bytes
@@ -1256,7 +1329,10 @@ class Operation(_message.Message):
     set_candidate: SetCandidateRequest
     watch_group: WatchRequest
     self_state: SelfRequest
-    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ...) -> None: ...
+    list_waiting: ListWaitingRequest
+    cancel_task: CancelTaskRequest
+    purge_waiting: PurgeWaitingRequest
+    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ...) -> None: ...
 
 class Cancel(_message.Message):
     __slots__ = ()
@@ -1269,7 +1345,7 @@ class ResultBatch(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun")
+    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting")
     ID_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     PUT_FIELD_NUMBER: _ClassVar[int]
@@ -1315,6 +1391,9 @@ class Result(_message.Message):
     WATCH_GROUP_FIELD_NUMBER: _ClassVar[int]
     SELF_STATE_FIELD_NUMBER: _ClassVar[int]
     BEGUN_FIELD_NUMBER: _ClassVar[int]
+    LIST_WAITING_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_TASK_FIELD_NUMBER: _ClassVar[int]
+    PURGE_WAITING_FIELD_NUMBER: _ClassVar[int]
     id: int
     failure: Failure
     put: PutResponse
@@ -1360,7 +1439,10 @@ class Result(_message.Message):
     watch_group: GroupEvent
     self_state: SelfResponse
     begun: Begun
-    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ...) -> None: ...
+    list_waiting: ListWaitingResponse
+    cancel_task: CancelTasksResponse
+    purge_waiting: CancelTasksResponse
+    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ...) -> None: ...
 
 class Begun(_message.Message):
     __slots__ = ()

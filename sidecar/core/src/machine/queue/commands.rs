@@ -7,20 +7,21 @@ use bytes::Bytes;
 
 use super::super::sessions::Thing;
 use super::super::{Machine, Step, group, validate};
-use super::{Consumer, Queue, State, Task, after, limit, members, unknown};
+use super::{Consumer, ConsumerLosses, Deliveries, Queue, State, Task, after, limit, members, unknown};
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
     Addressee, Awaits, DeadLetters, EventKind, Outcome, QueueEvent, QueueOp, Reply, Settlement, Submission, Times,
 };
-use crate::ids::{ConsumerId, EventId, GroupName, MemberId, QueueId, QueueName, SessionId, TaskId};
+use crate::ids::{ConsumerId, EventId, GroupName, MemberId, QueueId, QueueName, Revision, SessionId, TaskId};
 use crate::limits::{CONSUMERS_MAX, CREDIT_MAX, DEAD_AT_ONCE, QUEUES_MAX};
 
 impl Machine {
     pub(in crate::machine) fn change_queue(&mut self, step: &mut Step, id: &QueueId, op: &QueueOp) -> Outcome {
+        self.queues.make_room_for_result(step, id, op)?;
         let before = self.queues.load(id);
         let outcome = self.apply_to_queue(step, id, op);
         self.queues.count(before, self.queues.load(id));
-        self.queues.forget_ends();
+        self.queues.trim_results();
         outcome
     }
 
@@ -36,12 +37,28 @@ impl Machine {
             QueueOp::Submit(submission) => self.submit(step, id, submission),
             QueueOp::Consume { session, member } => self.consume(step, id, *session, *member),
             QueueOp::Credit { consumer, credit } => self.set_credit(step, id, *consumer, *credit),
-            QueueOp::Leave(leaving) => Ok(self.stop_consuming(step, id, leaving)),
+            QueueOp::Leave(leaving) => {
+                let leaving = leaving.iter().map(|consumer| (*consumer, step.revision)).collect();
+                Ok(self.stop_consuming(step, id, &leaving))
+            }
+            QueueOp::Disconnect(leaving) => Ok(self.stop_consuming(step, id, leaving)),
+            QueueOp::Cancel(which) => {
+                Ok(Reply::Count(self.queue(id).map_or(0, |queue| queue.cancel(step, id, *which))))
+            }
+            QueueOp::MarkRead(tasks) => {
+                if let Some(queue) = self.queue(id) {
+                    tasks.iter().for_each(|task| queue.results.mark_read(step, *task));
+                }
+                Ok(Reply::Done)
+            }
             QueueOp::Settle { task, attempt, how } => {
                 match how {
                     Settlement::Done(answer) => validate::value(answer.as_ref().map_or(0, Bytes::len))?,
                     Settlement::Failed(reason) => validate::label("reason", reason)?,
                     Settlement::Returned => {}
+                    Settlement::Delayed { delay_ms } => {
+                        validate::times(&Times { delay_ms: *delay_ms, ..Times::default() })?;
+                    }
                 }
                 self.queues.check_answer(id, *task, how)?;
                 let queue = self.queue(id).ok_or_else(|| unknown(*task, *attempt))?;
@@ -83,11 +100,13 @@ impl Machine {
         Ok(Arc::make_mut(self.queues.by_id.get_or_insert_with(id, new)))
     }
 
-    /// Of the queues that hold no task and have no consumer, the one in which nothing has happened for longest makes room. What
-    /// is kept there of tasks that have ended goes, too.
+    /// Of the queues that hold no task and have no consumer, the one in which nothing has happened for longest makes room. Its
+    /// results go with it, so queues with unread results come last.
     fn drop_unused_queue(&mut self, step: &mut Step) -> Result<(), Rejection> {
         let unused = self.queues.by_id.iter().filter(|(_, queue)| queue.tasks.is_empty() && queue.consumers.is_empty());
-        let oldest = unused.min_by_key(|(_, queue)| queue.last_event).map(|(id, _)| id.clone());
+        let unused = unused.filter(|(_, queue)| queue.results.may_be_dropped(step.time_ms));
+        let oldest =
+            unused.min_by_key(|(_, queue)| (queue.results.has_unread(), queue.last_event)).map(|(id, _)| id.clone());
         let oldest = oldest.ok_or_else(|| {
             limit(format!("the partition has {QUEUES_MAX} task queues in use, which is the limit; use fewer names"))
         })?;
@@ -144,6 +163,7 @@ impl Machine {
             returned_by: None,
             member,
             state,
+            losses: ConsumerLosses::default(),
         };
         let queue = self.queue_or_new(step, id)?;
         match everyone {
@@ -170,8 +190,8 @@ impl Machine {
             let problem = format!("queue `{id}` has {CONSUMERS_MAX} consumers, which is the limit; end one of them");
             return Err(limit(problem));
         }
-        let (given, held) = (step.revision, BTreeSet::new());
-        let new = Consumer { session, member, credit: 0, given, overdue: BTreeMap::new(), held, bytes: 0 };
+        let (given, held, deliveries) = (step.revision, BTreeSet::new(), Deliveries::default());
+        let new = Consumer { session, member, credit: 0, given, overdue: BTreeMap::new(), held, bytes: 0, deliveries };
         queue.consumers.insert(consumer, new);
         self.sessions.hold(session, Thing::Consumer(id.clone(), consumer));
         Ok(Reply::Consumer { consumer, session })
@@ -189,15 +209,17 @@ impl Machine {
     }
 
     /// To go again is no error: the caller has what it wants.
-    fn stop_consuming(&mut self, step: &mut Step, id: &QueueId, leaving: &BTreeSet<ConsumerId>) -> Reply {
-        let queue = self.queues.by_id.get(id);
-        let session = |consumer: &ConsumerId| Some((*consumer, queue?.consumers.get(consumer)?.session));
-        let leaving: BTreeMap<ConsumerId, SessionId> = leaving.iter().filter_map(session).collect();
-        for (consumer, session) in &leaving {
-            self.sessions.drop_held(*session, Thing::Consumer(id.clone(), *consumer));
+    fn stop_consuming(&mut self, step: &mut Step, id: &QueueId, leaving: &BTreeMap<ConsumerId, Revision>) -> Reply {
+        let mut known = BTreeMap::new();
+        for (consumer, received) in leaving {
+            let Some(found) = self.queues.by_id.get(id).and_then(|queue| queue.consumers.get(consumer)) else {
+                continue;
+            };
+            self.sessions.drop_held(found.session, Thing::Consumer(id.clone(), *consumer));
+            known.insert(*consumer, Some(*received));
         }
-        if !leaving.is_empty() {
-            self.consumers_go(step, id, &leaving.into_keys().collect());
+        if !known.is_empty() {
+            self.consumers_go(step, id, &known);
         }
         Reply::Done
     }
@@ -205,9 +227,9 @@ impl Machine {
     /// Consumers of one queue are gone with their sessions.
     pub(in crate::machine) fn consumers_lost(&mut self, step: &mut Step, id: &QueueId, lost: &BTreeSet<ConsumerId>) {
         let before = self.queues.load(id);
-        self.consumers_go(step, id, lost);
+        self.consumers_go(step, id, &lost.iter().map(|consumer| (*consumer, None)).collect());
         self.queues.count(before, self.queues.load(id));
-        self.queues.forget_ends();
+        self.queues.trim_results();
     }
 
     /// Members have left a group: their tasks come to an end.
@@ -224,18 +246,18 @@ impl Machine {
         of_group.cloned().collect()
     }
 
-    /// Consumers of one queue go, then others are given what they held.
-    fn consumers_go(&mut self, step: &mut Step, id: &QueueId, leaving: &BTreeSet<ConsumerId>) {
+    /// Consumers of one queue go, then others are given what they held. [`Queue::end_consumer`] explains the revisions.
+    fn consumers_go(&mut self, step: &mut Step, id: &QueueId, leaving: &BTreeMap<ConsumerId, Option<Revision>>) {
         let queue = self.queue(id).expect("consumers are of queues that exist");
         let mut left = BTreeSet::new();
-        for consumer in leaving {
-            queue.change(*consumer, |consumer| consumer.credit = 0);
+        for (consumer, received) in leaving {
+            queue.end_consumer(*consumer, *received);
             left.extend(queue.consumers.get(consumer).into_iter().flat_map(|consumer| consumer.held.iter().copied()));
         }
         for task in left {
-            queue.try_again(step, id, task);
+            queue.try_again(step, id, task, 0);
         }
-        queue.consumers.retain(|consumer, _| !leaving.contains(consumer));
+        queue.consumers.retain(|consumer, _| !leaving.contains_key(consumer));
         queue.give(step, id);
     }
 
@@ -250,8 +272,9 @@ impl Machine {
             task.attempts_until = task.attempts.saturating_add(task.attempts_max);
             task.expires_ms = after(step.time_ms, task.times.retention_ms);
             task.returned_by = None;
+            task.losses = ConsumerLosses::default();
             queue.set_state(*number, State::Ready);
-            queue.forget_end(*number);
+            queue.results.remove(*number);
         }
         queue.give(step, id);
         chosen.len() as u64
@@ -261,11 +284,7 @@ impl Machine {
         let Some(queue) = self.queue(id) else { return 0 };
         let chosen = queue.chosen(which, |_| true);
         for number in &chosen {
-            queue.remove(*number);
-            // Of a task for everyone nobody can do anything more once the last copy is gone.
-            if !number.is_copy() || !queue.has_copies(number.whole()) {
-                queue.keys.forget(number.whole());
-            }
+            queue.discard(*number);
         }
         chosen.len() as u64
     }

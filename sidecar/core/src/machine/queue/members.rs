@@ -215,7 +215,7 @@ impl Queue {
 
     /// The member of a task has left. A copy is of no use to anybody; what was for one alone is a dead letter.
     pub(super) fn lose(&mut self, step: &mut Step, id: &QueueId, number: TaskId, member: MemberId) {
-        self.take_back(number);
+        self.take_back(step, number);
         if !number.is_copy() {
             self.bury(step, id, number, super::LEFT.to_owned());
         } else if let Some(copy) = self.remove(number)

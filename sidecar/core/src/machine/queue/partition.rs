@@ -10,10 +10,7 @@ use crate::command::{
     DeadLetter, DeadLetters, DeadPage, Delivery, QueueOp, QueueStatus, QueueView, TaskResult, TaskStatus,
 };
 use crate::ids::{ConsumerId, EventId, QueueId, Revision, TaskId};
-use crate::limits::{
-    KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, SETTLED_OF_PARTITION_BYTES_MAX, TASKS_BYTES_MAX,
-    TASKS_MAX,
-};
+use crate::limits::{KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, TASKS_BYTES_MAX, TASKS_MAX};
 use crate::machine::footprint::{Footprint, Overhead};
 use crate::machine::recovery::ATTEMPTS_LEAP;
 
@@ -34,15 +31,26 @@ impl Queues {
     /// Attempts that were handed out may be forgotten: none of them is to be taken for a later one.
     pub(in crate::machine) fn recover(&mut self, leaps: u32) {
         let leap = leaps * ATTEMPTS_LEAP;
-        let ids: Vec<QueueId> = self.by_id.keys().cloned().collect();
-        for id in ids {
-            let Some(queue) = self.by_id.get_mut(&id).map(Arc::make_mut) else { continue };
+        self.change_all(|queue| {
             let numbers: Vec<TaskId> = queue.tasks.keys().copied().collect();
             for number in numbers {
                 let Some(task) = queue.tasks.get_mut(&number) else { continue };
                 task.attempts = task.attempts.saturating_add(leap);
                 task.attempts_until = task.attempts_until.saturating_add(leap);
             }
+        });
+    }
+
+    /// Carries held tasks over to machine version 2.
+    pub(in crate::machine) fn adopt_deliveries(&mut self) {
+        self.change_all(Queue::adopt_deliveries);
+    }
+
+    /// Changes every queue in a way that keeps its load.
+    fn change_all(&mut self, change: impl Fn(&mut Queue)) {
+        let ids: Vec<QueueId> = self.by_id.keys().cloned().collect();
+        for id in ids {
+            change(Arc::make_mut(self.by_id.get_mut(&id).expect("it was just found")));
         }
     }
 
@@ -52,24 +60,12 @@ impl Queues {
 
     /// A queue held this much, and holds that much now.
     pub(super) fn count(&mut self, before: Load, after: Load) {
-        let Load { tasks, bytes, key_bytes, settled_bytes } = &mut self.load;
+        let Load { tasks, bytes, key_bytes, result_sizes } = &mut self.load;
         *tasks = *tasks + after.tasks - before.tasks;
         *bytes = *bytes + after.bytes - before.bytes;
         *key_bytes = *key_bytes + after.key_bytes - before.key_bytes;
-        *settled_bytes = *settled_bytes + after.settled_bytes - before.settled_bytes;
-    }
-
-    /// Where what came of tasks takes much room in all queues together, the queue that has the oldest of it forgets so much; if that is not
-    /// enough, the next one. So a command looks at each queue once for each that it empties.
-    pub(super) fn forget_ends(&mut self) {
-        while let Some(excess @ 1..) = self.load.settled_bytes.checked_sub(SETTLED_OF_PARTITION_BYTES_MAX) {
-            let oldest = self.by_id.iter().filter_map(|(id, queue)| Some((queue.settled.keys().next()?, id)));
-            let Some(id) = oldest.min().map(|(_, id)| id.clone()) else { return };
-            let before = self.load(&id);
-            if let Some(queue) = self.by_id.get_mut(&id) {
-                Arc::make_mut(queue).forget_ends(excess);
-            }
-            self.count(before, self.load(&id));
+        for (class, size) in result_sizes.iter_mut().enumerate() {
+            *size = *size + after.result_sizes[class] - before.result_sizes[class];
         }
     }
 
@@ -120,8 +116,7 @@ impl Queues {
 
     pub(in crate::machine) fn task(&self, id: &QueueId, task: TaskId) -> TaskStatus {
         let Some(queue) = self.by_id.get(id) else { return TaskStatus::Unknown };
-        let settled = queue.ended.get(&task).and_then(|at| queue.settled.get(&(*at, task)));
-        match (settled, queue.tasks.get(&task).map(|task| &task.state)) {
+        match (queue.results.get(task), queue.tasks.get(&task).map(|task| &task.state)) {
             (Some(result), _) => TaskStatus::Settled(result.clone()),
             (None, Some(State::Ready)) => TaskStatus::Ready,
             (None, Some(State::Delayed { .. })) => TaskStatus::Delayed,
@@ -131,10 +126,13 @@ impl Queues {
         }
     }
 
-    /// Whether a command takes something out of a queue: a consumer, a task that is held, a dead letter.
+    /// Whether a command takes something out of a queue: a consumer, a task, a dead letter, an unread result.
     pub(in crate::machine) fn gives_back(&self, id: &QueueId, op: &QueueOp) -> bool {
         self.by_id.get(id).is_some_and(|queue| match op {
             QueueOp::Leave(leaving) => leaving.iter().any(|consumer| queue.consumers.contains_key(consumer)),
+            QueueOp::Disconnect(leaving) => leaving.keys().any(|consumer| queue.consumers.contains_key(consumer)),
+            QueueOp::Cancel(which) => queue.waiting(*which).next().is_some(),
+            QueueOp::MarkRead(tasks) => tasks.iter().any(|task| queue.results.is_unread(*task)),
             QueueOp::Purge(DeadLetters::All) => !queue.dead.is_empty(),
             QueueOp::Purge(DeadLetters::One(task)) => queue.dead.contains_key(task),
             QueueOp::Settle { task, .. } => {
@@ -152,10 +150,7 @@ impl Queues {
 
     /// Queues in which something is to happen by itself by now.
     pub(in crate::machine) fn due(&self, now_ms: u64) -> impl Iterator<Item = &QueueId> {
-        let is_due = move |queue: &Queue| {
-            !queue.gone.is_empty() || queue.times.keys().next().is_some_and(|(time, _)| *time <= now_ms)
-        };
-        self.by_id.iter().filter(move |(_, queue)| is_due(queue)).map(|(id, _)| id)
+        self.by_id.iter().filter(move |(_, queue)| queue.is_due(now_ms)).map(|(id, _)| id)
     }
 
     /// How all of them stand.
@@ -167,7 +162,8 @@ impl Queues {
     pub(in crate::machine) fn held(&self, id: &QueueId, consumer: ConsumerId, after: TaskId) -> Option<Vec<Delivery>> {
         let queue = self.by_id.get(id)?;
         let (mut held, mut bytes) = (Vec::new(), 0);
-        for number in queue.consumers.get(&consumer)?.held.range((Excluded(after), Unbounded)) {
+        let holder = queue.consumers.get(&consumer)?;
+        for number in holder.held.range((Excluded(after), Unbounded)) {
             let Some(Task { value, attempts, .. }) = queue.tasks.get(number) else { continue };
             bytes += value.len();
             held.push(Delivery { consumer, task: *number, attempt: *attempts, value: value.clone() });
@@ -175,28 +171,22 @@ impl Queues {
                 break;
             }
         }
+        held.sort_by_cached_key(|delivery| holder.deliveries.position(delivery.task, delivery.attempt));
         Some(held)
     }
 
     /// Dead letters after this one, until there are `limit` of them, or enough bytes.
     pub(in crate::machine) fn dead_letters(&self, id: &QueueId, after: TaskId, limit: u32) -> DeadPage {
-        let mut page = DeadPage::default();
-        let Some(queue) = self.by_id.get(id) else { return page };
-        let mut bytes = 0;
-        for (number, ()) in queue.dead.iter_from(&TaskId(after.0.saturating_add(1))) {
-            let Some(Task { value, attempts, member, state: State::Dead(reason), .. }) = queue.tasks.get(number) else {
-                continue;
+        let Some(queue) = self.by_id.get(id) else { return DeadPage::default() };
+        let letters = queue.dead.iter_from(&TaskId(after.0.saturating_add(1))).filter_map(|(number, ())| {
+            let Task { value, attempts, member, state: State::Dead(reason), .. } = queue.tasks.get(number)? else {
+                return None;
             };
-            bytes += value.len() + reason.len();
-            let is_full = page.letters.len() == usize::try_from(limit).unwrap_or(usize::MAX);
-            if is_full || (bytes > PAGE_BYTES_MAX && !page.letters.is_empty()) {
-                page.more = true;
-                break;
-            }
             let (value, reason) = (value.clone(), reason.clone());
-            page.letters.push(DeadLetter { task: *number, value, attempts: *attempts, reason, member: *member });
-        }
-        page
+            Some(DeadLetter { task: *number, value, attempts: *attempts, reason, member: *member })
+        });
+        let (letters, more) = page(letters, limit, |letter| letter.value.len() + letter.reason.len());
+        DeadPage { letters, more }
     }
 
     pub(super) fn check_room(&self, tasks: usize, bytes: usize) -> Result<(), Rejection> {
@@ -209,4 +199,18 @@ impl Queues {
         };
         Err(limit(format!("{problem}; purge dead letters, or submit it again when some are done")))
     }
+}
+
+/// Takes items until there are `limit` of them, or enough bytes. Also returns whether more follow.
+pub(super) fn page<T>(items: impl Iterator<Item = T>, limit: u32, size: impl Fn(&T) -> usize) -> (Vec<T>, bool) {
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    for item in items {
+        bytes += size(&item);
+        let is_full = page.len() == usize::try_from(limit).unwrap_or(usize::MAX);
+        if is_full || (bytes > PAGE_BYTES_MAX && !page.is_empty()) {
+            return (page, true);
+        }
+        page.push(item);
+    }
+    (page, false)
 }

@@ -1,16 +1,19 @@
 //! What happens to tasks by itself, by the partition's time: a delay passes, a retention ends, a consumer has held one for too long.
 
 use super::super::Step;
-use super::{Queue, State, after};
+use super::progress::Progress;
+use super::{Consumer, Queue, State, after};
 use crate::code::Rejection;
-use crate::ids::{QueueId, TaskId};
+use crate::ids::{ConsumerId, QueueId, TaskId};
 use crate::limits::TIMED_AT_ONCE;
 
 impl Queue {
     /// Its holder needs a task for longer; gives until when it may hold it now, or 0. Never until earlier than before: it may have
     /// been told so.
     pub(super) fn extend(&mut self, step: &Step, number: TaskId, attempt: u32, hold_ms: u64) -> Result<u64, Rejection> {
-        let (task, by) = self.held(number, attempt)?;
+        let (_, by) = self.held(number, attempt)?;
+        self.record_report(step, by, number, attempt);
+        let task = self.tasks.get(&number).expect("it is held");
         let hold_ms = if hold_ms == 0 { task.times.hold_ms } else { hold_ms };
         let asked_ms = after(step.time_ms, hold_ms);
         let until_ms = if asked_ms == 0 { 0 } else { task.time().map_or(0, |until_ms| until_ms.max(asked_ms)) };
@@ -24,6 +27,7 @@ impl Queue {
         let holder = self.consumers.iter().find(|(_, consumer)| consumer.overdue.contains_key(&overdue));
         let Some(holder) = holder.map(|(holder, _)| *holder) else { return false };
         self.change(holder, |consumer| consumer.bytes -= consumer.overdue.remove(&overdue).unwrap_or_default());
+        self.record_report(step, holder, number, attempt);
         self.give(step, id);
         true
     }
@@ -34,25 +38,47 @@ impl Queue {
             let next = self.times.keys().next().copied();
             let Some((_, number)) = next.filter(|(time, _)| *time <= step.time_ms) else { break };
             let task = self.tasks.get(&number).expect("only tasks have times");
-            let (attempt, bytes) = (task.attempts, task.value.len());
             match task.state {
                 State::Delayed { .. } => self.set_state(number, State::Ready),
-                State::Held { by, .. } => {
-                    self.try_again(step, id, number);
-                    // Else its member has left, and it is gone.
-                    if let Some(task) = self.tasks.get_mut(&number) {
-                        task.returned_by = Some(by);
-                    }
-                    self.change(by, |consumer| {
-                        consumer.overdue.insert((number, attempt), bytes);
-                        consumer.bytes += bytes;
-                    });
-                }
+                State::Held { by, .. } => self.expire_hold(step, id, number, by),
                 State::Ready | State::Dead(_) => {
                     self.bury(step, id, number, "its retention ended before a consumer had done it".to_owned());
                 }
             }
         }
+        while let Some(&(_, consumer)) = self.isolated.first().filter(|(until_ms, _)| *until_ms <= step.time_ms) {
+            self.change(consumer, |consumer| consumer.deliveries.isolated_until_ms = None);
+        }
         self.give(step, id);
+    }
+
+    /// Whether [`Queue::pass_time`] has work at this time.
+    pub(super) fn is_due(&self, time_ms: u64) -> bool {
+        !self.gone.is_empty()
+            || self.times.keys().next().is_some_and(|(due_ms, _)| *due_ms <= time_ms)
+            || self.isolated.first().is_some_and(|(due_ms, _)| *due_ms <= time_ms)
+    }
+
+    /// The timer of a held task has expired. A stranded task moves only if a responsive consumer could take it: its own may just
+    /// be slow, and would then do it in vain.
+    fn expire_hold(&mut self, step: &mut Step, id: &QueueId, number: TaskId, by: ConsumerId) {
+        let task = self.tasks.get_mut(&number).expect("only tasks have times");
+        let (attempt, bytes, member) = (task.attempts, task.value.len(), task.member);
+        let deliveries = &self.consumers.get(&by).expect("consumers that hold tasks exist").deliveries;
+        if deliveries.held().any(|open| open.task == number && open.progress == Progress::Stranded) {
+            let could_take = |other: &Consumer| {
+                other.credit > 0 && (member.is_none() || other.member == member) && !other.deliveries.is_stalled()
+            };
+            if !self.consumers.values().any(could_take) {
+                return self.set_hold_timer(step, by, number, true);
+            }
+            task.refund_attempt();
+        }
+        self.change(by, |consumer| {
+            consumer.deliveries.mark_overdue(number, attempt);
+            consumer.overdue.insert((number, attempt), bytes);
+            consumer.bytes += bytes;
+        });
+        self.requeue(step, id, number, by, 0);
     }
 }

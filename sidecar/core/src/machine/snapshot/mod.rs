@@ -20,7 +20,7 @@
 //! | the directory's members, partition groups, primitives | |
 //! | maps | entries |
 //! | locks | places |
-//! | task queues | tasks for all, tasks, results, keys |
+//! | task queues | tasks for all, tasks, results, keys, consumer losses, deliveries |
 //! | end: how many parts there were | |
 //!
 //! Replicas at the same revision give the same pieces: everything is in the order of its keys, and neither the order of
@@ -37,12 +37,14 @@ use super::dedup::{Client, Kept};
 use super::group::{Group, Member};
 use super::lock::{Lock, Place};
 use super::map::Map;
-use super::queue::{Queue, Task, Whole};
+use super::queue::{ConsumerLosses, Deliveries, Queue, Task, Whole};
 use super::sessions::Session;
 use super::{Directory, Machine, Role};
 use crate::chunks::Chunks;
 use crate::command::{Entry, MemberRecord, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord, TaskResult};
-use crate::ids::{GroupName, LockName, MapName, PartitionGroupName, QueueId, Revision, SessionId, TaskId, Term};
+use crate::ids::{
+    ConsumerId, GroupName, LockName, MapName, PartitionGroupName, QueueId, Revision, SessionId, TaskId, Term,
+};
 
 mod restore;
 
@@ -92,6 +94,10 @@ enum Part<'a> {
     Settled(Revision, TaskId, Cow<'a, TaskResult>),
     Key(TaskId, Cow<'a, Arc<str>>),
     Whole(TaskId, Cow<'a, Whole>),
+    /// With the partition's time at which the task ended. This part and the next two are of machine version 2.
+    UnreadResult(Revision, TaskId, Cow<'a, TaskResult>, u64),
+    ConsumerLosses(TaskId, ConsumerLosses),
+    Deliveries(ConsumerId, Cow<'a, Deliveries>),
 }
 
 /// What there is once.
@@ -218,11 +224,16 @@ impl Image {
         });
         let queues = self.queues.iter().flat_map(|(id, queue)| {
             let tasks = queue.tasks.iter().map(|(id, task)| Part::Task(*id, Ref(task)));
-            let settled = queue.settled.iter().map(|((at, id), result)| Part::Settled(*at, *id, Ref(result)));
+            let settled = queue.results.iter().map(|(at, id, result, unread_since_ms)| match unread_since_ms {
+                None => Part::Settled(at, id, Ref(result)),
+                Some(since_ms) => Part::UnreadResult(at, id, Ref(result), since_ms),
+            });
+            let losses = queue.losses().map(|(id, losses)| Part::ConsumerLosses(id, losses));
+            let deliveries = queue.deliveries().map(|(id, deliveries)| Part::Deliveries(id, Ref(deliveries)));
             let keys = queue.keys.iter().map(|(id, key)| Part::Key(id, Ref(key)));
             let wholes = queue.wholes.iter().map(|(id, whole)| Part::Whole(*id, Ref(whole)));
             let queue = std::iter::once(Part::Queue(Ref(id), Box::new(Ref(queue))));
-            queue.chain(wholes).chain(tasks).chain(settled).chain(keys)
+            queue.chain(wholes).chain(tasks).chain(settled).chain(keys).chain(losses).chain(deliveries)
         });
         let primitives = maps.chain(locks).chain(queues);
         head.chain(sessions).chain(groups).chain(clients).chain(directory).chain(primitives)

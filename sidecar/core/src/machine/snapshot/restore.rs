@@ -114,6 +114,9 @@ impl Restorer {
                 | Part::Task(..)
                 | Part::Settled(..)
                 | Part::Key(..)
+                | Part::UnreadResult(..)
+                | Part::ConsumerLosses(..)
+                | Part::Deliveries(..)
         );
         if !of_what_is_open {
             close(std::mem::take(&mut self.open), machine)?;
@@ -163,7 +166,14 @@ impl Restorer {
             (Part::Whole(id, whole), Open::Queue(_, queue)) => queue.restore_whole(id, whole.into_owned())?,
             (Part::Task(id, task), Open::Queue(_, queue)) => queue.restore_task(id, task.into_owned())?,
             (Part::Settled(at, id, result), Open::Queue(_, queue)) => {
-                queue.restore_settled(at, id, result.into_owned())?;
+                queue.results.insert(at, id, result.into_owned(), None).then_some(())?;
+            }
+            (Part::UnreadResult(at, id, result, since_ms), Open::Queue(_, queue)) => {
+                queue.results.insert(at, id, result.into_owned(), Some(since_ms)).then_some(())?;
+            }
+            (Part::ConsumerLosses(id, losses), Open::Queue(_, queue)) => queue.restore_losses(id, losses)?,
+            (Part::Deliveries(id, deliveries), Open::Queue(_, queue)) => {
+                queue.restore_deliveries(id, deliveries.into_owned())?;
             }
             (Part::Key(id, key), Open::Queue(_, queue)) => {
                 queue.keys.restore(id, key.into_owned())?;
@@ -179,6 +189,9 @@ impl Restorer {
                 | Part::Task(..)
                 | Part::Settled(..)
                 | Part::Key(..)
+                | Part::UnreadResult(..)
+                | Part::ConsumerLosses(..)
+                | Part::Deliveries(..)
                 | Part::End(_),
                 _,
             ) => return None,

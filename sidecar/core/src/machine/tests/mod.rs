@@ -15,6 +15,7 @@ use crate::command::{
 use crate::ids::{MemberId, RequestId, Run, Token};
 use witness::Witness;
 
+mod attempts;
 mod dedup;
 mod directory;
 mod elections;
@@ -27,6 +28,7 @@ mod members;
 mod properties;
 mod queues;
 mod recovery;
+mod results;
 mod sessions;
 mod snapshots;
 mod versions;

@@ -42,6 +42,13 @@ pub(super) fn partition() -> (Partition, [SessionId; 3]) {
     (partition, sessions)
 }
 
+/// The same at machine version 2, with one of the sessions.
+pub(super) fn raised() -> (Partition, SessionId) {
+    let (mut partition, [session, ..]) = partition();
+    partition.ok(Command::RaiseVersion(version::SECOND));
+    (partition, session)
+}
+
 impl Partition {
     pub(super) fn submit(&mut self, submission: Submission) -> TaskId {
         match self.ok(queue(QueueOp::Submit(submission))) {
@@ -513,10 +520,16 @@ proptest! {
     /// Whatever consumers and producers do, no task is lost, none waits while somebody could take it, and a snapshot holds
     /// all of it. The witness sees to it that each ends once.
     #[test]
-    fn no_task_is_lost_and_none_waits_in_vain(steps in proptest::collection::vec((0..14_u8, 0..200_usize), 1..200)) {
+    fn no_task_is_lost_and_none_waits_in_vain(
+        steps in proptest::collection::vec((0..16_u8, 0..200_usize), 1..200),
+        raised_at in 0..60_usize,
+    ) {
         let (mut partition, sessions) = partition();
         let (mut consumers, mut given, mut open) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (step, at) in steps {
+        for (index, (step, at)) in steps.into_iter().enumerate() {
+            if index == raised_at {
+                partition.ok(Command::RaiseVersion(version::SECOND));
+            }
             let pick = |count: usize| at % count.max(1);
             let command = match step {
                 0..=4 => {
@@ -540,6 +553,11 @@ proptest! {
                     partition.now_ms += u64::try_from(at).unwrap() * 10;
                     QueueOp::PassTime
                 }
+                13 if !given.is_empty() => {
+                    let Delivery { task, attempt, .. } = given[pick(given.len())];
+                    QueueOp::Extend { task, attempt, hold_ms: 0 }
+                }
+                14 if index >= raised_at && !open.is_empty() => QueueOp::Cancel(open.iter().nth(pick(open.len())).copied()),
                 _ => QueueOp::Redrive(DeadLetters::All),
             };
             let applied = partition.send(queue(command.clone()));
@@ -551,7 +569,8 @@ proptest! {
                         prop_assert!(open.remove(&task), "{} was done before", task);
                     }
                 }
-                Ok(Reply::Count(_) | Reply::TooLate(_)) => {}
+                Ok(Reply::Count(1)) => open.retain(|task| command != QueueOp::Cancel(Some(*task))),
+                Ok(Reply::Count(_) | Reply::TooLate(_) | Reply::Held { .. }) => {}
                 other => prop_assert!(matches!(&other, Err(why) if why.code == ErrorCode::TaskUnknown), "{:?}", other),
             }
             for event in applied.events {

@@ -1,0 +1,99 @@
+//! Lists and cancels tasks that are ready or delayed.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use coterie_proto::v1;
+use coterie_proto::v1::operation::Request;
+use coterie_proto::v1::result::Response;
+
+use super::Queue;
+use super::listing::Listing;
+use crate::error::Error;
+use crate::operations::Class;
+use crate::types::MemberId;
+
+/// A task that is ready or delayed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WaitingTask {
+    /// Names the task within its queue.
+    pub id: u64,
+    /// What is to be done.
+    pub value: Bytes,
+    /// Whether it waits for a delay or a backoff to pass.
+    pub delayed: bool,
+    /// Higher ones are delivered first.
+    pub priority: u8,
+    /// How often it was delivered.
+    pub attempts: u32,
+    /// The member that it is for; `None`: any consumer.
+    pub member: Option<MemberId>,
+    /// When it was submitted.
+    pub submitted: SystemTime,
+}
+
+impl From<v1::WaitingTask> for WaitingTask {
+    fn from(task: v1::WaitingTask) -> Self {
+        Self {
+            id: task.task,
+            delayed: task.status() == v1::TaskStatus::Delayed,
+            value: task.value,
+            priority: u8::try_from(task.priority).unwrap_or(u8::MAX),
+            attempts: task.attempts,
+            member: (task.member != 0).then_some(MemberId(task.member)),
+            submitted: SystemTime::UNIX_EPOCH + Duration::from_millis(task.submitted_ms),
+        }
+    }
+}
+
+impl Queue {
+    /// The ready and delayed tasks, in the order of their submission. They are read page by page: what changes meanwhile may show.
+    pub fn waiting_tasks(&self) -> WaitingTasks {
+        WaitingTasks { queue: self.clone(), listing: Listing::new() }
+    }
+
+    /// Removes a task if it is ready or delayed, and returns whether it was. Its producer gets [`Error::TaskFailed`] with the reason
+    /// `cancelled`.
+    pub async fn cancel(&self, task: u64) -> Result<bool, Error> {
+        let (group, partition_group, queue) = self.address();
+        let request = v1::CancelTaskRequest { group, partition_group, queue, task };
+        Ok(self.cancel_waiting(Request::CancelTask(request)).await? > 0)
+    }
+
+    /// Cancels all ready and delayed tasks, at most 10,000 at a time. Returns how many it cancelled.
+    pub async fn purge_waiting(&self) -> Result<u64, Error> {
+        let (group, partition_group, queue) = self.address();
+        self.cancel_waiting(Request::PurgeWaiting(v1::PurgeWaitingRequest { group, partition_group, queue })).await
+    }
+
+    async fn cancel_waiting(&self, request: Request) -> Result<u64, Error> {
+        match self.group.client().operations().write(request, self.group.own_request(), Class::Call(0)).await? {
+            Response::CancelTask(done) | Response::PurgeWaiting(done) => Ok(done.count),
+            _ => Err(Error::Protocol { missing: "count" }),
+        }
+    }
+
+    async fn waiting_page(&self, after: u64) -> Result<(Vec<WaitingTask>, bool), Error> {
+        let (group, partition_group, queue) = self.address();
+        let request = v1::ListWaitingRequest { group, partition_group, queue, after, limit: 0 };
+        match self.group.client().operations().read(Request::ListWaiting(request)).await? {
+            Response::ListWaiting(page) => Ok((page.tasks.into_iter().map(Into::into).collect(), page.more)),
+            _ => Err(Error::Protocol { missing: "page" }),
+        }
+    }
+}
+
+/// The waiting tasks of a queue, one by one.
+#[derive(Debug)]
+pub struct WaitingTasks {
+    queue: Queue,
+    listing: Listing<WaitingTask>,
+}
+
+impl WaitingTasks {
+    /// The next one; `None` at the end. Cancel safe.
+    pub async fn next(&mut self) -> Option<Result<WaitingTask, Error>> {
+        self.listing.next(|after| self.queue.waiting_page(after), |task| task.id).await
+    }
+}

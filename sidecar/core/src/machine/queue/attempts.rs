@@ -1,0 +1,125 @@
+//! Decides which deliveries count against a task's `attempts_max`, and when the task is tried again.
+//!
+//! `Task::attempts` is a fencing token and rises with every delivery. A delivery that does not count raises `attempts_until` too.
+//!
+//! A consumer that stops after an ack looks like one that crashes on its next task, and a lost session does not say what reached
+//! the consumer. Such an attempt is *doubtful*: it counts only once the task keeps losing consumers.
+//!
+//! A parallel consumer may crash on any task that it holds, while the first one is charged. So tasks that were present at
+//! several crashes are *suspect*: an idle consumer gets one of them alone for [`crate::limits::ISOLATION_MS`].
+
+use serde::{Deserialize, Serialize};
+
+use super::progress::{OpenDelivery, Progress};
+use super::{Queue, State, Step, Task, after};
+use crate::ids::{ConsumerId, QueueId, Revision, TaskId};
+use crate::limits::{BACKOFF_MS_FIRST, BACKOFF_MS_MAX, CRASHES_UNTIL_SUSPECT, DOUBTFUL_ATTEMPTS_MAX};
+use crate::machine::recovery::ATTEMPTS_LEAP;
+
+/// What a task remembers of consumers that ended while they held it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::machine) struct ConsumerLosses {
+    /// Doubtful attempts that have not been counted.
+    doubtful: u8,
+    /// Consumers that ended in the middle of this task or of another one that they held.
+    crashes: u8,
+}
+
+impl Task {
+    fn attempts_left(&self) -> u32 {
+        self.attempts_until.saturating_sub(self.attempts)
+    }
+
+    /// The current delivery does not count.
+    pub(super) fn refund_attempt(&mut self) {
+        self.attempts_until = self.attempts_until.saturating_add(1);
+    }
+
+    /// Whether the current delivery should be isolated. Before a last attempt one crash is enough.
+    pub(super) fn is_suspect(&self) -> bool {
+        self.losses.crashes >= if self.attempts_left() == 0 { 1 } else { CRASHES_UNTIL_SUSPECT }
+    }
+
+    /// The pause after a requeue without a delay: it doubles with each attempt that counted.
+    pub(super) fn backoff_ms(&self) -> u64 {
+        let used = self.attempts_max.saturating_sub(self.attempts_left());
+        BACKOFF_MS_FIRST.saturating_mul(2_u64.saturating_pow(used.saturating_sub(1))).min(BACKOFF_MS_MAX)
+    }
+
+    fn count_loss(&mut self, progress: Progress) {
+        match progress {
+            Progress::Presumed if self.losses.doubtful < DOUBTFUL_ATTEMPTS_MAX => {
+                self.losses.doubtful += 1;
+                self.refund_attempt();
+            }
+            Progress::Presumed | Progress::Begun => {
+                let doubtful = std::mem::take(&mut self.losses.doubtful);
+                self.attempts_until = self.attempts_until.saturating_sub(doubtful.into());
+            }
+            Progress::Buffered | Progress::Stranded | Progress::Overdue => self.refund_attempt(),
+        }
+    }
+}
+
+impl Queue {
+    /// Stops deliveries to a consumer that has ended, and counts the attempts of the tasks that it holds. Its sidecar passed on the
+    /// deliveries up to `received`; `None` if the session is lost.
+    pub(super) fn end_consumer(&mut self, id: ConsumerId, received: Option<Revision>) {
+        let mut held: Vec<OpenDelivery> = Vec::new();
+        self.change(id, |consumer| {
+            consumer.credit = 0;
+            held.extend(std::mem::take(&mut consumer.deliveries).held());
+        });
+        let may_have_arrived = |open: &OpenDelivery| received.is_none_or(|received| open.revision <= received);
+        let is_crash = held.iter().any(|open| open.progress == Progress::Begun && may_have_arrived(open));
+        for open in &held {
+            let task = self.tasks.get_mut(&open.task).expect("consumers hold tasks that exist");
+            if !may_have_arrived(open) {
+                task.refund_attempt();
+                continue;
+            }
+            task.losses.crashes = task.losses.crashes.saturating_add(is_crash.into());
+            let is_unconfirmed = received.is_none() && open.progress == Progress::Begun;
+            task.count_loss(if is_unconfirmed { Progress::Presumed } else { open.progress });
+        }
+    }
+
+    /// Takes a task from its consumer. It waits for the next one after `delay_ms`, or becomes a dead letter.
+    pub(super) fn try_again(&mut self, step: &mut Step, id: &QueueId, number: TaskId, delay_ms: u64) {
+        let member = self.tasks.get(&number).and_then(|task| task.member);
+        if let Some(member) = member.filter(|member| self.gone.contains(member)) {
+            return self.lose(step, id, number, member);
+        }
+        let Some(task) = self.take_back(step, number) else { return };
+        if task.attempts_left() > 0 {
+            let until_ms = step.time_ms.saturating_add(delay_ms);
+            task.expires_ms = after(until_ms, task.times.retention_ms);
+            self.set_state(number, if delay_ms == 0 { State::Ready } else { State::Delayed { until_ms } });
+        } else {
+            let attempts = task.attempts % ATTEMPTS_LEAP;
+            let reason = format!("it was given to a consumer {attempts} times, and nobody has done it");
+            self.bury(step, id, number, reason);
+        }
+    }
+
+    /// As [`Queue::try_again`], preferring another consumer than `by`.
+    pub(super) fn requeue(&mut self, step: &mut Step, id: &QueueId, number: TaskId, by: ConsumerId, delay_ms: u64) {
+        self.try_again(step, id, number, delay_ms);
+        // A copy whose member has left is gone.
+        if let Some(task) = self.tasks.get_mut(&number) {
+            task.returned_by = Some(by);
+        }
+    }
+
+    /// The losses that a snapshot holds.
+    pub(in crate::machine) fn losses(&self) -> impl Iterator<Item = (TaskId, ConsumerLosses)> {
+        let all = self.tasks.iter().map(|(id, task)| (*id, task.losses));
+        all.filter(|(_, losses)| *losses != ConsumerLosses::default())
+    }
+
+    /// Restores a task's losses. `None` if there is no such task.
+    pub(in crate::machine) fn restore_losses(&mut self, id: TaskId, losses: ConsumerLosses) -> Option<()> {
+        self.tasks.get_mut(&id)?.losses = losses;
+        Some(())
+    }
+}

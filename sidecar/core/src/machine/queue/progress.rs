@@ -1,0 +1,195 @@
+//! Infers which of its tasks a consumer has begun. Only those use up hold time and attempts.
+//!
+//! Consumers do not report a start. The inference assumes that a consumer begins tasks in the order of delivery, one at a time or
+//! in parallel.
+//!
+//! | progress | entered when | timer | if the consumer ends |
+//! |---|---|---|---|
+//! | `Buffered` | delivered behind an unsettled task | none | no attempt is used |
+//! | `Stranded` | buffered while the consumer has an overdue task | moves it to a responsive consumer | no attempt is used |
+//! | `Presumed` | the consumer settles the last task before it | hold time | the attempt is doubtful ([`super::attempts`]) |
+//! | `Begun` | delivered to an idle consumer; or the consumer extends it, or settles or extends a later one | hold time | the attempt is used |
+//! | `Overdue` | its timer took it from the consumer, which may still work on it | none | |
+//!
+//! Machine version 1 records no deliveries: every task counts as begun from its delivery.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Queue, State, Step, after};
+use crate::ids::{ConsumerId, Revision, TaskId};
+use crate::limits::ISOLATION_MS;
+
+/// How far a consumer is with one delivery; see the table above.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Progress {
+    Buffered,
+    Stranded,
+    Presumed,
+    Begun,
+    Overdue,
+}
+
+/// A delivery that its consumer has not settled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OpenDelivery {
+    pub(super) task: TaskId,
+    attempt: u32,
+    /// The command that delivered it.
+    pub(super) revision: Revision,
+    pub(super) progress: Progress,
+}
+
+/// The unsettled deliveries of one consumer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::machine) struct Deliveries {
+    /// In the order of delivery. The consumer's credit bounds the length.
+    open: VecDeque<OpenDelivery>,
+    /// The last command by which the consumer settled or extended a task.
+    last_report: Revision,
+    /// Until this time the consumer gets no task beside the suspect one that it holds.
+    pub(super) isolated_until_ms: Option<u64>,
+}
+
+impl Deliveries {
+    /// The deliveries whose tasks the consumer still holds.
+    pub(super) fn held(&self) -> impl Iterator<Item = &OpenDelivery> {
+        self.open.iter().filter(|open| open.progress != Progress::Overdue)
+    }
+
+    fn overdue(&self) -> impl Iterator<Item = &OpenDelivery> {
+        self.open.iter().filter(|open| open.progress == Progress::Overdue)
+    }
+
+    /// Whether the consumer let a timer expire and has reported on no task from that one on.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.overdue().next().is_some()
+    }
+
+    pub(super) fn position(&self, task: TaskId, attempt: u32) -> Option<usize> {
+        self.open.iter().position(|open| (open.task, open.attempt) == (task, attempt))
+    }
+
+    pub(super) fn mark_overdue(&mut self, task: TaskId, attempt: u32) {
+        if let Some(position) = self.position(task, attempt) {
+            self.open[position].progress = Progress::Overdue;
+        }
+    }
+
+    /// Removes the delivery of a task that leaves the consumer, unless it is overdue.
+    pub(super) fn remove(&mut self, task: TaskId) {
+        let position = self.open.iter().position(|open| open.task == task && open.progress != Progress::Overdue);
+        if let Some(position) = position {
+            self.open.remove(position);
+        }
+        self.isolated_until_ms = None;
+    }
+
+    /// Applies the table above, given that the consumer has reached the first `reached` deliveries. Returns the tasks whose timer
+    /// starts (`true`) or stops.
+    fn advance(&mut self, reached: usize) -> Vec<(TaskId, bool)> {
+        let mut timers = Vec::new();
+        for position in (0..reached).rev() {
+            let open = &mut self.open[position];
+            match std::mem::replace(&mut open.progress, Progress::Begun) {
+                Progress::Buffered | Progress::Stranded => timers.push((open.task, true)),
+                Progress::Overdue => {
+                    let task = open.task;
+                    self.open.remove(position);
+                    // A later attempt at the same task starts its hold time again, when its turn comes.
+                    let again =
+                        self.open.iter_mut().find(|open| open.task == task && open.progress == Progress::Presumed);
+                    if let Some(again) = again {
+                        again.progress = Progress::Stranded;
+                    }
+                }
+                Progress::Presumed | Progress::Begun => {}
+            }
+        }
+        let is_stalled = self.is_stalled();
+        // The task that stalls a consumer does not wait behind itself: it has to become a dead letter if it hangs every time.
+        let stalled_by = self.overdue().next().map(|open| open.task);
+        let first = self.held().next().map(|open| open.task);
+        let current = first.filter(|_| !is_stalled || stalled_by == first);
+        for open in &mut self.open {
+            open.progress = match open.progress {
+                Progress::Buffered | Progress::Stranded if Some(open.task) == current => Progress::Presumed,
+                Progress::Buffered if is_stalled => Progress::Stranded,
+                Progress::Stranded if !is_stalled => Progress::Buffered,
+                _ => continue,
+            };
+            timers.push((open.task, open.progress != Progress::Buffered));
+        }
+        timers
+    }
+}
+
+impl Queue {
+    /// Records that a consumer was just given a task.
+    pub(super) fn record_delivery(&mut self, step: &Step, by: ConsumerId, number: TaskId) {
+        let task = self.tasks.get(&number).expect("it was just delivered");
+        let (attempt, is_suspect) = (task.attempts, task.is_suspect());
+        let deliveries = &mut self.consumers.get_mut(&by).expect("it was just given a task").deliveries;
+        let is_alone = deliveries.open.is_empty();
+        // A consumer that settles its last task and stops is given the next one by that same command.
+        let was_idle = is_alone && deliveries.last_report != step.revision;
+        let (revision, progress) = (step.revision, Progress::Buffered);
+        deliveries.open.push_back(OpenDelivery { task: number, attempt, revision, progress });
+        if is_alone && is_suspect {
+            self.change(by, |consumer| consumer.deliveries.isolated_until_ms = Some(after(step.time_ms, ISOLATION_MS)));
+        }
+        self.advance(step, by, usize::from(was_idle));
+    }
+
+    /// Records that a consumer settles or extends an attempt: it has begun that one and all before it.
+    pub(super) fn record_report(&mut self, step: &Step, by: ConsumerId, number: TaskId, attempt: u32) {
+        let Some(consumer) = self.consumers.get_mut(&by) else { return };
+        let Some(position) = consumer.deliveries.position(number, attempt) else { return };
+        consumer.deliveries.last_report = step.revision;
+        self.advance(step, by, position + 1);
+    }
+
+    /// Updates the progress and the timers of a consumer's tasks; see [`Deliveries::advance`].
+    pub(super) fn advance(&mut self, step: &Step, by: ConsumerId, reached: usize) {
+        let Some(consumer) = self.consumers.get_mut(&by) else { return };
+        for (number, runs) in consumer.deliveries.advance(reached) {
+            self.set_hold_timer(step, by, number, runs);
+        }
+    }
+
+    /// Restarts or stops the timer of a held task that has a hold time.
+    pub(super) fn set_hold_timer(&mut self, step: &Step, by: ConsumerId, number: TaskId, runs: bool) {
+        let hold_ms = self.tasks.get(&number).expect("consumers hold tasks that exist").times.hold_ms;
+        if hold_ms > 0 {
+            let until_ms = if runs { after(step.time_ms, hold_ms) } else { 0 };
+            self.set_state(number, State::Held { by, until_ms });
+        }
+    }
+
+    /// Records the deliveries of machine version 1. Their timers keep running, since their consumers may rely on them.
+    pub(super) fn adopt_deliveries(&mut self) {
+        for consumer in self.consumers.values_mut() {
+            let (revision, progress) = (Revision(0), Progress::Presumed);
+            let open = |task: &TaskId| {
+                Some(OpenDelivery { task: *task, attempt: self.tasks.get(task)?.attempts, revision, progress })
+            };
+            consumer.deliveries.open = consumer.held.iter().filter_map(open).collect();
+        }
+    }
+
+    /// The deliveries that a snapshot holds.
+    pub(in crate::machine) fn deliveries(&self) -> impl Iterator<Item = (ConsumerId, &Deliveries)> {
+        let all = self.consumers.iter().map(|(id, consumer)| (*id, &consumer.deliveries));
+        all.filter(|(_, deliveries)| **deliveries != Deliveries::default())
+    }
+
+    /// Restores a consumer's deliveries after the tasks. `None` if they contradict what it holds.
+    pub(in crate::machine) fn restore_deliveries(&mut self, id: ConsumerId, deliveries: Deliveries) -> Option<()> {
+        let consumer = self.consumers.get_mut(&id)?;
+        let mut held: Vec<TaskId> = deliveries.held().map(|open| open.task).collect();
+        held.sort_unstable();
+        consumer.deliveries = deliveries;
+        held.iter().eq(&consumer.held).then_some(())
+    }
+}

@@ -1,0 +1,227 @@
+//! Keeps the results of awaited tasks for their producers.
+//!
+//! A submission says neither how large the reply will be nor whether anybody will read it. So results have three classes, each
+//! with a limit of its own:
+//!
+//! | class | at its limit |
+//! |---|---|
+//! | unread, large | submissions are refused, and later replies; only results older than [`UNREAD_KEPT_MS`] make room |
+//! | unread, small | the queue that has the most drops its oldest, so producers that never read keep working |
+//! | read | the oldest are dropped |
+//!
+//! Machine version 1 treats every result as read.
+
+use std::sync::Arc;
+
+use super::{Queues, Step, limit};
+use crate::chunks::Chunks;
+use crate::code::Rejection;
+use crate::command::{Awaits, QueueOp, Settlement, TaskResult};
+use crate::ids::{QueueId, Revision, TaskId};
+use crate::limits::{
+    READ_RESULTS_BYTES_MAX, SETTLED_BYTES_MAX, SETTLED_KEPT, SETTLED_OF_PARTITION_BYTES_MAX, SMALL_REPLY_BYTES_MAX,
+    UNREAD_KEPT_MS, UNREAD_LARGE_BYTES_MAX, UNREAD_LARGE_SUBMIT_BYTES_MAX, UNREAD_SMALL_BYTES_MAX,
+};
+use crate::machine::version;
+
+/// About what a result takes in memory beside its reply or reason.
+const RESULT_OVERHEAD_BYTES: usize = 128;
+
+/// See the table above.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ResultClass {
+    Read,
+    UnreadSmall,
+    UnreadLarge,
+}
+
+/// The memory that results take, by [`ResultClass`].
+pub(super) type ResultSizes = [usize; 3];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct StoredResult {
+    result: TaskResult,
+    /// When the task ended, by the partition's time. `None` once the result is read.
+    unread_since_ms: Option<u64>,
+}
+
+impl StoredResult {
+    fn class(&self) -> ResultClass {
+        let is_small = match &self.result {
+            TaskResult::Members(results) => results.values().all(|result| result.bytes() <= SMALL_REPLY_BYTES_MAX),
+            TaskResult::Done(_) | TaskResult::Failed(_) => self.result.bytes() <= SMALL_REPLY_BYTES_MAX,
+        };
+        match self.unread_since_ms {
+            None => ResultClass::Read,
+            Some(_) if is_small => ResultClass::UnreadSmall,
+            Some(_) => ResultClass::UnreadLarge,
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.result.bytes() + RESULT_OVERHEAD_BYTES
+    }
+
+    fn is_abandoned(&self, time_ms: u64) -> bool {
+        self.unread_since_ms.is_some_and(|since_ms| time_ms.saturating_sub(since_ms) >= UNREAD_KEPT_MS)
+    }
+}
+
+/// The results of one queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::machine) struct Results {
+    /// By [`ResultClass`], in the order in which they entered it.
+    classes: [Chunks<(Revision, TaskId), StoredResult>; 3],
+    by_task: Chunks<TaskId, (ResultClass, Revision)>,
+    pub(super) sizes: ResultSizes,
+}
+
+impl Results {
+    pub(super) fn get(&self, task: TaskId) -> Option<&TaskResult> {
+        let (class, at) = *self.by_task.get(&task)?;
+        self.classes[class as usize].get(&(at, task)).map(|stored| &stored.result)
+    }
+
+    pub(super) fn is_unread(&self, task: TaskId) -> bool {
+        self.by_task.get(&task).is_some_and(|(class, _)| *class != ResultClass::Read)
+    }
+
+    pub(super) fn has_unread(&self) -> bool {
+        self.by_task.len() > self.classes[ResultClass::Read as usize].len()
+    }
+
+    /// Whether the queue may be dropped with its results to make room for another.
+    pub(super) fn may_be_dropped(&self, time_ms: u64) -> bool {
+        self.classes[ResultClass::UnreadLarge as usize].values().all(|stored| stored.is_abandoned(time_ms))
+    }
+
+    /// Keeps the result of a task that ends.
+    pub(super) fn add(&mut self, step: &Step, task: TaskId, result: TaskResult) {
+        self.insert(step.revision, task, result, (step.version >= version::SECOND).then_some(step.time_ms));
+        self.trim_read(step);
+    }
+
+    pub(super) fn mark_read(&mut self, step: &Step, task: TaskId) {
+        if self.is_unread(task)
+            && let Some(result) = self.remove(task)
+        {
+            self.insert(step.revision, task, result, None);
+            self.trim_read(step);
+        }
+    }
+
+    /// Stores a result, also one of a snapshot. Returns whether the task had none.
+    pub(in crate::machine) fn insert(
+        &mut self,
+        at: Revision,
+        task: TaskId,
+        result: TaskResult,
+        unread_since_ms: Option<u64>,
+    ) -> bool {
+        let is_new = self.remove(task).is_none();
+        let stored = StoredResult { result, unread_since_ms };
+        let class = stored.class();
+        self.sizes[class as usize] += stored.size();
+        self.classes[class as usize].insert((at, task), stored);
+        self.by_task.insert(task, (class, at));
+        is_new
+    }
+
+    pub(super) fn remove(&mut self, task: TaskId) -> Option<TaskResult> {
+        let (class, at) = self.by_task.remove(&task)?;
+        let stored = self.classes[class as usize].remove(&(at, task))?;
+        self.sizes[class as usize] -= stored.size();
+        Some(stored.result)
+    }
+
+    /// All results for a snapshot, as [`Results::insert`] takes them.
+    pub(in crate::machine) fn iter(&self) -> impl Iterator<Item = (Revision, TaskId, &TaskResult, Option<u64>)> {
+        let all = self.classes.iter().flat_map(Chunks::iter);
+        all.map(|((at, task), stored)| (*at, *task, &stored.result, stored.unread_since_ms))
+    }
+
+    fn oldest(&self, class: ResultClass) -> Option<(&(Revision, TaskId), &StoredResult)> {
+        self.classes[class as usize].iter().next()
+    }
+
+    fn drop_oldest_while(&mut self, class: ResultClass, drops: impl Fn(&Self, &StoredResult) -> bool) {
+        while let Some((&(_, task), _)) = self.oldest(class).filter(|(_, stored)| drops(self, stored)) {
+            self.remove(task);
+        }
+    }
+
+    fn trim_read(&mut self, step: &Step) {
+        let bytes_max = if step.version >= version::SECOND { READ_RESULTS_BYTES_MAX } else { SETTLED_BYTES_MAX };
+        self.drop_oldest_while(ResultClass::Read, |results, _| {
+            let count = results.classes[ResultClass::Read as usize].len();
+            let bytes = results.sizes[ResultClass::Read as usize] - count * RESULT_OVERHEAD_BYTES;
+            count > SETTLED_KEPT || (bytes > bytes_max && count > 1)
+        });
+    }
+}
+
+impl Queues {
+    /// Drops read results and small ones beyond the limits of the partition.
+    pub(super) fn trim_results(&mut self) {
+        self.trim(ResultClass::Read, SETTLED_OF_PARTITION_BYTES_MAX, |_| true);
+        self.trim(ResultClass::UnreadSmall, UNREAD_SMALL_BYTES_MAX, |_| true);
+    }
+
+    /// Checks that there is room for the result that a command asks for or brings. Abandoned results make room first.
+    ///
+    /// # Errors
+    /// `limit_reached`.
+    pub(super) fn make_room_for_result(&mut self, step: &Step, id: &QueueId, op: &QueueOp) -> Result<(), Rejection> {
+        let Some(bytes_max) = self.exceeded_result_limit(id, op) else { return Ok(()) };
+        self.trim(ResultClass::UnreadLarge, bytes_max, |stored| stored.is_abandoned(step.time_ms));
+        if self.exceeded_result_limit(id, op).is_none() {
+            return Ok(());
+        }
+        let bytes = self.load.result_sizes[ResultClass::UnreadLarge as usize];
+        Err(limit(format!(
+            "the partition keeps {bytes} bytes of unread task results, and the limit is {bytes_max}; read results, and submit \
+             tasks whose results nobody reads with complete-when=accepted"
+        )))
+    }
+
+    /// The limit of unread large results that keeps a command out, if one does.
+    fn exceeded_result_limit(&self, id: &QueueId, op: &QueueOp) -> Option<usize> {
+        let large = ResultClass::UnreadLarge as usize;
+        let exceeded = |bytes_max: usize| (self.load.result_sizes[large] > bytes_max).then_some(bytes_max);
+        match op {
+            QueueOp::Submit(submission) if submission.awaits != Awaits::Nothing => {
+                let (bytes_max, queue) = (exceeded(UNREAD_LARGE_SUBMIT_BYTES_MAX)?, self.by_id.get(id)?);
+                // A queue without such results is not shut out by its neighbours.
+                (queue.results.sizes[large] > 0 && queue.keys.task(&submission.key).is_none()).then_some(bytes_max)
+            }
+            QueueOp::Settle { task, attempt, how: Settlement::Done(Some(reply)) } => {
+                let bytes_max = exceeded(UNREAD_LARGE_BYTES_MAX)?;
+                let (task, _) = self.by_id.get(id)?.held(*task, *attempt).ok()?;
+                (task.awaits != Awaits::Nothing && reply.len() > SMALL_REPLY_BYTES_MAX).then_some(bytes_max)
+            }
+            _ => None,
+        }
+    }
+
+    /// Drops results of a class down to `bytes_max`, one queue after the other. Looks at each queue once for each that it empties.
+    fn trim(&mut self, class: ResultClass, bytes_max: usize, may_drop: impl Fn(&StoredResult) -> bool) {
+        let size = |results: &Results| results.sizes[class as usize];
+        while let Some(excess @ 1..) = self.load.result_sizes[class as usize].checked_sub(bytes_max) {
+            let candidates = self.by_id.iter().filter_map(|(id, queue)| {
+                let (oldest, _) = queue.results.oldest(class).filter(|(_, stored)| may_drop(stored))?;
+                Some((id, oldest, size(&queue.results)))
+            });
+            let chosen = match class {
+                ResultClass::Read => candidates.min_by_key(|(_, oldest, _)| **oldest),
+                ResultClass::UnreadSmall | ResultClass::UnreadLarge => candidates.max_by_key(|(.., size)| *size),
+            };
+            let Some((id, kept)) = chosen.map(|(id, _, size)| (id.clone(), size.saturating_sub(excess))) else {
+                return;
+            };
+            let before = self.load(&id);
+            let queue = Arc::make_mut(self.by_id.get_mut(&id).expect("it was just found"));
+            queue.results.drop_oldest_while(class, |results, stored| size(results) > kept && may_drop(stored));
+            self.count(before, self.load(&id));
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Which deliveries use up a task's attempts and hold time, and the pauses between attempts.
+
+use std::collections::VecDeque;
+
+use super::queues::{id, later, partition, queue, raised, settle, submission};
+use super::*;
+use crate::command::{Delivery, QueueOp, Settlement, Submission, Times};
+use crate::ids::{ConsumerId, TaskId};
+use crate::limits::{BACKOFF_MS_MAX, ISOLATION_MS};
+
+const HOLD_MS: u64 = 1_000;
+
+fn submit(partition: &mut Partition, count: usize, attempts_max: u32, hold_ms: u64) -> Vec<TaskId> {
+    let times = Times { hold_ms, ..Times::default() };
+    (0..count).map(|_| partition.submit(Submission { attempts_max, times, ..submission("work") })).collect()
+}
+
+fn start(partition: &mut Partition, session: SessionId, credit: u32) -> (ConsumerId, VecDeque<Delivery>) {
+    let consumer = partition.consumer(session);
+    (consumer, partition.credit(consumer, credit).into())
+}
+
+fn stop(partition: &mut Partition, consumer: ConsumerId) {
+    partition.ok(queue(QueueOp::Leave([consumer].into())));
+}
+
+fn ack(partition: &mut Partition, delivery: &Delivery) -> Vec<Delivery> {
+    partition.machine.queues.check_held(&id(), delivery.task, delivery.attempt).expect("the ack is in time");
+    partition.given(settle(delivery, Settlement::Done(None)))
+}
+
+fn dead(partition: &Partition) -> Vec<TaskId> {
+    partition.machine.queues.dead_letters(&id(), TaskId(0), 100).letters.iter().map(|letter| letter.task).collect()
+}
+
+#[test]
+fn orderly_restarts_use_no_attempt() {
+    for credit in [1, 10] {
+        let (mut partition, session) = raised();
+        for (round, task) in (1..).zip(submit(&mut partition, 10, 1, 0)) {
+            let (consumer, given) = start(&mut partition, session, credit);
+            assert_eq!((given[0].task, given[0].attempt), (task, round.min(credit + 1)), "the fence rises");
+            ack(&mut partition, &given[0]);
+            stop(&mut partition, consumer);
+        }
+        assert_eq!(dead(&partition), []);
+    }
+}
+
+#[test]
+fn only_the_task_that_crashes_its_consumers_becomes_a_dead_letter() {
+    for (is_parallel, attempts_max, expected_crashes) in [(false, 5, 5), (false, 1, 2), (true, 5, 7), (true, 2, 4)] {
+        let (mut partition, session) = raised();
+        let poison = submit(&mut partition, 10, attempts_max, 0)[6];
+        let mut crashes = 0;
+        while partition.status().ready > 0 && crashes < 20 {
+            let (consumer, mut given) = start(&mut partition, session, 10);
+            while let Some(next) = given.pop_front() {
+                if next.task == poison || (is_parallel && given.iter().any(|other| other.task == poison)) {
+                    crashes += 1;
+                    break;
+                }
+                given.extend(ack(&mut partition, &next));
+            }
+            stop(&mut partition, consumer);
+        }
+        assert_eq!((dead(&partition), crashes), (vec![poison], expected_crashes), "parallel: {is_parallel}");
+    }
+}
+
+#[test]
+fn a_task_that_takes_down_the_sidecar_too_becomes_a_dead_letter() {
+    let (mut partition, _) = raised();
+    let tasks = submit(&mut partition, 3, 1, 0);
+    for _ in 0..3 {
+        assert_eq!(dead(&partition), []);
+        let session = partition.session("worker");
+        start(&mut partition, session, 10);
+        partition.ok(Command::ExpireSessions(vec![session]));
+    }
+    assert_eq!(dead(&partition), tasks[..1]);
+}
+
+#[test]
+fn isolation_delays_a_consumer_of_batches_only_briefly() {
+    let (mut partition, session) = raised();
+    submit(&mut partition, 4, 5, 0);
+    for _ in 0..2 {
+        let (consumer, given) = start(&mut partition, session, 4);
+        assert_eq!(given.len(), 4);
+        stop(&mut partition, consumer);
+    }
+    assert_eq!(start(&mut partition, session, 4).1.len(), 1);
+    assert_eq!(restore(&pieces(&partition.machine)).unwrap(), partition.machine);
+    assert_eq!(later(&mut partition, ISOLATION_MS).len(), 3);
+}
+
+#[test]
+fn a_delivery_to_a_consumer_that_had_ended_does_not_count() {
+    let (mut partition, session) = raised();
+    let (consumer, _) = start(&mut partition, session, 1);
+    let received = partition.machine.revision();
+    submit(&mut partition, 1, 1, 0);
+    partition.ok(queue(QueueOp::Disconnect([(consumer, received)].into())));
+    assert_eq!(partition.status().ready, 1);
+}
+
+#[test]
+fn a_slow_task_costs_the_tasks_behind_it_nothing() {
+    let (mut partition, session) = raised();
+    let tasks = submit(&mut partition, 5, 1, HOLD_MS);
+    let (_, given) = start(&mut partition, session, 5);
+    for _ in 0..10 {
+        assert_eq!(later(&mut partition, HOLD_MS), []);
+    }
+    later(&mut partition, HOLD_MS - 1);
+    assert!(matches!(partition.ok(settle(&given[0], Settlement::Done(None))), Reply::TooLate(_)));
+    for delivery in given.range(1..) {
+        later(&mut partition, HOLD_MS - 1);
+        ack(&mut partition, delivery);
+    }
+    assert_eq!(dead(&partition), tasks[..1]);
+}
+
+#[test]
+fn tasks_behind_a_hung_one_move_to_a_responsive_consumer_with_all_their_attempts() {
+    let (mut partition, session) = raised();
+    let tasks = submit(&mut partition, 5, 1, HOLD_MS);
+    start(&mut partition, session, 10);
+    let (other, _) = start(&mut partition, session, 10);
+    later(&mut partition, HOLD_MS);
+    let moved = later(&mut partition, HOLD_MS);
+    assert_eq!(moved.iter().map(|it| (it.consumer, it.attempt)).collect::<Vec<_>>(), [(other, 2); 4]);
+    assert_eq!(dead(&partition), tasks[..1]);
+}
+
+#[test]
+fn a_task_that_hangs_its_only_consumer_becomes_a_dead_letter() {
+    let (mut partition, session) = raised();
+    start(&mut partition, session, 10);
+    for _ in 0..2 {
+        let task = submit(&mut partition, 1, 3, HOLD_MS)[0];
+        let quick = partition.given(queue(QueueOp::Submit(submission("quick"))));
+        ack(&mut partition, &quick[0]);
+        for _ in 0..3 {
+            later(&mut partition, HOLD_MS);
+        }
+        assert_eq!(dead(&partition).last(), Some(&task));
+    }
+}
+
+#[test]
+fn the_attempt_after_a_late_ack_has_its_whole_hold_time() {
+    let (mut partition, session) = raised();
+    submit(&mut partition, 1, 2, HOLD_MS);
+    let (_, given) = start(&mut partition, session, 10);
+    let again = later(&mut partition, HOLD_MS);
+    later(&mut partition, HOLD_MS - 1);
+    partition.ok(settle(&given[0], Settlement::Done(None)));
+    later(&mut partition, HOLD_MS - 1);
+    ack(&mut partition, &again[0]);
+}
+
+#[test]
+fn extending_a_task_starts_its_hold_time_and_that_of_earlier_ones() {
+    let (mut partition, session) = raised();
+    let tasks = submit(&mut partition, 5, 1, HOLD_MS);
+    start(&mut partition, session, 5);
+    let extended = partition.ok(queue(QueueOp::Extend { task: tasks[2], attempt: 1, hold_ms: 0 }));
+    assert!(matches!(extended, Reply::Held { left_ms: HOLD_MS, .. }));
+    later(&mut partition, HOLD_MS);
+    assert_eq!(dead(&partition), tasks[..3]);
+}
+
+#[test]
+fn tasks_held_at_version_1_keep_their_timers_and_their_attempts() {
+    let (mut partition, [session, ..]) = partition();
+    submit(&mut partition, 2, 1, 0);
+    let timed = submit(&mut partition, 1, 1, HOLD_MS);
+    let (consumer, _) = start(&mut partition, session, 3);
+    partition.ok(Command::RaiseVersion(version::SECOND));
+    later(&mut partition, HOLD_MS);
+    stop(&mut partition, consumer);
+    assert_eq!(dead(&partition), timed);
+}
+
+#[test]
+fn pauses_after_a_requeue_double_unless_the_consumer_chooses_one() {
+    let (mut partition, session) = raised();
+    let times = Times { retention_ms: 100, ..Times::default() };
+    partition.submit(Submission { attempts_max: 100, times, ..submission("work") });
+    let mut held = start(&mut partition, session, 1).1[0].clone();
+    let backoffs = (0..70).map(|used: u32| (Settlement::Returned, (250 << used.min(20)).min(BACKOFF_MS_MAX)));
+    for (how, pause_ms) in backoffs.chain([(Settlement::Delayed { delay_ms: 400 }, 400)]) {
+        assert_eq!(partition.given(settle(&held, how)), []);
+        assert_eq!(later(&mut partition, pause_ms - 1), []);
+        held = later(&mut partition, 1).remove(0);
+    }
+    assert_eq!(partition.given(settle(&held, Settlement::Delayed { delay_ms: 0 })).len(), 1);
+}

@@ -1,0 +1,112 @@
+//! How long the results of tasks are kept.
+
+use bytes::Bytes;
+
+use super::queues::{id, queue, raised, submission};
+use super::*;
+use crate::command::{Addressee, Awaits, QueueOp, Settlement, Submission, TaskResult, TaskStatus};
+use crate::ids::{QueueName, TaskId};
+use crate::limits::{
+    QUEUES_MAX, SETTLED_KEPT, SMALL_REPLY_BYTES_MAX, UNREAD_KEPT_MS, UNREAD_LARGE_BYTES_MAX,
+    UNREAD_LARGE_SUBMIT_BYTES_MAX, UNREAD_SMALL_BYTES_MAX, VALUE_BYTES_MAX,
+};
+
+static ZEROS: [u8; VALUE_BYTES_MAX] = [0; VALUE_BYTES_MAX];
+
+fn reply(task: TaskId, bytes: usize) -> Command {
+    queue(QueueOp::Settle { task, attempt: 1, how: Settlement::Done(Some(Bytes::from_static(&ZEROS[..bytes]))) })
+}
+
+fn with_consumer() -> Partition {
+    let (mut partition, session) = raised();
+    let consumer = partition.consumer(session);
+    partition.credit(consumer, 1);
+    partition
+}
+
+fn complete(partition: &mut Partition, count: usize, bytes: usize) -> Vec<TaskId> {
+    let tasks: Vec<TaskId> = (0..count).map(|_| partition.submit(submission("work"))).collect();
+    for task in &tasks {
+        partition.ok(reply(*task, bytes));
+    }
+    tasks
+}
+
+fn kept(partition: &Partition, tasks: &[TaskId]) -> usize {
+    tasks.iter().filter(|task| matches!(partition.task(**task), TaskStatus::Settled(_))).count()
+}
+
+fn submit_to(number: usize) -> Command {
+    let id = QueueId { queue: QueueName(format!("queue-{number}")), ..id() };
+    Command::Queue { id, op: QueueOp::Submit(submission("work")) }
+}
+
+#[test]
+fn unread_large_results_refuse_submissions_until_they_are_read_or_abandoned() {
+    let mut partition = with_consumer();
+    let tasks = complete(&mut partition, UNREAD_LARGE_SUBMIT_BYTES_MAX / VALUE_BYTES_MAX, VALUE_BYTES_MAX);
+    let submit = || queue(QueueOp::Submit(submission("work")));
+    assert_eq!(partition.refused(submit()).code, ErrorCode::LimitReached);
+    partition.ok(submit_to(1));
+    partition.ok(queue(QueueOp::MarkRead([tasks[9]].into())));
+    complete(&mut partition, 1, VALUE_BYTES_MAX);
+    partition.submit(Submission { awaits: Awaits::Nothing, ..submission("work") });
+    partition.now_ms += UNREAD_KEPT_MS - 1;
+    assert_eq!(partition.refused(submit()).code, ErrorCode::LimitReached);
+    assert_eq!(kept(&partition, &tasks), tasks.len(), "the one that was read can be read again");
+    partition.now_ms += 1;
+    partition.ok(submit());
+    assert_eq!(kept(&partition, &tasks), tasks.len() - 1);
+}
+
+#[test]
+fn a_reply_that_cannot_be_kept_is_refused_and_drops_no_other() {
+    let mut partition = with_consumer();
+    let count = UNREAD_LARGE_BYTES_MAX / VALUE_BYTES_MAX;
+    let tasks: Vec<TaskId> = (0..=count).map(|_| partition.submit(submission("work"))).collect();
+    for task in &tasks[..count] {
+        partition.ok(reply(*task, VALUE_BYTES_MAX));
+    }
+    assert_eq!(partition.refused(reply(tasks[count], VALUE_BYTES_MAX)).code, ErrorCode::LimitReached);
+    partition.ok(queue(QueueOp::MarkRead([tasks[0]].into())));
+    partition.ok(reply(tasks[count], VALUE_BYTES_MAX));
+    assert_eq!(kept(&partition, &tasks), tasks.len());
+}
+
+#[test]
+fn small_results_that_nobody_reads_stop_no_producer_and_drop_no_large_result() {
+    let mut partition = with_consumer();
+    let large = complete(&mut partition, 1, SMALL_REPLY_BYTES_MAX + 1);
+    let small = complete(&mut partition, UNREAD_SMALL_BYTES_MAX / SMALL_REPLY_BYTES_MAX, SMALL_REPLY_BYTES_MAX);
+    complete(&mut partition, 1, 0);
+    assert!((58_000..small.len()).contains(&kept(&partition, &small)));
+    partition.ok(queue(QueueOp::MarkRead(small.iter().copied().collect())));
+    assert_eq!((kept(&partition, &small), kept(&partition, &large)), (SETTLED_KEPT, 1));
+}
+
+#[test]
+fn a_queue_with_an_unread_large_result_does_not_make_room_for_another() {
+    let mut partition = with_consumer();
+    let tasks = complete(&mut partition, 1, VALUE_BYTES_MAX);
+    let sessions = partition.machine.sessions().iter().map(|session| session.id).collect();
+    partition.ok(Command::ExpireSessions(sessions));
+    for number in 1..QUEUES_MAX {
+        partition.ok(submit_to(number));
+    }
+    assert_eq!(partition.refused(submit_to(0)).code, ErrorCode::LimitReached);
+    partition.ok(queue(QueueOp::MarkRead([tasks[0]].into())));
+    partition.ok(submit_to(0));
+}
+
+#[test]
+fn a_cancelled_task_for_everyone_has_a_result_and_frees_its_key() {
+    let (mut partition, session) = raised();
+    let members = [partition.join("g", session), partition.join("g", session)];
+    let for_all = || Submission { to: Addressee::Everyone, key: "reload".into(), ..submission("work") };
+    let (task, other) = (partition.submit(for_all()), partition.submit(submission("other")));
+    assert_eq!(partition.ok(queue(QueueOp::Cancel(Some(task)))), Reply::Count(2));
+    let TaskStatus::Settled(TaskResult::Members(results)) = partition.task(task) else { panic!("it has ended") };
+    assert!(results.keys().eq(&members));
+    assert_eq!(partition.task(other), TaskStatus::Ready);
+    assert_ne!(partition.submit(for_all()), task);
+}
