@@ -16,7 +16,7 @@ SHELL := /bin/bash
 BUILD := $(CARGO) build --workspace --bins
 E2E := target/debug/coterie-e2e
 
-.PHONY: help demo bench test test-go test-python sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo bench bench-scale test test-go test-python sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-e2e
 
 help: ## print this
@@ -29,6 +29,10 @@ demo: needs-cargo ## build what the demonstration needs and run it: three member
 bench: needs-cargo ## the same load on Coterie and on etcd, in alternating rounds: make bench BENCH='--quick --only write'
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench -- $(BENCH)
+
+bench-scale: needs-cargo ## the cost of joins and of lock names as they accumulate: make bench-scale SCALE='locks --count 200000'
+	$(CARGO) build --release --package coterie-sidecar
+	$(CARGO) run --release --quiet --package coterie-bench --example scale -- $(or $(SCALE),joins)
 
 test: needs-cargo lint deny ## all checks and tests that need no Kubernetes and no root
 	$(BUILD)

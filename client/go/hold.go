@@ -93,7 +93,7 @@ func (m *Member) ask() question {
 	group := m.group
 	m.tasks.Go(func() {
 		at := now()
-		request := &wire.SelfRequest{Group: group.name, PartitionGroup: group.partition}
+		request := &wire.SelfRequest{Group: group.name, PartitionGroup: group.partition, Member: uint64(m.info.ID)}
 		response, err := read(ctx, group.client, group.client.groups.Self, request)
 		told := answer{at: at, err: err}
 		for _, state := range response.GetMembers() {

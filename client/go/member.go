@@ -79,7 +79,7 @@ func (g *Group) join(ctx context.Context, options JoinOptions) (*Member, *Error)
 	life, end := context.WithCancel(context.Background())
 	inTime := context.AfterFunc(ctx, end)
 	request := &wire.JoinRequest{
-		Group: g.name, PartitionGroup: g.partition, Metadata: options.Metadata, Zone: options.Zone,
+		Group: g.name, PartitionGroup: g.partition, Metadata: options.Metadata, Zone: options.Zone, Brief: true,
 	}
 	if options.Declines {
 		request.Candidate = new(bool)

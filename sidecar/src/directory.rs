@@ -69,18 +69,22 @@ impl Directory {
         })
     }
 
+    /// Waits for a view that meets a condition, and gives it.
+    pub async fn wait_for(&self, condition: impl Fn(&View) -> bool) -> Arc<View> {
+        let mut views = self.view.subscribe();
+        let view = views.wait_for(|view| view.as_deref().is_some_and(&condition)).await;
+        view.ok().and_then(|view| view.clone()).expect("the sender lives as long as this, and there is a view")
+    }
+
     /// Waits until the view has a change that was made at this revision, and gives it.
     pub async fn has_come_to(&self, revision: Revision) -> Arc<View> {
-        let mut views = self.view.subscribe();
-        let view = views.wait_for(|view| view.as_ref().is_some_and(|view| view.revision >= revision)).await;
-        view.ok().and_then(|view| view.clone()).expect("the sender lives as long as this, and there is a view")
+        self.wait_for(|view| view.revision >= revision).await
     }
 
     /// Waits until the view has this run of a member.
     pub async fn has_run(&self, member: &MemberName, run: u64) {
         let is_there = |view: &View| view.directory.members.get(member).is_some_and(|record| record.run == run);
-        // The sender lives as long as `self`.
-        let _ = self.view.subscribe().wait_for(|view| view.as_deref().is_some_and(is_there)).await;
+        self.wait_for(is_there).await;
     }
 
     /// Follows the view.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_core::command::{Answer, Command, Envelope, PrimitiveAddress, Query, Reply};
 use coterie_core::limits::DEADLINE_MS_DEFAULT;
-use coterie_core::machine::Machine;
+use coterie_core::machine::{Machine, version};
 use coterie_core::placement::zone;
 use coterie_core::{
     ErrorCode, EventId, MemberName, PartitionGroupName, PartitionId, Primitive, Rejection, RequestId, Revision,
@@ -31,6 +31,7 @@ use crate::watch::{Watch, Ways};
 
 mod homes;
 mod ids;
+mod lock_placement;
 mod route;
 
 pub use homes::Home;
@@ -96,6 +97,11 @@ impl Router {
         let view = self.0.directory.view().ok();
         let own = view.as_ref().and_then(|view| view.directory.members.get(&self.0.own));
         own.map(|record| zone::outermost(&record.zone).to_owned()).unwrap_or_default()
+    }
+
+    /// The machine version of the management group. Another partition may lag behind it for a moment.
+    pub fn machine_version(&self) -> u32 {
+        self.0.directory.view().map_or(version::FIRST, |view| view.machine_version)
     }
 
     /// A request id of this sidecar's own.

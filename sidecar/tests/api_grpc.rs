@@ -210,3 +210,31 @@ async fn health_and_reflection_are_served_beside_the_api() {
     assert!(!names.iter().any(|name| name.contains("peer") || name.contains("admin")), "{names:?}");
     sidecar.node.stop().await;
 }
+
+#[tokio::test]
+async fn a_brief_join_hears_of_its_own_membership_and_of_no_other() {
+    let sidecar = Sidecar::start().await;
+    let mut client = sidecar.groups().await;
+    let (_, leader) = joined(&mut client, "workers").await;
+    let mut join_briefly = async || {
+        let request = v1::JoinRequest { brief: true, ..join("workers") };
+        let mut stream = client.join_stream(request).await.unwrap().into_inner();
+        let Some(Kind::Joined(joined)) = stream.message().await.unwrap().unwrap().kind else { panic!("not joined") };
+        let member = joined.member.unwrap();
+        assert_eq!(joined.group.unwrap().members, std::slice::from_ref(&member));
+        (member.id, stream)
+    };
+    let (_, mut successor) = join_briefly().await;
+    let (member, mut evicted) = join_briefly().await;
+
+    let own = client.self_(v1::SelfRequest { group: "workers".into(), member, ..Default::default() }).await.unwrap();
+    assert_eq!(own.into_inner().members.iter().map(|state| state.member).collect::<Vec<_>>(), [member]);
+    client.evict(v1::EvictRequest { group: "workers".into(), member, ..Default::default() }).await.unwrap();
+    while evicted.message().await.unwrap().is_some() {}
+    drop(leader);
+    until(&mut successor, |kind| {
+        assert!(!matches!(kind, Kind::Event(_)), "{kind:?}");
+        leads(kind)
+    })
+    .await;
+}

@@ -183,7 +183,7 @@ async fn ask(group: &Group, member: MemberId, limit: Duration) -> Result<Asked, 
     let client = group.client();
     let mut wire = client.wire();
     let at = Deadline::now();
-    let message = v1::SelfRequest { group: name, partition_group };
+    let message = v1::SelfRequest { group: name, partition_group, member: member.0 };
     let call = client.read(|request| async move { wire.self_(request).await }, message);
     let answer = tokio::time::timeout(limit, call).await.map_err(|_| Error::not_in_time(Kind::Read))??;
     Ok(Asked { at, state: answer.members.into_iter().find(|state| state.member == member.0) })

@@ -371,7 +371,11 @@ impl<K: Ord + Hash + Clone, V: Clone> Extend<(K, V)> for Chunks<K, V> {
 
 impl<K: PartialEq, V: PartialEq> PartialEq for Chunks<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        self.len == other.len && self.iter().eq(other.iter())
+        // A copy shares its chunks, so comparing it with an unchanged original visits no key.
+        let is_shared = |(a, b): &(&Chunk<K, V>, &Chunk<K, V>)| Arc::ptr_eq(&a.items, &b.items);
+        let shared = self.chunks.iter().zip(&other.chunks).take_while(is_shared).count();
+        let [ours, theirs] = [self, other].map(|map| map.chunks[shared..].iter().flat_map(|chunk| &chunk.items.pairs));
+        self.len == other.len && ours.eq(theirs)
     }
 }
 

@@ -139,6 +139,12 @@ impl Command {
     pub fn version(&self) -> u32 {
         match self {
             Self::Queue { id: _, op } => op.version(),
+            Self::Group { name: _, op: GroupOp::JoinBrief { .. } }
+            | Self::Directory(DirectoryOp::RecordLock { .. })
+            | Self::Lock {
+                name: _,
+                op: LockOp::Reserve | LockOp::ReserveAll | LockOp::Unreserve | LockOp::RaiseTokens(_),
+            } => version::SECOND,
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
@@ -179,6 +185,7 @@ impl Command {
                 | DirectoryOp::DeletePartitionGroup { name: _, force: _ }
                 | DirectoryOp::Spread { partition_group: _, replicas: _, members: _ }
                 | DirectoryOp::RecordPrimitive { .. }
+                | DirectoryOp::RecordLock { .. }
                 | DirectoryOp::ForgetPrimitive(_) => false,
             },
             Self::Group { name: _, op: _ }
@@ -321,6 +328,8 @@ pub enum Query {
         /// How many at most, 1 to [`crate::limits::PAGE_ENTRIES_MAX`].
         limit: u32,
     },
+    /// Answers like [`Query::Revision`] if every lock of the partition is free, else `not_empty`. From machine version 2 on.
+    LocksFree,
 }
 
 /// The answer of a query.

@@ -15,6 +15,7 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::convert::{self, Freshness, Wire};
+use super::fan_out::FanOut;
 use crate::limits::{RETRY_PAUSE_MS_MAX, STALE_MS};
 use crate::lineage::Lineage;
 use crate::node::Node;
@@ -116,11 +117,19 @@ pub struct Placed {
 
 impl Events {
     /// Reads a watch that was opened after `order`'s place.
-    pub fn new(node: Node, partition: PartitionId, group: GroupName, watch: Watch, order: Order) -> Self {
+    pub fn new(
+        node: Node,
+        partition: PartitionId,
+        group: GroupName,
+        watch: Watch,
+        order: Order,
+        fan_out: &FanOut,
+    ) -> Self {
         let lineage = watch.lineage();
         let items = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?.group()?, watch)) });
+        let items = fan_out.pace(items.boxed(), changes_members);
         let stopping = node.stopping();
-        Self { node, partition, group, items: items.boxed(), lineage, order, suspended: false, stopping, over: false }
+        Self { node, partition, group, items, lineage, order, suspended: false, stopping, over: false }
     }
 
     /// The first message of a watch: what the group was when it was read.
@@ -217,6 +226,11 @@ impl Events {
     }
 }
 
+fn changes_members(item: &Item<GroupView>) -> bool {
+    let Item::Event(event) = item else { return false };
+    matches!(event.kind, EventKind::Group(GroupEvent::Joined(_) | GroupEvent::Left { .. } | GroupEvent::Updated(_)))
+}
+
 /// How fresh a view is that came from a watched replica: it may lag, at least for as long as its leader was not heard.
 fn watched(suspended: bool) -> Freshness {
     Freshness::Stale { stale_ms: if suspended { STALE_MS } else { 0 } }
@@ -243,8 +257,8 @@ pub struct JoinFeed {
     ended: watch::Receiver<Option<End>>,
     stopping: CancellationToken,
     queue: VecDeque<v1::JoinStreamResponse>,
-    /// Everything up to here was put into the queue.
-    at: EventId,
+    /// Everything up to here was put into the queue. `None`: the stream carries no events of the group.
+    at: Option<EventId>,
     said: Option<SelfState>,
     /// Set when the membership has ended: the last event may take until then.
     until: Option<Pin<Box<Sleep>>>,
@@ -252,23 +266,24 @@ pub struct JoinFeed {
 }
 
 impl JoinFeed {
-    /// `events` begin after the join.
-    pub fn new(node: Node, membership: Membership, events: Events) -> Self {
-        let events = stream::unfold(events, |mut events| async move { events.next().await.map(|item| (item, events)) });
+    /// `events` begin after `view`, the group as of the join. A brief join has none.
+    pub fn new(node: Node, membership: Membership, view: &GroupView, events: Option<Events>) -> Self {
+        let at = events.is_some().then(|| place_of(view));
+        let next = |mut events: Events| async move { events.next().await.map(|item| (item, events)) };
         let mut feed = Self {
-            events: events.boxed(),
+            events: events.map_or_else(|| stream::pending().boxed(), |events| stream::unfold(events, next).boxed()),
             states: membership.state(),
             ended: membership.ended(),
             stopping: node.stopping(),
             queue: VecDeque::new(),
-            at: place_of(membership.view()),
+            at,
             said: None,
             until: None,
             over: false,
             node,
             membership,
         };
-        let joined = joined(&feed.node, &feed.membership);
+        let joined = joined(&feed.node, &feed.membership, view);
         feed.push(v1::join_stream_response::Kind::Joined(joined));
         feed.say();
         // It may have ended before anybody listened.
@@ -309,7 +324,7 @@ impl JoinFeed {
     }
 
     fn event(&mut self, placed: Placed) {
-        self.at = placed.at;
+        self.at = Some(placed.at);
         let ended = placed.event.kind.as_ref().and_then(|kind| ends(kind, self.membership.id()));
         self.push(v1::join_stream_response::Kind::Event(placed.event));
         match ended {
@@ -337,7 +352,8 @@ impl JoinFeed {
     fn say(&mut self) {
         self.states.mark_unchanged();
         let now = self.membership.tell();
-        let next = sayable(self.said.as_ref(), now, self.at);
+        let at = self.at.unwrap_or(now.elected_at);
+        let next = sayable(self.said.as_ref(), now, at);
         if self.said.as_ref() != Some(&next) {
             self.push_state(next);
         }
@@ -355,14 +371,14 @@ impl JoinFeed {
     fn end(&mut self) {
         let end = *self.ended.borrow_and_update();
         match end {
-            Some(End::Lost | End::Stopped) => {
-                self.say();
-                self.finish(None);
-            }
-            Some(End::Left | End::Gone) => {
+            Some(End::Left | End::Gone) if self.at.is_some() => {
                 self.say();
                 let until = Instant::now() + Duration::from_millis(LAST_EVENT_MS_MAX);
                 self.until.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(until)));
+            }
+            Some(_) => {
+                self.say();
+                self.finish(None);
             }
             None => {}
         }
@@ -407,8 +423,7 @@ fn sayable(said: Option<&SelfState>, now: SelfState, at: EventId) -> SelfState {
 }
 
 /// The answer to a join.
-pub fn joined(node: &Node, membership: &Membership) -> v1::JoinResponse {
-    let view = membership.view();
+pub fn joined(node: &Node, membership: &Membership, view: &GroupView) -> v1::JoinResponse {
     let own = view.members.iter().find(|member| member.id == membership.id());
     let partition_group = membership.partition().group.as_str();
     let ttl_ms = match membership.ttl_ms() {

@@ -23,6 +23,8 @@ use super::stream::Serving;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::state::State;
 
+mod first_frame;
+
 /// What applications call.
 const SERVICES: [&str; 7] = [
     v1::groups_server::SERVICE_NAME,
@@ -64,6 +66,7 @@ pub fn add(router: axum::Router, ops: &Ops) -> axum::Router {
         .add_service(reflection().build_v1().expect(COMPILED))
         .add_service(reflection().build_v1alpha().expect(COMPILED))
         .into_axum_router()
+        .layer(axum::middleware::map_response(first_frame::prepend))
 }
 
 /// Describes what applications call, and not what peers and the operator do.
@@ -162,7 +165,11 @@ impl Groups for Services {
 
     async fn join_stream(&self, request: Request<v1::JoinRequest>) -> Result<Response<Self::JoinStreamStream>, Status> {
         let (metadata, _, message) = request.into_parts();
-        answer_stream(self.ops.join_stream(&metadata.into_headers(), message).await)
+        self.ops
+            .join_stream(&metadata.into_headers(), message)
+            .await
+            .map(first_frame::respond)
+            .map_err(error::to_status)
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::RenewResponse>, Status> {
@@ -201,7 +208,7 @@ impl Groups for Services {
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let (metadata, _, message) = request.into_parts();
-        answer_stream(self.ops.watch(&metadata.into_headers(), message).await)
+        self.ops.watch(&metadata.into_headers(), message).await.map(first_frame::respond).map_err(error::to_status)
     }
 
     async fn self_(&self, request: Request<v1::SelfRequest>) -> Result<Response<v1::SelfResponse>, Status> {

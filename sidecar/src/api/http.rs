@@ -338,7 +338,7 @@ async fn delete(State(ops): State<Ops>, asked: Asked) -> Result<Response, Respon
 /// A lease, or with `?presence=stream` a stream.
 async fn join(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
     let (request, stream) = read(&ops, || {
-        asked.only(&[PARTITION_GROUP, "presence"])?;
+        asked.only(&[PARTITION_GROUP, "presence", "brief"])?;
         let stream = match asked.query("presence") {
             None => sse::is_wanted(&asked.headers),
             Some("lease") => false,
@@ -347,7 +347,8 @@ async fn join(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response
         };
         let shape::Join { metadata, zone, ttl_ms, candidate } = asked.body()?;
         let (group, partition_group) = (asked.group(), asked.partition_group());
-        Ok((v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate }, stream))
+        let brief = asked.flag("brief")?;
+        Ok((v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate, brief }, stream))
     })?;
     if stream {
         return Ok(join_sse(&asked.ops(&ops), &asked.headers, request).await);
@@ -358,7 +359,7 @@ async fn join(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response
 /// The same for clients that can only GET, such as a browser's `EventSource`.
 async fn join_events(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
     let request = read(&ops, || {
-        asked.only(&[PARTITION_GROUP, "presence", "zone", "metadata", "candidate"])?;
+        asked.only(&[PARTITION_GROUP, "presence", "zone", "metadata", "candidate", "brief"])?;
         let wanted = match asked.query("presence") {
             None => sse::is_wanted(&asked.headers),
             Some(presence) => presence == "stream",
@@ -375,7 +376,8 @@ async fn join_events(State(ops): State<Ops>, asked: Asked) -> Result<Response, R
         let candidate = asked.query("candidate").map(str::parse).transpose();
         let candidate = candidate.map_err(|_| invalid("candidate", "must be `true` or `false`"))?;
         let (group, partition_group) = (asked.group(), asked.partition_group());
-        Ok(v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms: 0, candidate })
+        let brief = asked.flag("brief")?;
+        Ok(v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms: 0, candidate, brief })
     })?;
     Ok(join_sse(&asked.ops(&ops), &asked.headers, request).await)
 }
@@ -479,8 +481,9 @@ async fn watch(State(ops): State<Ops>, asked: Asked) -> Result<Response, Respons
 
 async fn own(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
     let request = read(&ops, || {
-        asked.only(&[PARTITION_GROUP])?;
-        Ok(v1::SelfRequest { group: asked.group(), partition_group: asked.partition_group() })
+        asked.only(&[PARTITION_GROUP, "member"])?;
+        let member = asked.positive("member")?;
+        Ok(v1::SelfRequest { group: asked.group(), partition_group: asked.partition_group(), member })
     })?;
     Ok(ok(asked.ops(&ops).own(&asked.headers, request).await, shape::own))
 }

@@ -282,19 +282,22 @@ fn consistency(consistency: v1::Consistency) -> Value {
 
 /// A group.
 pub fn group(group: &v1::Group) -> Value {
-    json!({
+    let mut value = json!({
         "name": group.name,
         "partition_group": group.partition_group,
         "term": text(group.term),
         "leader": text(group.leader),
         "releasing": group.releasing,
-        "members": group.members.iter().map(member).collect::<Vec<_>>(),
+        "members": null,
         "config": group.config.as_ref().map(config),
         "config_revision": text(group.config_revision),
         "revision": text(group.revision),
         "consistency": consistency(group.consistency()),
         "stale_ms": text(group.stale_ms),
-    })
+    });
+    // `json!` copies what it is given, and there may be thousands of members.
+    value["members"] = group.members.iter().map(member).collect();
+    value
 }
 
 /// A list of groups.
@@ -323,11 +326,13 @@ pub fn member(member: &v1::Member) -> Value {
 
 /// The answer to a join.
 pub fn joined(response: &v1::JoinResponse) -> Value {
-    json!({
+    let mut value = json!({
         "member": response.member.as_ref().map(member),
-        "group": response.group.as_ref().map(group),
+        "group": null,
         "ttl_ms": text(response.ttl_ms),
-    })
+    });
+    value["group"] = response.group.as_ref().map(group).into();
+    value
 }
 
 /// The answer to a renewal.

@@ -30,6 +30,7 @@ pub mod call;
 pub mod convert;
 pub mod counters;
 pub mod error;
+pub mod fan_out;
 pub mod feed;
 pub mod grpc;
 pub mod http;

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::call::{Call, Calling, invalid};
 use super::convert;
 use super::counters::Counters;
+use super::fan_out::FanOut;
 use crate::deadline::Deadline;
 use crate::limits::{OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX, TRY_MS_MAX};
 use crate::node::Node;
@@ -43,6 +44,7 @@ struct Inner {
     counters: Counters,
     requests: Arc<Semaphore>,
     watches: Arc<Semaphore>,
+    fan_out: FanOut,
     operations: Arc<UnderWay>,
 }
 
@@ -113,6 +115,7 @@ impl Ops {
     /// The operations of a node.
     pub fn new(node: Node, counters: Counters) -> Self {
         let inner = Inner {
+            fan_out: FanOut::start(node.env()),
             node,
             counters,
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
@@ -246,7 +249,11 @@ impl Ops {
     ) -> Result<(String, v1::Replication), Rejection> {
         let wanted = convert::wanted(asked)?;
         let router = self.node().router();
-        let PartitionId { group, index } = router.record_as(home, wanted, caller.deadline).await?.partition;
+        let home = match home.of.kind {
+            PrimitiveKind::Lock => router.create_lock(home, wanted, caller.deadline).await?,
+            _ => router.record_as(home, wanted, caller.deadline).await?,
+        };
+        let PartitionId { group, index } = home.partition;
         let view = self.node().directory().view()?;
         let replication = view.directory.partition_groups.get(&group).map(|record| record.replication_of(index));
         Ok((group.0, replication.map(convert::replication).ok_or_else(answered_otherwise)?))

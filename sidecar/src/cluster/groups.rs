@@ -120,6 +120,9 @@ pub(crate) async fn delete_partition_group(
     deadline: Deadline,
 ) -> Result<(), Rejection> {
     let router = node.router();
+    if !force {
+        router.reserve_all_locks(&name, deadline).await?;
+    }
     let command = Command::Directory(DirectoryOp::DeletePartitionGroup { name, force });
     router.write(router.mint(), &PartitionId::system(), command, deadline).await.map(|_| ())
 }

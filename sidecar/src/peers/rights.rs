@@ -41,13 +41,15 @@ fn is_own(
         Command::Group { name, op } => match op {
             GroupOp::ReleaseTimedOut(_) => false,
             GroupOp::Release(_) => may_release(&name),
-            GroupOp::Join { session, .. } => holds(session),
+            GroupOp::Join { session, .. } | GroupOp::JoinBrief { session, .. } => holds(session),
             _ => true,
         },
         Command::Directory(op) => match op {
             DirectoryOp::RegisterMember(record) => record.kind == MemberKind::Ephemeral && may_be(&record.name),
             DirectoryOp::ForgetMember(member) => may_be(&member),
-            DirectoryOp::RecordPrimitive { .. } | DirectoryOp::ForgetPrimitive(_) => true,
+            DirectoryOp::RecordPrimitive { .. } | DirectoryOp::RecordLock { .. } | DirectoryOp::ForgetPrimitive(_) => {
+                true
+            }
             DirectoryOp::CreatePartitionGroup(_)
             | DirectoryOp::DropSide { .. }
             | DirectoryOp::DeletePartitionGroup { .. }
@@ -63,6 +65,7 @@ fn is_own(
         Command::CloseSession(session) | Command::Lock { name: _, op: LockOp::Acquire { session, wait: _ } } => {
             holds(session)
         }
+        Command::Lock { name: _, op: LockOp::ReserveAll } => false,
         Command::Map { .. } | Command::FencedMap { .. } | Command::Lock { .. } => true,
     }
 }

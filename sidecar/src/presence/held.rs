@@ -242,6 +242,7 @@ impl Held {
         let mut folded = self.mirror.folded();
         let mut session = self.session.status();
         let mut ended = self.ended();
+        let departure = self.mirror.departure(self.id);
         let mut expired = Some(expired);
         loop {
             folded.mark_unchanged();
@@ -260,6 +261,7 @@ impl Held {
             tokio::select! {
                 _ = folded.changed() => {}
                 changed = session.changed() => if changed.is_err() { self.end(End::Stopped) },
+                () = departure.reported() => {}
                 () = self.control_changed.notified() => {}
                 _ = ended.wait_for(Option::is_some) => {}
                 () = sleep_until(&self.env, wake_ms) => {}

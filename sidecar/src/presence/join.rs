@@ -11,11 +11,13 @@
 //! member, which would last, and even lead, as long as this sidecar's session.
 
 use coterie_core::command::{Command, GroupOp, GroupView, Reply};
+use coterie_core::machine::version;
 use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, RequestId, Revision, SessionId};
 use tokio::sync::oneshot;
 
 use super::mirror::current;
 use super::{Address, Join, Membership, Presences, gone, shutting_down};
+use crate::deadline::Deadline;
 use crate::retry::{Pauses, is_transient};
 use crate::router::Home;
 use crate::sessions::{Session, SessionState};
@@ -46,14 +48,14 @@ impl Drop for UnderWay {
 
 impl Presences {
     /// Joins a group; makes it if there is none. The join goes on when the caller goes away, and is then undone, so that
-    /// no membership is left that nobody holds.
+    /// no membership is left that nobody holds. Also gives the group as of the join.
     ///
     /// A join that is sent again gives the member of the first time. If that one is on a session of another sidecar, or
     /// on a lost one, it leaves, and another joins in its place: one per session, however often the join is sent.
     ///
     /// # Errors
     /// `shutting_down` while draining; whatever the partition answers.
-    pub async fn join(&self, join: Join) -> Result<Membership, Rejection> {
+    pub async fn join(&self, join: Join) -> Result<(Membership, GroupView), Rejection> {
         let (answer, answered) = oneshot::channel();
         let this = self.clone();
         self.spawn("presence-join", async move {
@@ -63,7 +65,7 @@ impl Presences {
         answered.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
-    async fn join_now(&self, join: Join) -> Result<Membership, Rejection> {
+    async fn join_now(&self, join: Join) -> Result<(Membership, GroupView), Rejection> {
         let inner = &self.0;
         if self.registry().is_closed {
             return Err(shutting_down());
@@ -76,10 +78,15 @@ impl Presences {
         loop {
             let session = inner.sessions.hold(&join.partition, join.deadline).await?;
             let request = if bound { bind(join.request, session.id()) } else { join.request };
-            let command = self.join_command(&join, &session);
-            match inner.router.write(request, &join.partition, command, join.deadline).await {
+            match self.propose_join(&join, &session, request, join.deadline).await {
                 Ok((revision, reply)) => match joined(reply, &session)? {
-                    Ok((id, view)) => return self.hold(&join, session, revision, id, view),
+                    Ok((id, mut view)) => {
+                        let membership = self.hold(&join, session, revision, id, &view)?;
+                        if join.is_brief {
+                            view.members.retain(|member| member.id == id);
+                        }
+                        return Ok((membership, view));
+                    }
                     Err(_) if bound => {
                         let message = "a request that is bound to one session was answered with a member of another";
                         return Err(Rejection::new(ErrorCode::Internal, message));
@@ -114,16 +121,29 @@ impl Presences {
         UnderWay { presences: self.clone(), address }
     }
 
-    fn join_command(&self, join: &Join, session: &Session) -> Command {
-        let zone = if join.zone.is_empty() { self.0.router.zone() } else { join.zone.clone() };
-        let op = GroupOp::Join {
-            session: session.id(),
-            metadata: join.metadata.clone(),
-            zone,
-            candidate: join.candidate,
-            presence: join.kind.presence(),
+    /// Proposes a join. A partition at machine version 1 takes no brief one, and replies with all members.
+    async fn propose_join(
+        &self,
+        join: &Join,
+        session: &Session,
+        request: RequestId,
+        deadline: Deadline,
+    ) -> Result<(Revision, Reply), Rejection> {
+        let router = &self.0.router;
+        let propose = |is_brief| {
+            let zone = if join.zone.is_empty() { router.zone() } else { join.zone.clone() };
+            let (session, metadata) = (session.id(), join.metadata.clone());
+            let (presence, candidate) = (join.kind.presence(), join.candidate);
+            let op = match is_brief {
+                true => GroupOp::JoinBrief { session, metadata, zone, presence, candidate },
+                false => GroupOp::Join { session, metadata, zone, presence, candidate },
+            };
+            router.write(request, &join.partition, Command::Group { name: join.group.clone(), op }, deadline)
         };
-        Command::Group { name: join.group.clone(), op }
+        match propose(join.is_brief && router.machine_version() >= version::SECOND).await {
+            Err(rejection) if rejection.code == ErrorCode::NotInThisVersion => propose(false).await,
+            outcome => outcome,
+        }
     }
 
     /// Finds out in the background whether a join took place. If so, a lease is held until it runs out, for the
@@ -133,12 +153,10 @@ impl Presences {
         self.spawn("presence-resolve", async move {
             let mut pauses = Pauses::new();
             while this.lasts(&session) {
-                let deadline = this.deadline();
-                let command = this.join_command(&join, &session);
-                match this.0.router.write(request, &join.partition, command, deadline).await {
+                match this.propose_join(&join, &session, request, this.deadline()).await {
                     Ok((revision, reply)) => {
                         if let Ok(Ok((id, view))) = joined(reply, &session) {
-                            drop(this.hold(&join, session, revision, id, view));
+                            drop(this.hold(&join, session, revision, id, &view));
                         }
                         return;
                     }

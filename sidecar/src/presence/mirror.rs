@@ -1,14 +1,17 @@
 //! One watch per group for all memberships that this sidecar holds in it.
+//!
+//! A change of the election wakes all memberships, a departure wakes the one that left, and a join wakes none.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use coterie_core::command::{Answer, GroupView, Query};
+use coterie_core::command::{Answer, EventKind, GroupEvent, GroupView, Query};
 use coterie_core::limits::DEADLINE_MS_DEFAULT;
-use coterie_core::{ErrorCode, GroupName, PartitionId, Rejection};
+use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_replication::ReadKind;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::state::Folded;
@@ -20,7 +23,47 @@ use crate::watch::Item;
 /// A group as its watch knows it. The watch runs as long as somebody holds the mirror.
 pub(super) struct Mirror {
     folded: watch::Sender<Folded>,
+    departures: Departures,
     _stop: DropGuard,
+}
+
+/// What to notify when a member leaves.
+#[derive(Clone, Default)]
+struct Departures(Arc<Mutex<BTreeMap<MemberId, Arc<Notify>>>>);
+
+impl Departures {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<MemberId, Arc<Notify>>> {
+        self.0.lock().expect("no panic while the lock is held")
+    }
+}
+
+/// Waits for the departure of one member. Dropping it unsubscribes.
+pub(super) struct Departure {
+    departures: Departures,
+    member: MemberId,
+    notify: Arc<Notify>,
+}
+
+impl Departure {
+    /// Completes once when the watch reports that the member left.
+    pub(super) async fn reported(&self) {
+        self.notify.notified().await;
+    }
+}
+
+impl Drop for Departure {
+    fn drop(&mut self) {
+        self.departures.lock().remove(&self.member);
+    }
+}
+
+/// Applies a change, and wakes the subscribers only if it touches the election.
+fn update(folded: &watch::Sender<Folded>, change: impl FnOnce(&mut Folded)) {
+    folded.send_if_modified(|folded| {
+        let before = folded.election();
+        change(folded);
+        folded.election() != before
+    });
 }
 
 impl Mirror {
@@ -35,12 +78,14 @@ impl Mirror {
     ) -> Arc<Self> {
         let (folded, _) = watch::channel(Folded::of(view, env.clock.monotonic_ms()));
         let stop = stopping.child_token();
+        let departures = Departures::default();
         let follower = Follower {
             env: env.clone(),
             router: router.clone(),
             partition: partition.clone(),
             group: group.clone(),
             folded: folded.clone(),
+            departures: departures.clone(),
         };
         let stopped = stop.clone();
         env.spawn.spawn(
@@ -52,10 +97,16 @@ impl Mirror {
                 }
             }),
         );
-        Arc::new(Self { folded, _stop: stop.drop_guard() })
+        Arc::new(Self { folded, departures, _stop: stop.drop_guard() })
     }
 
-    /// What is known, and when it changes.
+    /// Subscribes to the departure of a member.
+    pub(super) fn departure(&self, member: MemberId) -> Departure {
+        let notify = Arc::clone(self.departures.lock().entry(member).or_default());
+        Departure { departures: self.departures.clone(), member, notify }
+    }
+
+    /// What is known, and when the election changes or the member list is replaced.
     pub(super) fn folded(&self) -> watch::Receiver<Folded> {
         self.folded.subscribe()
     }
@@ -65,9 +116,9 @@ impl Mirror {
         read(&self.folded.borrow())
     }
 
-    /// Takes in what an answer showed; the watch may come later.
+    /// Takes the election from an answer; the watch may come later.
     pub(super) fn learn(&self, view: &GroupView, now_ms: u64) {
-        self.folded.send_if_modified(|folded| folded.view(view, now_ms));
+        update(&self.folded, |folded| folded.learn_election(view, now_ms));
     }
 }
 
@@ -77,6 +128,7 @@ struct Follower {
     partition: PartitionId,
     group: GroupName,
     folded: watch::Sender<Folded>,
+    departures: Departures,
 }
 
 impl Follower {
@@ -85,7 +137,7 @@ impl Follower {
     async fn run(self) {
         let mut pause_ms = RETRY_PAUSE_MS;
         while self.folded.borrow().exists {
-            let after = self.folded.borrow().at;
+            let after = self.folded.borrow().members_at;
             match self.router.watch(&self.partition, &(&self.group).into(), Some(after)).await {
                 Ok(mut watch) => {
                     while let Some(item) = watch.next().await.and_then(Item::group) {
@@ -112,7 +164,12 @@ impl Follower {
                 self.folded.send_if_modified(|folded| folded.view(&view, now_ms));
             }
             Item::Event(event) => {
-                self.folded.send_if_modified(|folded| folded.event(&event, now_ms));
+                update(&self.folded, |folded| _ = folded.event(&event, now_ms));
+                if let EventKind::Group(GroupEvent::Left { member, reason: _ }) = &event.kind
+                    && let Some(notify) = self.departures.lock().get(member)
+                {
+                    notify.notify_one();
+                }
             }
             Item::Resync(None) => return self.confirm().await,
             Item::Remade(_) => {

@@ -87,6 +87,8 @@ pub struct Join {
     pub candidate: bool,
     /// How its presence is known.
     pub kind: Kind,
+    /// Whether the caller does without the list of the other members.
+    pub is_brief: bool,
     /// The request (D11).
     pub request: RequestId,
     /// Whether this sidecar minted its id for this one call.
@@ -123,7 +125,6 @@ impl Kind {
 pub struct Membership {
     presences: Presences,
     held: Arc<Held>,
-    view: GroupView,
 }
 
 impl Membership {
@@ -135,11 +136,6 @@ impl Membership {
     /// Where the group lives.
     pub fn partition(&self) -> &PartitionId {
         &self.held.partition
-    }
-
-    /// The group as of the join.
-    pub fn view(&self) -> &GroupView {
-        &self.view
     }
 
     /// The time to live of a lease, in milliseconds; 0 for other presences.
@@ -219,10 +215,10 @@ impl Presences {
         session: Session,
         answered: Revision,
         id: MemberId,
-        view: GroupView,
+        view: &GroupView,
     ) -> Result<Membership, Rejection> {
         let address = (join.partition.clone(), join.group.clone());
-        let left = join::has_left(&view, answered);
+        let left = join::has_left(view, answered);
         let mut registry = self.registry();
         let known = registry.held.get(&address).and_then(|members| members.get(&id)).cloned();
         if known.is_none() && registry.is_closed {
@@ -231,7 +227,7 @@ impl Presences {
             return Err(shutting_down());
         }
         let held = known.unwrap_or_else(|| {
-            let mirror = self.mirror(&mut registry, &address, &view);
+            let mirror = self.mirror(&mut registry, &address, id, view);
             let ttl_ms = match join.kind {
                 Kind::Lease { ttl_ms } => ttl_ms,
                 Kind::Stream | Kind::Probe => 0,
@@ -248,16 +244,16 @@ impl Presences {
         if left {
             held.end_as(End::Gone);
         } else {
-            held.learn(&view);
+            held.learn(view);
         }
         drop(registry);
-        Ok(Membership { presences: self.clone(), held, view })
+        Ok(Membership { presences: self.clone(), held })
     }
 
-    fn mirror(&self, registry: &mut Registry, address: &Address, view: &GroupView) -> Arc<Mirror> {
-        registry.mirrors.retain(|_, mirror| mirror.strong_count() > 0);
+    fn mirror(&self, registry: &mut Registry, address: &Address, id: MemberId, view: &GroupView) -> Arc<Mirror> {
         let running = registry.mirrors.get(address).and_then(Weak::upgrade);
-        if let Some(mirror) = running.filter(|mirror| mirror.with(|folded| folded.exists)) {
+        // A mirror that began with the brief reply to a later join has never seen this member.
+        if let Some(mirror) = running.filter(|mirror| mirror.with(|folded| folded.exists && !folded.is_gone(id))) {
             return mirror;
         }
         let Inner { env, router, stopping, .. } = &*self.0;
@@ -281,6 +277,7 @@ impl Presences {
                 members.remove(&held.id);
                 if members.is_empty() {
                     registry.held.remove(&address);
+                    registry.mirrors.remove(&address);
                 }
             }
         });
@@ -388,9 +385,13 @@ impl Presences {
         Err(Rejection::new(ErrorCode::MemberUnknown, message))
     }
 
-    /// What may be said now about this sidecar's memberships in a group.
-    pub fn list(&self, partition: &PartitionId, group: &GroupName) -> Own {
-        Own { members: self.members(partition, group).iter().map(|held| held.tell()).collect() }
+    /// What may be said now about this sidecar's memberships in a group, or about `only` one of them.
+    pub fn list(&self, partition: &PartitionId, group: &GroupName, only: Option<MemberId>) -> Own {
+        let members = match only {
+            Some(member) => Vec::from_iter(self.find(partition, group, member)),
+            None => self.members(partition, group),
+        };
+        Own { members: members.iter().map(|held| held.tell()).collect() }
     }
 
     /// How many memberships lead their group.

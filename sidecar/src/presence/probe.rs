@@ -118,12 +118,13 @@ impl Presences {
             zone: String::new(),
             candidate: true,
             kind: Kind::Probe,
+            is_brief: true,
             request: self.0.router.mint(),
             minted: true,
             deadline: Deadline::after_ms(&self.0.env, DEADLINE_MS_DEFAULT),
         };
         match self.join(join).await {
-            Ok(membership) => Some(membership),
+            Ok((membership, _)) => Some(membership),
             Err(rejection) => {
                 tracing::warn!(group = %application.group, %rejection, "join for the probed application");
                 None

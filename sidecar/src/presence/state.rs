@@ -19,7 +19,7 @@ use crate::sessions::{SessionState, SessionStatus};
 /// lags never turns it back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Folded {
-    /// Everything up to here is known.
+    /// The election is known up to here. The reply to a join moves this ahead of the watch.
     pub at: EventId,
     /// Whether there is such a group.
     pub exists: bool,
@@ -31,8 +31,10 @@ pub struct Folded {
     pub elected_at: EventId,
     /// Until when the leader that was asked to release may go on, by the monotonic clock, in milliseconds.
     pub release_until_ms: Option<u64>,
-    /// Who is in the group.
+    /// The members that a view listed or that joined after it, and have not left.
     pub members: BTreeSet<MemberId>,
+    /// Joins and departures are known up to here; the watch resumes after it.
+    pub members_at: EventId,
 }
 
 /// The place in the order of events after everything that a view shows.
@@ -40,9 +42,17 @@ pub fn place_of(view: &GroupView) -> EventId {
     EventId { revision: view.revision, ordinal: u32::MAX }.max(view.last_event)
 }
 
+fn member_ids(view: &GroupView) -> BTreeSet<MemberId> {
+    view.members.iter().map(|member| member.id).collect()
+}
+
 impl Folded {
     /// What a view shows, read at `now_ms`.
     pub fn of(view: &GroupView, now_ms: u64) -> Self {
+        Self { members: member_ids(view), ..Self::without_members(view, now_ms) }
+    }
+
+    fn without_members(view: &GroupView, now_ms: u64) -> Self {
         Self {
             at: place_of(view),
             exists: true,
@@ -50,38 +60,53 @@ impl Folded {
             leader: view.leader,
             elected_at: view.last_event,
             release_until_ms: view.releasing.then(|| now_ms.saturating_add(view.config.release_timeout_ms)),
-            members: view.members.iter().map(|member| member.id).collect(),
+            members: BTreeSet::new(),
+            members_at: place_of(view),
         }
     }
 
     /// Takes in a view; says whether it was news.
     pub fn view(&mut self, view: &GroupView, now_ms: u64) -> bool {
-        if place_of(view) <= self.at {
+        if place_of(view) <= self.members_at {
             return false;
         }
-        let mut next = Self::of(view, now_ms);
+        (self.members, self.members_at) = (member_ids(view), place_of(view));
+        self.learn_election(view, now_ms);
+        true
+    }
+
+    /// Takes the election from a view, which need not list all members.
+    pub fn learn_election(&mut self, view: &GroupView, now_ms: u64) {
+        if place_of(view) <= self.at {
+            return;
+        }
+        let mut next = Self::without_members(view, now_ms);
         if self.exists && next.term == self.term && next.leader == self.leader {
             next.elected_at = self.elected_at;
             // The first word of a release started its time.
             next.release_until_ms = next.release_until_ms.map(|until_ms| self.release_until_ms.unwrap_or(until_ms));
         }
-        *self = next;
-        true
+        *self = Self { members: std::mem::take(&mut self.members), members_at: self.members_at, ..next };
     }
 
     /// Takes in an event; says whether it was news.
     pub fn event(&mut self, event: &Event, now_ms: u64) -> bool {
         let EventKind::Group(kind) = &event.kind else { return false };
-        if event.id <= self.at {
+        if event.id <= self.members_at {
             return false;
+        }
+        self.members_at = event.id;
+        if let GroupEvent::Joined(member) = kind {
+            self.members.insert(member.id);
+        } else if let GroupEvent::Left { member, reason: _ } = kind {
+            self.members.remove(member);
+        }
+        if event.id <= self.at {
+            return true;
         }
         self.at = event.id;
         match kind {
-            GroupEvent::Joined(member) => {
-                self.members.insert(member.id);
-            }
             GroupEvent::Left { member, reason: _ } => {
-                self.members.remove(member);
                 if self.leader == Some(*member) {
                     self.vacate();
                 }
@@ -100,7 +125,8 @@ impl Folded {
             GroupEvent::Releasing { term: _, leader: _, timeout_ms, reason: _ } => {
                 self.release_until_ms = Some(now_ms.saturating_add(*timeout_ms));
             }
-            GroupEvent::Updated(_)
+            GroupEvent::Joined(_)
+            | GroupEvent::Updated(_)
             | GroupEvent::Promoted { member: _, reason: _ }
             | GroupEvent::Config { config: _, config_revision: _ } => {}
             GroupEvent::Deleted => self.missing(),
@@ -110,7 +136,7 @@ impl Folded {
 
     /// The partition was made again: nobody leads as far as is known, and whatever comes next is news.
     pub fn remade(&mut self) {
-        self.at = EventId::default();
+        (self.at, self.members_at) = Default::default();
         self.vacate();
     }
 
@@ -118,12 +144,18 @@ impl Folded {
     pub fn missing(&mut self) {
         self.exists = false;
         self.members.clear();
+        self.members_at = self.at;
         self.vacate();
     }
 
     /// Whether this member, which was in the group, is known to be in it no more.
     pub fn is_gone(&self, member: MemberId) -> bool {
-        !self.members.contains(&member) && self.at.revision.0 >= member.0
+        !self.members.contains(&member) && self.members_at.revision.0 >= member.0
+    }
+
+    /// Everything here that [`decide`] reads, to compare before and after a change.
+    pub fn election(&self) -> impl PartialEq + use<> {
+        (self.exists, self.term, self.leader, self.elected_at, self.release_until_ms)
     }
 
     fn vacate(&mut self) {

@@ -296,3 +296,19 @@ proptest::proptest! {
         proptest::prop_assert_eq!(healthy, (200..400).contains(&status));
     }
 }
+
+#[test]
+fn the_reply_to_a_join_hides_no_departure_that_the_watch_has_yet_to_report() {
+    let mut folded = led_by_own();
+    folded.learn_election(&view(7, Some(OTHER), &[OTHER]), 0);
+    assert_eq!(folded.leader, Some(OTHER));
+    assert!(!folded.is_gone(OWN) && !folded.is_gone(OTHER));
+    let election = folded.election();
+    let left = GroupEvent::Left { member: OWN, reason: LeaveReason::Left };
+    let vacated = GroupEvent::Vacated { term: Term(1), leader: OWN };
+    for (id, kind) in [(id(6, 0), left), (id(6, 1), vacated), (id(7, 0), GroupEvent::Joined(member(OTHER)))] {
+        folded.event(&Event { id, of: (&GroupName::from("g")).into(), kind: EventKind::Group(kind) }, 0);
+    }
+    assert!(folded.is_gone(OWN) && !folded.is_gone(OTHER));
+    assert!(folded.election() == election, "older events change nothing that wakes the memberships");
+}

@@ -5,7 +5,10 @@
 //!   find     and certainly so: who has not heard of a primitive asks whether somebody has just made it elsewhere (S120)
 //!   record   before its first use (S94)
 //! ```
-//! Once a primitive is recorded it lives in one partition for good, also when it was deleted and is made again.
+//! Once a primitive is recorded it lives in one partition for good, also when it was deleted and is made again. Most locks have no
+//! record: see [`super::lock_placement`].
+
+use std::sync::Arc;
 
 use coterie_core::command::{
     Answer, Command, DirectoryOp, PrimitiveAddress, PrimitiveRecord, Protocol, Query, Reply, Wanted,
@@ -52,7 +55,7 @@ impl Router {
         self.home(&view, &name, of)
     }
 
-    fn home(&self, view: &View, name: &PartitionGroupName, of: &Primitive) -> Result<Home, Rejection> {
+    pub(super) fn home(&self, view: &View, name: &PartitionGroupName, of: &Primitive) -> Result<Home, Rejection> {
         let group = view.directory.partition_groups.get(name).ok_or_else(|| {
             let message = format!("partition group {name} was just deleted; nothing was applied");
             Rejection::new(ErrorCode::PartitionGroupUnknown, message)
@@ -90,9 +93,23 @@ impl Router {
     }
 
     /// Where a primitive lives that is recorded so, once this sidecar has heard of it.
-    async fn heard(&self, home: &Home, record: PrimitiveRecord, deadline: Deadline) -> Result<Home, Rejection> {
-        let heard = self.0.directory.has_come_to(record.since);
-        let view = tokio::time::timeout(deadline.remaining(&self.0.env), heard).await.map_err(|_| {
+    pub(super) async fn heard(
+        &self,
+        home: &Home,
+        record: PrimitiveRecord,
+        deadline: Deadline,
+    ) -> Result<Home, Rejection> {
+        self.locate_in(self.0.directory.has_come_to(record.since), home, deadline).await
+    }
+
+    /// Where a primitive lives according to a view that may still be on its way.
+    pub(super) async fn locate_in(
+        &self,
+        view: impl Future<Output = Arc<View>>,
+        home: &Home,
+        deadline: Deadline,
+    ) -> Result<Home, Rejection> {
+        let view = tokio::time::timeout(deadline.remaining(&self.0.env), view).await.map_err(|_| {
             let message = format!("this sidecar has not heard yet where {} lives; nothing was applied", home.of);
             Rejection::new(ErrorCode::NoQuorum, message)
         })?;
@@ -158,7 +175,7 @@ impl Router {
     }
 }
 
-fn address(group: &PartitionGroupName, of: &Primitive) -> PrimitiveAddress {
+pub(super) fn address(group: &PartitionGroupName, of: &Primitive) -> PrimitiveAddress {
     let (partition_group, kind, name) = (group.clone(), of.kind.label().to_owned(), of.name.to_string());
     PrimitiveAddress { partition_group, kind, name }
 }

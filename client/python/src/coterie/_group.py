@@ -110,6 +110,7 @@ class Group(Handle):
             metadata=metadata or {},
             zone=zone,
             candidate=candidate,
+            brief=True,
         )
         member = await Member.join(self.connection, message)
         try:

@@ -204,7 +204,7 @@ class Member:
         while self._session is not SessionState.LOST:
             self._ask.clear()
             asked_at = now()
-            message = v1.SelfRequest(group=self._group, partition_group=self._partition_group)
+            message = v1.SelfRequest(group=self._group, partition_group=self._partition_group, member=self.id)
             pause = AGAIN
             try:
                 answer = await self._connection.read("Groups/Self", message, v1.SelfResponse, within=PATIENCE)

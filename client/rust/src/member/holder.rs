@@ -80,7 +80,7 @@ fn message(group: &Group, options: JoinOptions, ttl_ms: u64) -> v1::JoinRequest 
     let JoinOptions { metadata, zone, presence: _, declines } = options;
     let metadata = metadata.into_iter().collect();
     let (zone, candidate) = (zone.unwrap_or_default(), Some(!declines));
-    v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate }
+    v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate, brief: true }
 }
 
 /// What the source says.

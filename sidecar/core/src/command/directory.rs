@@ -97,6 +97,18 @@ pub enum DirectoryOp {
         /// What it led.
         led: Vec<PartitionId>,
     },
+    /// [`DirectoryOp::RecordPrimitive`] for a lock, which may be in use without a record. `overloaded` if the record would move
+    /// the lock and its reservation is missing or lost.
+    RecordLock {
+        /// The lock.
+        address: PrimitiveAddress,
+        /// How it is to be replicated.
+        wanted: Wanted,
+        /// As in [`DirectoryOp::RecordPrimitive`].
+        placed: Vec<PartitionRecord>,
+        /// The generation of the default partition that took [`super::LockOp::Reserve`].
+        reserved_in: Option<u64>,
+    },
 }
 
 /// Replicas of a partition that are to be elsewhere.
@@ -298,6 +310,11 @@ impl PartitionGroupRecord {
     /// The number of the set that is replicated so, if there is one.
     pub fn set_of(&self, wanted: Set) -> Option<u32> {
         (0..).zip(self.sets()).find(|(_, set)| *set == wanted).map(|(number, _)| number)
+    }
+
+    /// The set that holds locks without a record. An asynchronous partition group has none before its first lock or group.
+    pub fn default_lock_set(&self) -> Option<u32> {
+        self.set_of(Wanted::default().of(self, PrimitiveKind::Lock.label()))
     }
 
     /// How the partitions of a set are replicated.

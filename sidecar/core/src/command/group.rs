@@ -81,6 +81,19 @@ pub enum GroupOp {
         /// Whether it may.
         candidate: bool,
     },
+    /// [`GroupOp::Join`] whose reply lists only the new member, so its cost does not depend on the size of the group.
+    JoinBrief {
+        /// The session that carries the membership.
+        session: SessionId,
+        /// Free for the application.
+        metadata: BTreeMap<String, String>,
+        /// Failure domain; empty if unknown.
+        zone: String,
+        /// How the application's presence is known.
+        presence: Presence,
+        /// Whether it may be elected.
+        candidate: bool,
+    },
 }
 
 /// How an application's presence in a group is known (D20).

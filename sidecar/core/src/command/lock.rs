@@ -16,6 +16,16 @@ pub enum LockOp {
     },
     /// Gives up a place: the holder's, and then the next is granted the lock; or one in the queue.
     Release(Token),
+    /// Refuses acquisitions of this lock (`exists_differently`), because it is about to move to another partition. Answers
+    /// [`super::Reply::Count`] with a token above all that the partition gave. `lock_held` if the lock is not free.
+    Reserve,
+    /// Reserves every lock, whichever the command names, because the partition is about to be deleted. `not_empty` if a lock is
+    /// held.
+    ReserveAll,
+    /// Ends the reservations that cover this lock. The sender has recorded the lock in this partition.
+    Unreserve,
+    /// Makes all later tokens of the partition larger than this one, which the lock brings from another partition.
+    RaiseTokens(Token),
 }
 
 /// What became of a place in a lock's queue.

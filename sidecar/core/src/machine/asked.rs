@@ -115,6 +115,13 @@ pub(super) fn asked(command: &Command) -> u64 {
                     hash.word(2);
                     hash.word(token.0);
                 }
+                LockOp::Reserve => hash.word(3),
+                LockOp::ReserveAll => hash.word(4),
+                LockOp::Unreserve => hash.word(5),
+                LockOp::RaiseTokens(token) => {
+                    hash.word(6);
+                    hash.word(token.0);
+                }
             }
         }
         Command::RaiseVersion(to) => {
@@ -149,7 +156,8 @@ fn group(hash: &mut Hash, op: &GroupOp) {
             hash.term(*if_term);
         }
         GroupOp::Delete => hash.word(3),
-        GroupOp::Join { session: _, metadata, zone: _, presence: _, candidate } => {
+        GroupOp::Join { session: _, metadata, zone: _, presence: _, candidate }
+        | GroupOp::JoinBrief { session: _, metadata, zone: _, presence: _, candidate } => {
             hash.word(4);
             hash.word((*candidate).into());
             for text in metadata.iter().flat_map(|(key, value)| [key, value]) {
@@ -320,7 +328,8 @@ fn directory(hash: &mut Hash, op: &DirectoryOp) {
             hash.text(name.as_str());
             hash.word((*force).into());
         }
-        DirectoryOp::RecordPrimitive { address, wanted: Wanted { backups, is_asynchronous }, placed: _ } => {
+        DirectoryOp::RecordPrimitive { address, wanted: Wanted { backups, is_asynchronous }, placed: _ }
+        | DirectoryOp::RecordLock { address, wanted: Wanted { backups, is_asynchronous }, .. } => {
             hash.word(5);
             hash.address(address);
             hash.word(backups.map_or(0, |backups| u64::from(backups) + 1));

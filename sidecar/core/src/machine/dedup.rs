@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use super::{Machine, Step, validate};
 use crate::chunks::Chunks;
 use crate::code::{ErrorCode, Rejection, Retry};
-use crate::command::{Command, GroupView, Outcome, Placed, QueueOp, Reply};
+use crate::command::{Command, GroupOp, GroupView, Outcome, Placed, QueueOp, Reply};
 use crate::ids::RequestId;
 use crate::limits::{CLIENT_CLOCK_AHEAD_MS_MAX, CLIENTS_MAX, RESULT_AGE_MS_MAX, RESULTS_PER_CLIENT_MAX};
 
@@ -383,11 +383,12 @@ impl Machine {
     pub(super) fn refresh(&self, command: &Command, outcome: Outcome) -> Outcome {
         match outcome {
             Ok(Reply::Joined(joined)) => {
-                let (member, as_of_then) = *joined;
+                let (member, as_of_then) = (joined.0, &joined.1);
                 // A member that is gone is shown as of its join, so that the caller finds itself and then sees that it
                 // left.
-                let now = self.group(&as_of_then.name).filter(|view| view.members.iter().any(|m| m.id == member));
-                Ok(Reply::Joined(Box::new((member, now.unwrap_or(as_of_then)))))
+                let group = self.groups.get(&as_of_then.name).filter(|group| group.members.contains_key(&member));
+                let is_brief = matches!(command, Command::Group { name: _, op: GroupOp::JoinBrief { .. } });
+                Ok(group.map_or(Reply::Joined(joined), |group| group.join_reply(member, is_brief, self.revision)))
             }
             Ok(Reply::Group(as_of_then)) => {
                 let now = self.group(&as_of_then.name);

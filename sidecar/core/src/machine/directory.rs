@@ -21,9 +21,12 @@ use crate::limits::{CLUSTER_MEMBERS_MAX, LOST_DIRECTORIES_MAX, PARTITION_GROUPS_
 use crate::placement::zone;
 use crate::primary_backup::{Asked, Change, Configuration};
 
+mod locks;
 mod primitives;
+mod registry;
 
 pub use primitives::check_wanted;
+pub use registry::PrimitiveRegistry;
 
 impl Machine {
     pub(super) fn change_directory(&mut self, step: &mut Step, op: &DirectoryOp) -> Outcome {
@@ -42,6 +45,11 @@ impl Machine {
             DirectoryOp::CreatePartitionGroup(record) => directory.create_partition_group(record),
             DirectoryOp::DeletePartitionGroup { name, force } => directory.delete_partition_group(name, *force),
             DirectoryOp::RecordPrimitive { address, wanted, placed } => {
+                directory.check_first_use(address, step.version)?;
+                directory.record_primitive(address, *wanted, placed, step.revision)
+            }
+            DirectoryOp::RecordLock { address, wanted, placed, reserved_in } => {
+                directory.check_reservation(address, *wanted, *reserved_in)?;
                 directory.record_primitive(address, *wanted, placed, step.revision)
             }
             DirectoryOp::ForgetPrimitive(address) => {
@@ -410,14 +418,8 @@ impl Directory {
         if !self.partition_groups.contains_key(name) {
             return Ok(Reply::Done);
         }
-        let held = self.primitives_of(name);
-        if held > 0 && !force {
-            return Err(Rejection::new(
-                ErrorCode::NotEmpty,
-                format!(
-                    "partition group `{name}` holds {held} primitives; delete those first, or force it to delete them"
-                ),
-            ));
+        if !force {
+            self.check_empty(name)?;
         }
         self.primitives.retain(|address, _| address.partition_group != *name);
         if let Some(group) = self.partition_groups.remove(name)

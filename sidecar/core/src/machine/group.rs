@@ -75,12 +75,22 @@ impl Group {
 
     /// The group as others see it. `revision` is the partition's.
     pub(super) fn view(&self, revision: Revision) -> GroupView {
+        self.view_of(self.members.values(), revision)
+    }
+
+    /// The reply to the join of a member. A brief one lists no other member.
+    pub(super) fn join_reply(&self, id: MemberId, is_brief: bool, revision: Revision) -> Reply {
+        let view = if is_brief { self.view_of(self.members.get(&id), revision) } else { self.view(revision) };
+        Reply::Joined(Box::new((id, view)))
+    }
+
+    fn view_of<'a>(&self, members: impl IntoIterator<Item = &'a Member>, revision: Revision) -> GroupView {
         GroupView {
             name: self.name.clone(),
             term: self.term,
             leader: self.leader,
             releasing: self.releasing.is_some(),
-            members: self.members.values().map(|member| member.view.clone()).collect(),
+            members: members.into_iter().map(|member| member.view.clone()).collect(),
             config: self.config,
             config_revision: self.config_revision,
             revision,
@@ -184,6 +194,7 @@ struct Joining<'a> {
     zone: &'a str,
     presence: Presence,
     candidate: bool,
+    is_brief: bool,
 }
 
 impl Machine {
@@ -193,9 +204,11 @@ impl Machine {
         match op {
             GroupOp::Create { config } => self.create_group(step, name, *config),
             GroupOp::Delete => self.delete_group(step, name),
-            GroupOp::Join { session, metadata, zone, presence, candidate } => {
+            GroupOp::Join { session, metadata, zone, presence, candidate }
+            | GroupOp::JoinBrief { session, metadata, zone, presence, candidate } => {
+                let is_brief = matches!(op, GroupOp::JoinBrief { .. });
                 let (session, presence, candidate) = (*session, *presence, *candidate);
-                self.join(step, name, &Joining { session, metadata, zone, presence, candidate })
+                self.join(step, name, &Joining { session, metadata, zone, presence, candidate, is_brief })
             }
             GroupOp::Leave(member) => self.leave(step, name, *member),
             GroupOp::Configure { config, if_config_revision, if_term } => {
@@ -317,8 +330,11 @@ impl Machine {
         group.members.insert(id, Member { view: view.clone(), candidate_since: step.revision, promoted: None });
         self.sessions.hold(joining.session, Thing::Member(name.clone(), id));
         step.emit_group(group, GroupEvent::Joined(view));
-        group.elect(step);
-        Ok(Reply::Joined(Box::new((id, group.view(step.revision)))))
+        // A group without a leader has no candidate, so only a new candidate is worth a scan of the members.
+        if joining.candidate {
+            group.elect(step);
+        }
+        Ok(group.join_reply(id, joining.is_brief, step.revision))
     }
 
     fn leave(&mut self, step: &mut Step, name: &GroupName, id: MemberId) -> Outcome {

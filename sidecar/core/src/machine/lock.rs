@@ -8,6 +8,9 @@
 //! A token is made from the revision of the command that asked, so it is larger than all that the partition gave before,
 //! whatever lock they were of; places are granted in the order of asking, so the tokens of a lock's holders only rise. A
 //! lock that nobody holds is not kept: what there is to remember of it is in the revision.
+//!
+//! The directory does not know which locks are in use. Before it moves a lock or deletes a partition, the partition
+//! *reserves* the name: it confirms that the lock is free, and refuses it to sidecars with an outdated route.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,7 +25,10 @@ use crate::command::{
     EventKind, Holder, LockEvent, LockLeaveReason, LockOp, LockView, Outcome, Placed, Reply, Standing,
 };
 use crate::ids::{LockName, MemberName, Revision, SessionId, Term, Token};
-use crate::limits::{LOCK_WAITERS_MAX, LOCKS_MAX};
+use crate::limits::{LOCK_WAITERS_MAX, LOCKS_MAX, PRIMITIVES_MAX};
+
+/// A lock that moves in leaves the partition at least half of its revisions.
+const RAISED_REVISION_MAX: u64 = 1 << (TERM_BITS - 1);
 
 /// A place in a lock's queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +79,11 @@ fn token(term_floor: Term, revision: Revision) -> Token {
     Token((term_floor.0 >> TERM_BITS << TERM_BITS) | revision.0)
 }
 
+/// The generation that a token is made of.
+pub fn generation_of(token: Token) -> u64 {
+    token.0 >> TERM_BITS
+}
+
 impl Machine {
     pub(super) fn change_lock(&mut self, step: &mut Step, name: &LockName, op: &LockOp) -> Outcome {
         self.check_primitives_live_here()?;
@@ -80,11 +91,61 @@ impl Machine {
         match op {
             LockOp::Acquire { session, wait } => self.acquire(step, name, *session, *wait),
             LockOp::Release(token) => self.release_lock(step, name, *token),
+            LockOp::Reserve if self.locks.contains_key(name) => Err(held(name)),
+            LockOp::Reserve => self.reserve(step, Some(name.clone())),
+            LockOp::ReserveAll => self.check_locks_free().and_then(|()| self.reserve(step, None)),
+            LockOp::Unreserve => {
+                self.reserved_locks.remove(&Some(name.clone()));
+                self.reserved_locks.remove(&None);
+                Ok(Reply::Done)
+            }
+            LockOp::RaiseTokens(floor) => self.raise_tokens(*floor),
         }
+    }
+
+    fn reserve(&mut self, step: &Step, name: Option<LockName>) -> Outcome {
+        if self.reserved_locks.len() >= PRIMITIVES_MAX && !self.reserved_locks.contains_key(&name) {
+            let message = format!("{PRIMITIVES_MAX} locks have a replication of their own, which is the limit");
+            return Err(Rejection::new(ErrorCode::LimitReached, message));
+        }
+        self.reserved_locks.insert(name, ());
+        Ok(Reply::Count(token(self.term_floor, step.revision).0))
+    }
+
+    fn check_not_reserved(&self, name: &LockName) -> Result<(), Rejection> {
+        let reserved = &self.reserved_locks;
+        if !reserved.is_empty() && (reserved.contains_key(&None) || reserved.contains_key(&Some(name.clone()))) {
+            let message = format!("lock `{name}` is reserved in this partition; the directory decides where it lives");
+            return Err(Rejection::new(ErrorCode::ExistsDifferently, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_locks_free(&self) -> Result<(), Rejection> {
+        let Some(name) = self.locks.keys().next() else { return Ok(()) };
+        let message = format!("lock `{name}` of the partition group is held; release it first, or force the deletion");
+        Err(Rejection::new(ErrorCode::NotEmpty, message))
+    }
+
+    /// Continues from the generation and revision of `floor`. The directory has given out that generation, so the next
+    /// generation of this partition is still above it.
+    fn raise_tokens(&mut self, floor: Token) -> Outcome {
+        if floor <= token(self.term_floor, self.revision) {
+            return Ok(Reply::Done);
+        }
+        let revision = floor.0 % (1 << TERM_BITS);
+        if revision >= RAISED_REVISION_MAX {
+            return Err(validate::invalid("token", format_args!("{floor} leaves the partition too few revisions")));
+        }
+        let terms = self.term_floor.0 % (1 << TERM_BITS);
+        self.term_floor = Term((generation_of(floor) << TERM_BITS) | terms);
+        self.revision = self.revision.max(Revision(revision));
+        Ok(Reply::Done)
     }
 
     fn acquire(&mut self, step: &mut Step, name: &LockName, session: SessionId, wait: bool) -> Outcome {
         let sidecar = self.sessions.get(session)?.member.clone();
+        self.check_not_reserved(name)?;
         let places = self.locks.get(name).map_or(0, |lock| lock.queue.len());
         check_may_ask(name, places, self.locks.len(), wait)?;
         let place = Place { token: token(self.term_floor, step.revision), session, sidecar };

@@ -42,7 +42,7 @@ use crate::chunks::Chunks;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
     Command, DirectoryOp, Envelope, Event, EventKind, GroupEvent, GroupOp, GroupView, LockOp, MapOp, MemberRecord,
-    Outcome, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord, QueueStatus, Standing, View,
+    Outcome, PartitionGroupRecord, QueueStatus, Standing, View,
 };
 use crate::ids::{
     EventId, GroupName, LockName, MapName, MemberName, PartitionGroupName, Primitive, PrimitiveKind, QueueId, Revision,
@@ -81,7 +81,7 @@ pub mod version;
 #[cfg(test)]
 mod tests;
 
-pub use directory::check_wanted;
+pub use directory::{PrimitiveRegistry, check_wanted};
 pub use footprint::Footprint;
 
 use dedup::{Dedup, Verdict};
@@ -111,7 +111,7 @@ pub struct Directory {
     /// The management group itself, if it is of Raft, once its leader has said who votes in it.
     pub management: Option<PartitionGroupRecord>,
     /// Primitives.
-    pub primitives: Chunks<PrimitiveAddress, PrimitiveRecord>,
+    pub primitives: PrimitiveRegistry,
     /// How many partition groups were ever deleted, and partitions lost all that they had in memory.
     pub ended_generations: u64,
     /// What is not recorded of these, counted from 0, may be of partition groups that the directory lost, when it went on without a
@@ -193,6 +193,8 @@ pub struct Machine {
     releasing: BTreeMap<GroupName, PendingRelease>,
     maps: Maps,
     locks: Chunks<LockName, Arc<Lock>>,
+    /// Locks that the partition does not grant; `None` stands for all of them.
+    reserved_locks: Chunks<Option<LockName>, ()>,
     queues: Queues,
     /// At least the last term of every group that was deleted, and of every partition that had this one's name before.
     term_floor: Term,
@@ -272,6 +274,7 @@ impl Machine {
             releasing: BTreeMap::new(),
             maps: Maps::default(),
             locks: Chunks::default(),
+            reserved_locks: Chunks::default(),
             queues: Queues::default(),
             term_floor,
             dedup: Dedup::default(),
@@ -443,6 +446,7 @@ impl Machine {
                 GroupOp::Create { .. }
                 | GroupOp::Configure { .. }
                 | GroupOp::Join { .. }
+                | GroupOp::JoinBrief { .. }
                 | GroupOp::SetMetadata { .. }
                 | GroupOp::StepDown { .. }
                 | GroupOp::Promote { .. }
@@ -455,7 +459,11 @@ impl Machine {
             },
             Command::Lock { name, op } => match op {
                 LockOp::Release(token) => self.standing(name, *token) != Standing::Gone,
-                LockOp::Acquire { .. } => false,
+                LockOp::Acquire { .. }
+                | LockOp::Reserve
+                | LockOp::ReserveAll
+                | LockOp::Unreserve
+                | LockOp::RaiseTokens(_) => false,
             },
             Command::Queue { id, op } => self.queues.gives_back(id, op),
             Command::Directory(DirectoryOp::ForgetPrimitive(address)) => {

@@ -20,6 +20,7 @@ impl Machine {
             | Query::Entry { .. }
             | Query::Entries { .. }
             | Query::Lock(_)
+            | Query::LocksFree
             | Query::Queue(_)
             | Query::Task { .. }
             | Query::DeadLetters { .. }
@@ -50,6 +51,7 @@ impl Machine {
                 Ok(Answer::Entries(self.maps.page(map, prefix, after, *limit)))
             }
             Query::Lock(name) => Ok(Answer::Lock(Box::new(self.lock_view(name)))),
+            Query::LocksFree => self.check_locks_free().map(|()| Answer::Revision(self.revision)),
             Query::Revision => Ok(Answer::Revision(self.revision)),
             Query::Queue(id) => Ok(Answer::Queue(self.queues.status(id))),
             Query::Task { queue, task } => Ok(Answer::Task(self.queues.task(queue, *task))),

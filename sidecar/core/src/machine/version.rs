@@ -13,7 +13,7 @@
 //!
 //! | version | what came with it |
 //! |---|---|
-//! | 2 | |
+//! | 2 | only begun tasks use attempts and hold time; requeued tasks pause; unread results are kept; waiting tasks can be cancelled; lock names are not recorded; brief joins |
 //!
 //! It is never lowered. A program that does not know the version, because its member said otherwise before it was put back,
 //! applies nothing from there on: it must stop, since whatever it did, others would do something else.
@@ -64,6 +64,7 @@ impl Machine {
         self.check_raise(to)?;
         if self.version < SECOND && to >= SECOND {
             self.queues.adopt_deliveries();
+            self.directory.drop_default_lock_records();
         }
         self.version = to;
         Ok(Reply::Done)

@@ -18,7 +18,7 @@ use crate::api::convert::{self, Freshness, Wire};
 use crate::api::feed::{self, Events, JoinFeed, Order, Shown};
 use crate::deadline::Deadline;
 use crate::presence::state::place_of;
-use crate::presence::{Join, Kind, Own};
+use crate::presence::{Join, Kind, Membership, Own};
 use crate::router::Home;
 
 /// Partitions that a listing asks at once.
@@ -135,8 +135,8 @@ impl Ops {
             let ttl_ms = if request.ttl_ms == 0 { SESSION_TTL_MS_DEFAULT } else { request.ttl_ms };
             validate::ttl_ms(ttl_ms)?;
             let join = self.joining(caller, request, Kind::Lease { ttl_ms })?;
-            let membership = self.node().presences().join(join).await?;
-            Ok(feed::joined(self.node(), &membership))
+            let (membership, view) = self.join_in_turn(join).await?;
+            Ok(feed::joined(self.node(), &membership, &view))
         })
         .await
     }
@@ -153,14 +153,24 @@ impl Ops {
             }
             let permit = self.watch_permit()?;
             let join = self.joining(caller, request, Kind::Stream)?;
-            let group = join.group.clone();
-            let membership = self.node().presences().join(join).await?;
+            let (group, is_brief) = (join.group.clone(), join.is_brief);
+            let (membership, view) = self.join_in_turn(join).await?;
             let place = Place { partition: membership.partition().clone(), group };
-            let order = Order::after(Some(place_of(membership.view())), membership.view().leader);
-            let events = self.events(&place, Some(place_of(membership.view())), order).await?;
-            Ok(JoinFeed::new(self.node().clone(), membership, events).into_stream(permit).boxed())
+            let at = Some(place_of(&view));
+            let events = match is_brief {
+                true => None,
+                false => Some(self.events(&place, at, Order::after(at, view.leader)).await?),
+            };
+            Ok(JoinFeed::new(self.node().clone(), membership, &view, events).into_stream(permit).boxed())
         })
         .await
+    }
+
+    async fn join_in_turn(&self, join: Join) -> Result<(Membership, GroupView), Rejection> {
+        let patience = self.half(join.deadline).remaining(self.node().env());
+        // A join does not fail for the sake of streams that lag: they resync.
+        let _ = tokio::time::timeout(patience, self.0.fan_out.admit_join()).await;
+        self.node().presences().join(join).await
     }
 
     /// Extends a lease that this sidecar holds.
@@ -329,7 +339,8 @@ impl Ops {
             }
             Err(rejection) => return Err(rejection),
         };
-        let own = self.node().presences().list(&place.partition, &place.group);
+        let only = (request.member != 0).then_some(MemberId(request.member));
+        let own = self.node().presences().list(&place.partition, &place.group, only);
         let mut response = self_response(&own, self.node().env().clock.monotonic_ms());
         if own.members.is_empty() && admit(&self.node().state().borrow(), When::Serving).is_ok() {
             let known = self.read(&place, ReadKind::Stale, deadline).await;
@@ -379,14 +390,14 @@ impl Ops {
     }
 
     fn joining(&self, caller: Caller, request: v1::JoinRequest, kind: Kind) -> Result<Join, Rejection> {
-        let v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms: _, candidate } = request;
+        let v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms: _, candidate, brief: is_brief } = request;
         let candidate = candidate.unwrap_or(true);
         let metadata = convert::metadata(metadata);
         validate::metadata(&metadata)?;
         validate::label("zone", &zone)?;
         let Place { partition, group } = self.known_place(&group, &partition_group)?;
         let Caller { request, minted, deadline } = caller;
-        Ok(Join { partition, group, metadata, zone, candidate, kind, request, minted, deadline })
+        Ok(Join { partition, group, metadata, zone, candidate, kind, is_brief, request, minted, deadline })
     }
 
     async fn change(&self, caller: &Caller, place: &Place, op: GroupOp) -> Result<v1::Group, Rejection> {
@@ -428,7 +439,14 @@ impl Ops {
 
     async fn events(&self, place: &Place, after: Option<EventId>, order: Order) -> Result<Events, Rejection> {
         let watch = self.node().router().watch(&place.partition, &(&place.group).into(), after).await?;
-        Ok(Events::new(self.node().clone(), place.partition.clone(), place.group.clone(), watch, order))
+        Ok(Events::new(
+            self.node().clone(),
+            place.partition.clone(),
+            place.group.clone(),
+            watch,
+            order,
+            &self.0.fan_out,
+        ))
     }
 }
 

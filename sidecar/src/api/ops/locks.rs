@@ -3,12 +3,13 @@
 use coterie_core::command::{Answer, LockView, Query};
 use coterie_core::limits::{LOCK_WAIT_MS_MAX, SESSION_TTL_MS_DEFAULT};
 use coterie_core::machine::validate;
-use coterie_core::{LockName, PrimitiveKind, Rejection, Token};
+use coterie_core::{ErrorCode, LockName, PrimitiveKind, Rejection, SessionId, Token};
 use coterie_proto::v1;
 
 use super::{Caller, Home, Ops, When, answered_otherwise, read_kind};
 use crate::api::call::{Calling, invalid};
 use crate::locks::{Ask, Hold};
+use crate::presence::bind;
 
 impl Home {
     fn lock(&self) -> LockName {
@@ -70,11 +71,26 @@ impl Ops {
         home: &Home,
         wait_ms: u64,
     ) -> Result<Hold, Rejection> {
-        let home = self.node().router().record(home, caller.deadline).await?;
-        let (partition, lock) = (home.partition.clone(), home.lock());
-        let (request, deadline) = (caller.request, caller.deadline);
+        let router = self.node().router();
+        let (mut request, deadline) = (caller.request, caller.deadline);
         let wait_ms = wait_ms.min(LOCK_WAIT_MS_MAX);
-        self.node().locks().acquire(Ask { partition, lock, wait_ms, request, deadline }).await
+        let mut home = router.place_lock(home, deadline).await?;
+        loop {
+            let (partition, lock) = (home.partition.clone(), home.lock());
+            let next = match self.node().locks().acquire(Ask { partition, lock, wait_ms, request, deadline }).await {
+                Ok(hold) => match router.locate_granted_lock(&home, hold.token(), deadline).await? {
+                    current if current.partition == home.partition => return Ok(hold),
+                    current => current,
+                },
+                Err(rejection) if rejection.code == ErrorCode::ExistsDifferently => {
+                    Box::pin(router.resolve_reserved_lock(&home, deadline)).await?
+                }
+                Err(rejection) => return Err(rejection),
+            };
+            // A partition repeats its refusal for the same id. The next id is derived, so a resent request arrives at it too.
+            request = if next.partition == home.partition { bind(request, SessionId(0)) } else { caller.request };
+            home = next;
+        }
     }
 
     /// Extends a lease that this sidecar holds.
@@ -144,9 +160,15 @@ impl Ops {
         request: &v1::GetLockRequest,
     ) -> Result<v1::Lock, Rejection> {
         let kind = read_kind(request.consistency)?;
-        let query = Query::Lock(home.lock());
-        let home = self.find(home, kind, caller.deadline).await?;
-        let read = self.node().router().read(&home.partition, query, kind, caller.deadline).await?;
+        let (router, query) = (self.node().router(), Query::Lock(home.lock()));
+        let mut read = router.read(&home.partition, query.clone(), kind, caller.deadline).await?;
+        // Only a free lock can have moved, so reading a held one needs no management group.
+        if matches!(&read.answer, Answer::Lock(view) if view.holder.is_none()) {
+            let current = self.find(home, kind, caller.deadline).await?;
+            if current.partition != home.partition {
+                read = router.read(&current.partition, query, kind, caller.deadline).await?;
+            }
+        }
         let Answer::Lock(view) = read.answer else { return Err(answered_otherwise()) };
         let LockView { name, holder, waiting, revision: _ } = *view;
         let (token, sidecar) = holder.map_or((0, String::new()), |holder| (holder.token.0, holder.sidecar.0));

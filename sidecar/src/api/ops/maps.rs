@@ -62,6 +62,9 @@ impl Ops {
     /// Checks a fence, and finds out where its group or lock is, if it does not say. The token of a task is then that of its
     /// attempt in this life of the partition ([`attempt_token`]).
     async fn place_fence(&self, fence: &mut Option<v1::Fence>, deadline: Deadline) -> Result<(), Rejection> {
+        if self.place_known_fence(fence)? {
+            return Ok(());
+        }
         let Some(fence) = fence else { return Ok(()) };
         let source = self.node().router().find(&self.source(fence)?, deadline).await?;
         self.place_fence_at(fence, &source)
@@ -71,10 +74,12 @@ impl Ops {
     pub(in crate::api) fn place_known_fence(&self, fence: &mut Option<v1::Fence>) -> Result<bool, Rejection> {
         let Some(fence) = fence else { return Ok(true) };
         let source = self.source(fence)?;
-        if source.is_settled {
+        // The fence of a lock needs its partition group only.
+        let is_known = source.is_settled || source.of.kind == PrimitiveKind::Lock;
+        if is_known {
             self.place_fence_at(fence, &source)?;
         }
-        Ok(source.is_settled)
+        Ok(is_known)
     }
 
     /// The group or the lock of a fence.

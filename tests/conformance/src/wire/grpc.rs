@@ -215,7 +215,7 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
 
     async fn itself(&self, group: &str) -> Answer<v1::SelfResponse> {
         let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
-        let message = v1::SelfRequest { group, partition_group };
+        let message = v1::SelfRequest { group, partition_group, member: 0 };
         Ok(self.groups().self_(self.call(message)).await.map_err(failure)?.into_inner())
     }
 
@@ -229,6 +229,6 @@ impl<const STREAMED: bool> Grpc<STREAMED> {
     fn joining(&self, group: &str, Joining { metadata, zone, ttl_ms }: Joining) -> v1::JoinRequest {
         let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
         let metadata = metadata.into_iter().collect();
-        v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate: None }
+        v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate: None, brief: false }
     }
 }

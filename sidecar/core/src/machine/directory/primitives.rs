@@ -10,7 +10,7 @@ use crate::command::{
     Set, Wanted,
 };
 use crate::ids::{PartitionGroupName, PrimitiveKind, Revision};
-use crate::limits::{PRIMITIVES_MAX, SETS_MAX};
+use crate::limits::SETS_MAX;
 use crate::machine::validate;
 
 impl Directory {
@@ -44,16 +44,7 @@ impl Directory {
             self.primitives.insert(address.clone(), record);
             return Ok(Reply::Primitive(record));
         }
-        if self.primitives.len() >= PRIMITIVES_MAX {
-            self.primitives.retain(|_, record| !record.is_gone);
-        }
-        let group = &self.partition_groups[partition_group];
-        if self.primitives.len() >= PRIMITIVES_MAX {
-            return Err(Rejection::new(
-                ErrorCode::LimitReached,
-                format!("the cluster has {PRIMITIVES_MAX} primitives, which is the limit; delete one that is not used"),
-            ));
-        }
+        self.primitives.make_room()?;
         let set = match group.set_of(wanted_set) {
             Some(set) => set,
             None => self.add_set(partition_group, wanted_set, placed)?,
@@ -102,17 +93,25 @@ impl Directory {
             Some(record) if self.partition_groups.get(&address.partition_group).is_some_and(is_in_memory) => {
                 self.primitives.insert(address.clone(), PrimitiveRecord { is_gone: true, ..record });
             }
-            Some(_) => _ = self.primitives.remove(address),
+            Some(_) => self.primitives.remove(address),
             None => {}
         }
     }
 
+    /// Checks that a partition group has no recorded primitive.
+    ///
+    /// # Errors
+    /// `not_empty`.
+    pub fn check_empty(&self, name: &PartitionGroupName) -> Result<(), Rejection> {
+        let held @ 1.. = self.primitives_of(name) else { return Ok(()) };
+        let message =
+            format!("partition group `{name}` holds {held} primitives; delete those first, or force it to delete them");
+        Err(Rejection::new(ErrorCode::NotEmpty, message))
+    }
+
     /// How many primitives a partition group holds.
     pub fn primitives_of(&self, group: &PartitionGroupName) -> usize {
-        let is_held = |(address, record): &(&PrimitiveAddress, &PrimitiveRecord)| {
-            address.partition_group == *group && !record.is_gone
-        };
-        self.primitives.iter().filter(is_held).count()
+        self.primitives.live_in(group)
     }
 }
 

@@ -84,11 +84,11 @@ impl Queues {
     }
 
     pub(in crate::machine) fn measure(&self, total: &mut Footprint) {
-        let Load { tasks, bytes, key_bytes, settled_bytes } = self.load;
-        total.add(Overhead::RECORD, tasks, bytes + key_bytes + settled_bytes);
+        let Load { tasks, bytes, key_bytes, result_sizes } = self.load;
+        total.add(Overhead::RECORD, tasks, bytes + key_bytes + result_sizes.iter().sum::<usize>());
         total.add(Overhead::COLLECTION, self.by_id.len(), 0);
         for queue in self.by_id.values() {
-            total.add(Overhead::RECORD, queue.settled.len() + queue.consumers.len(), 0);
+            total.add(Overhead::RECORD, queue.results.len() + queue.consumers.len(), 0);
         }
     }
 

@@ -20,6 +20,7 @@
 //! | the directory's members, partition groups, primitives | |
 //! | maps | entries |
 //! | locks | places |
+//! | reservations of locks | |
 //! | task queues | tasks for all, tasks, results, keys, consumer losses, deliveries |
 //! | end: how many parts there were | |
 //!
@@ -94,10 +95,11 @@ enum Part<'a> {
     Settled(Revision, TaskId, Cow<'a, TaskResult>),
     Key(TaskId, Cow<'a, Arc<str>>),
     Whole(TaskId, Cow<'a, Whole>),
-    /// With the partition's time at which the task ended. This part and the next two are of machine version 2.
+    /// With the partition's time at which the task ended. This part and the next three are of machine version 2.
     UnreadResult(Revision, TaskId, Cow<'a, TaskResult>, u64),
     ConsumerLosses(TaskId, ConsumerLosses),
     Deliveries(ConsumerId, Cow<'a, Deliveries>),
+    ReservedLock(Cow<'a, Option<LockName>>),
 }
 
 /// What there is once.
@@ -128,6 +130,7 @@ pub struct Image {
     directory: Directory,
     maps: Chunks<MapName, Map>,
     locks: Chunks<LockName, Arc<Lock>>,
+    reserved_locks: Chunks<Option<LockName>, ()>,
     queues: Chunks<QueueId, Arc<Queue>>,
 }
 
@@ -148,6 +151,7 @@ impl Machine {
             releasing: _,
             maps,
             locks,
+            reserved_locks,
             queues,
             term_floor,
             dedup,
@@ -175,6 +179,7 @@ impl Machine {
             directory: directory.clone(),
             maps: maps.named().clone(),
             locks: locks.clone(),
+            reserved_locks: reserved_locks.clone(),
             queues: queues.named().clone(),
         }
     }
@@ -222,6 +227,7 @@ impl Image {
             let places = lock.queue.iter().map(|place| Part::Place(Ref(place)));
             std::iter::once(Part::Lock(Ref(name))).chain(places)
         });
+        let locks = locks.chain(self.reserved_locks.keys().map(|name| Part::ReservedLock(Ref(name))));
         let queues = self.queues.iter().flat_map(|(id, queue)| {
             let tasks = queue.tasks.iter().map(|(id, task)| Part::Task(*id, Ref(task)));
             let settled = queue.results.iter().map(|(at, id, result, unread_since_ms)| match unread_since_ms {

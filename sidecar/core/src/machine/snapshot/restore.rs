@@ -149,6 +149,7 @@ impl Restorer {
             }
             (Part::Map(name, map), open) => *open = Open::Map(name.into_owned(), map.into_owned()),
             (Part::Entry(key, entry), Open::Map(_, map)) => map.restore(key.into_owned(), entry.into_owned())?,
+            (Part::ReservedLock(name), _) => machine.reserved_locks.push(name.into_owned(), ()).then_some(())?,
             (Part::Lock(name), open) => *open = Open::Lock(name.into_owned(), Lock::default()),
             (Part::Place(place), Open::Lock(name, lock)) => {
                 machine.sessions.get(place.session).ok()?;

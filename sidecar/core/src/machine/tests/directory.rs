@@ -63,7 +63,13 @@ pub(super) fn first_use(partition_group: &str, name: &str) -> Command {
 }
 
 /// A primitive that is to be replicated so, and where new partitions go.
-fn wanted(kind: &str, partition_group: &str, name: &str, wanted: Wanted, placed: &[PartitionRecord]) -> Command {
+pub(super) fn wanted(
+    kind: &str,
+    partition_group: &str,
+    name: &str,
+    wanted: Wanted,
+    placed: &[PartitionRecord],
+) -> Command {
     let address = PrimitiveAddress { kind: kind.to_owned(), ..address(partition_group, name) };
     directory(DirectoryOp::RecordPrimitive { address, wanted, placed: placed.to_vec() })
 }
@@ -302,14 +308,14 @@ fn s94_d15_a_primitive_is_recorded_with_its_first_use() {
 }
 
 /// A primary-backup group on `a`, and partitions on both members.
-fn of_one_replica() -> (Partition, Vec<PartitionRecord>) {
+pub(super) fn of_one_replica() -> (Partition, Vec<PartitionRecord>) {
     let mut partition = cluster();
     let group = PartitionGroupRecord { protocol: Protocol::PrimaryBackup, ..record("data", 2, &[("a", 1)]) };
     partition.ok(make(group));
     (partition, record("data", 2, &[("a", 1), ("b", 2)]).partitions)
 }
 
-const ONE_BACKUP: Wanted = Wanted { backups: Some(1), is_asynchronous: None };
+pub(super) const ONE_BACKUP: Wanted = Wanted { backups: Some(1), is_asynchronous: None };
 const AHEAD: Wanted = Wanted { backups: None, is_asynchronous: Some(true) };
 
 #[test]

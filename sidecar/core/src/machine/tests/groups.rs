@@ -246,3 +246,19 @@ fn what_is_out_of_bounds_is_refused_with_the_field_and_the_bound() {
     }
     partition.ok(create(&"x".repeat(NAME_BYTES_MAX)));
 }
+
+#[test]
+fn a_brief_join_lists_only_the_new_member_also_when_it_is_resent() {
+    let mut partition = Partition::new();
+    let session = partition.session("pod-1");
+    let leader = partition.join("g", session);
+    let (metadata, zone, presence) = (BTreeMap::new(), String::new(), Presence::Stream);
+    let brief = op("g", GroupOp::JoinBrief { session, metadata, zone, presence, candidate: true });
+    assert_eq!(partition.refused(brief.clone()).code, ErrorCode::NotInThisVersion);
+    partition.ok(Command::RaiseVersion(version::SECOND));
+    for (command, listed) in [(brief.clone(), 1), (brief, 1), (join("g", session), 2)] {
+        let reply = partition.apply(&Envelope { request: Some(request(1, 1_000, 1)), command }).outcome.unwrap();
+        let (id, view) = joined(&reply);
+        assert_eq!((view.members.len(), view.members[listed - 1].id, view.leader), (listed, id, Some(leader)));
+    }
+}

@@ -10,7 +10,7 @@ use super::snapshot::Restorer;
 use super::*;
 use crate::command::{
     Answer, Condition, DirectoryOp, Error, GroupConfig, GroupOp, LeaveReason, LockEvent, LockLeaveReason, LockOp,
-    LockView, MapEvent, MapOp, Placed, Presence, Query, Reply, Standing,
+    LockView, MapEvent, MapOp, Placed, Presence, PrimitiveAddress, PrimitiveRecord, Query, Reply, Standing,
 };
 use crate::ids::{MemberId, RequestId, Run, Token};
 use witness::Witness;
@@ -22,6 +22,7 @@ mod elections;
 mod foreign;
 mod groups;
 mod limits;
+mod lock_records;
 mod locks;
 mod maps;
 mod members;

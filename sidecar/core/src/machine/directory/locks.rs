@@ -1,0 +1,51 @@
+//! Which locks the directory records from machine version 2 on. [`crate::machine::lock`] has the partition's side.
+
+use super::{Directory, check_wanted};
+use crate::code::{ErrorCode, Rejection};
+use crate::command::{PrimitiveAddress, Wanted};
+use crate::ids::{Primitive, PrimitiveKind};
+use crate::machine::version;
+use crate::routing;
+
+impl Directory {
+    /// Drops the records of locks that say nothing but the name. These locks stay in their partitions.
+    pub(in crate::machine) fn drop_default_lock_records(&mut self) {
+        self.primitives.retain(|address, record| !is_lock(address) || record.wanted != Wanted::default());
+    }
+
+    /// Refuses a new lock record from a sidecar that has not seen version 2 yet, and so has reserved nothing.
+    pub(super) fn check_first_use(&self, address: &PrimitiveAddress, version: u32) -> Result<(), Rejection> {
+        if version >= version::SECOND && is_lock(address) && !self.primitives.contains_key(address) {
+            return Err(outdated(address));
+        }
+        Ok(())
+    }
+
+    /// Lets a lock leave its default partition only if the current generation of that partition has reserved the name.
+    pub(super) fn check_reservation(
+        &self,
+        address: &PrimitiveAddress,
+        wanted: Wanted,
+        reserved_in: Option<u64>,
+    ) -> Result<(), Rejection> {
+        let Some(group) = self.partition_groups.get(&address.partition_group) else { return Ok(()) };
+        let Some(default_set) = group.default_lock_set() else { return Ok(()) };
+        let stays = group.set_of(check_wanted(address, group, wanted)?) == Some(default_set);
+        if stays || self.primitives.contains_key(address) {
+            return Ok(());
+        }
+        let lock = Primitive { kind: PrimitiveKind::Lock, name: address.name.as_str().into() };
+        let partition = group.partition(routing::index_of(group, default_set, &lock));
+        let generation = partition.map(|partition| group.generation_of(partition));
+        if generation == reserved_in { Ok(()) } else { Err(outdated(address)) }
+    }
+}
+
+fn is_lock(address: &PrimitiveAddress) -> bool {
+    address.kind == PrimitiveKind::Lock.label()
+}
+
+fn outdated(address: &PrimitiveAddress) -> Rejection {
+    let message = format!("the cluster changed while lock `{}` was being recorded; ask again", address.name);
+    Rejection::new(ErrorCode::Overloaded, message)
+}

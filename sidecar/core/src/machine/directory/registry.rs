@@ -1,0 +1,113 @@
+//! The records of primitives, indexed so that neither a refusal nor a status scans them.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+
+use serde::{Deserialize, Serialize};
+
+use crate::chunks::Chunks;
+use crate::code::{ErrorCode, Rejection};
+use crate::command::{PrimitiveAddress, PrimitiveRecord};
+use crate::ids::PartitionGroupName;
+use crate::limits::PRIMITIVES_MAX;
+
+type Records = Chunks<PrimitiveAddress, PrimitiveRecord>;
+
+/// The records of primitives by address. Only the records are encoded; the indexes follow from them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Records", into = "Records")]
+pub struct PrimitiveRegistry {
+    records: Records,
+    /// The records of deleted primitives.
+    tombstones: Chunks<PrimitiveAddress, ()>,
+    /// How many other records each partition group has; never 0.
+    live: BTreeMap<PartitionGroupName, usize>,
+}
+
+impl PrimitiveRegistry {
+    /// Checks that one more primitive fits.
+    ///
+    /// # Errors
+    /// `limit_reached`.
+    pub fn check_room(&self) -> Result<(), Rejection> {
+        if self.records.len() - self.tombstones.len() < PRIMITIVES_MAX {
+            return Ok(());
+        }
+        Err(Rejection::new(
+            ErrorCode::LimitReached,
+            format!("the cluster has {PRIMITIVES_MAX} primitives, which is the limit; delete one that is not used"),
+        ))
+    }
+
+    /// Drops the tombstones of a full registry, and checks that one more primitive fits.
+    pub(super) fn make_room(&mut self) -> Result<(), Rejection> {
+        if self.records.len() >= PRIMITIVES_MAX {
+            for address in std::mem::take(&mut self.tombstones).keys() {
+                self.records.remove(address);
+            }
+        }
+        self.check_room()
+    }
+
+    pub(super) fn live_in(&self, group: &PartitionGroupName) -> usize {
+        self.live.get(group).copied().unwrap_or_default()
+    }
+
+    /// Adds the next record of a snapshot. False if it is out of order.
+    pub(in crate::machine) fn push(&mut self, address: PrimitiveAddress, record: PrimitiveRecord) -> bool {
+        self.index(&address, record);
+        self.records.push(address, record)
+    }
+
+    pub(super) fn insert(&mut self, address: PrimitiveAddress, record: PrimitiveRecord) {
+        self.remove(&address);
+        self.index(&address, record);
+        self.records.insert(address, record);
+    }
+
+    pub(super) fn remove(&mut self, address: &PrimitiveAddress) {
+        let Some(record) = self.records.remove(address) else { return };
+        if record.is_gone {
+            self.tombstones.remove(address);
+        } else if let Some(count @ 2..) = self.live.get_mut(&address.partition_group) {
+            *count -= 1;
+        } else {
+            self.live.remove(&address.partition_group);
+        }
+    }
+
+    pub(super) fn retain(&mut self, keep: impl Fn(&PrimitiveAddress, &PrimitiveRecord) -> bool) {
+        self.records.retain(keep);
+        *self = std::mem::take(&mut self.records).into();
+    }
+
+    fn index(&mut self, address: &PrimitiveAddress, record: PrimitiveRecord) {
+        if record.is_gone {
+            self.tombstones.insert(address.clone(), ());
+        } else {
+            *self.live.entry(address.partition_group.clone()).or_default() += 1;
+        }
+    }
+}
+
+impl Deref for PrimitiveRegistry {
+    type Target = Records;
+
+    fn deref(&self) -> &Records {
+        &self.records
+    }
+}
+
+impl From<Records> for PrimitiveRegistry {
+    fn from(records: Records) -> Self {
+        let mut registry = Self::default();
+        records.iter().for_each(|(address, record)| registry.index(address, *record));
+        Self { records, ..registry }
+    }
+}
+
+impl From<PrimitiveRegistry> for Records {
+    fn from(registry: PrimitiveRegistry) -> Self {
+        registry.records
+    }
+}

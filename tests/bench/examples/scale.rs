@@ -1,0 +1,162 @@
+//! What a join costs as its group grows, and what a lock costs as names accumulate: `make bench-scale`.
+//!
+//! Prints one row per step. CPU time and memory are those of all sidecars together. Beside the load, one writer puts a key in a
+//! loop, which shows whether other requests are stalled.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail};
+use clap::{Parser, ValueEnum};
+use coterie_bench::machine;
+use coterie_cli::local::{Home, LocalCluster, PATIENCE, Plan};
+use coterie_proto::v1;
+use coterie_proto::v1::groups_client::GroupsClient;
+use coterie_proto::v1::maps_client::MapsClient;
+use coterie_proto::v1::operation::Request;
+use coterie_proto::v1::operations_client::OperationsClient;
+use coterie_proto::v1::result::Response;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::transport::Channel;
+
+const JOINS_IN_FLIGHT: usize = 8;
+const LOCKS_IN_FLIGHT: usize = 256;
+const WRITER_INTERVAL: Duration = Duration::from_millis(50);
+/// Long enough that a stall is measured instead of refused.
+const TIMEOUT_MS: u64 = 60_000;
+
+#[derive(Parser)]
+struct Options {
+    load: Load,
+    /// Joins or lock names in all.
+    #[arg(long, default_value_t = 10_000)]
+    count: usize,
+    /// Rows of the table.
+    #[arg(long, default_value_t = 5)]
+    steps: usize,
+    /// Members of the cluster. The load goes through the first.
+    #[arg(long, default_value_t = 3)]
+    sidecars: usize,
+    /// The sidecar program to measure.
+    #[arg(long, default_value = "target/release/coterie-sidecar")]
+    program: PathBuf,
+    /// Keeps the cluster's data here, so that another program can continue with it.
+    #[arg(long)]
+    home: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Load {
+    /// Brief stream joins of one group, as the SDKs send them.
+    Joins,
+    /// Stream joins that each receive the member list and every later event.
+    FullJoins,
+    /// Acquires and releases locks, each under a new name.
+    Locks,
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let Options { load, count, steps, sidecars, program, home } = Options::parse();
+    let home = home.map_or(Home::Temporary, Home::At);
+    let cluster = LocalCluster::prepare(&Plan { home, sidecar: Some(program), ..Plan::new(sidecars) })?;
+    (0..sidecars).try_for_each(|place| cluster.spawn(place))?;
+    cluster.wait_ready(PATIENCE).await?;
+    let pids: Vec<u32> =
+        cluster.seats().iter().map(|seat| machine::process_with(&seat.config_file())).collect::<Result<_>>()?;
+    let cpu = || pids.iter().map(|pid| machine::cpu(*pid)).sum::<Result<Duration>>();
+    let memory_mib = || pids.iter().map(|pid| machine::rss_mib(*pid)).sum::<Result<f64>>();
+    let endpoint = Channel::from_shared(cluster.endpoint(0))?;
+    let mut writer = MapsClient::new(endpoint.connect().await?);
+    put(&mut writer).await?;
+    println!("{}; {:.0} MiB at the start\n", machine::describe(), memory_mib()?);
+    println!("| up to | refused | seconds | CPU ms each | MiB | slowest put, ms |\n|---|---|---|---|---|---|");
+    for step in 0..steps {
+        let numbers = count * step / steps..count * (step + 1) / steps;
+        let channel = endpoint.connect().await?;
+        let (started, cpu_before) = (Instant::now(), cpu()?);
+        let running = match load {
+            Load::Joins => tokio::spawn(join(channel, numbers.clone(), true)),
+            Load::FullJoins => tokio::spawn(join(channel, numbers.clone(), false)),
+            Load::Locks => tokio::spawn(cycle_locks(channel, numbers.clone())),
+        };
+        let mut slowest = Duration::ZERO;
+        while !running.is_finished() {
+            slowest = slowest.max(put(&mut writer).await?);
+            // plays the pace of another application
+            tokio::time::sleep(WRITER_INTERVAL).await;
+        }
+        let (refused, seconds) = (running.await??, started.elapsed().as_secs_f64());
+        let cpu_ms = (cpu()? - cpu_before).as_secs_f64() * 1e3 / numbers.len() as f64;
+        let (done, mib, slowest_ms) = (numbers.end, memory_mib()?, slowest.as_millis());
+        println!("| {done} | {refused} | {seconds:.1} | {cpu_ms:.2} | {mib:.0} | {slowest_ms} |");
+    }
+    Ok(())
+}
+
+fn with_timeout<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert("coterie-timeout-ms", TIMEOUT_MS.into());
+    request
+}
+
+async fn put(maps: &mut MapsClient<Channel>) -> Result<Duration> {
+    let started = Instant::now();
+    let request = v1::PutRequest { map: "other".into(), key: "key".into(), ..Default::default() };
+    maps.put(with_timeout(request)).await.context("put beside the load")?;
+    Ok(started.elapsed())
+}
+
+/// Gives the number of refusals. The members stay, and read their streams, until the program ends.
+async fn join(channel: Channel, mut numbers: Range<usize>, brief: bool) -> Result<usize> {
+    let (mut joins, mut refused) = (JoinSet::new(), 0);
+    loop {
+        for _ in numbers.by_ref().take(JOINS_IN_FLIGHT - joins.len()) {
+            let mut groups = GroupsClient::new(channel.clone());
+            joins.spawn(async move {
+                let request = v1::JoinRequest { group: "workers".into(), brief, ..Default::default() };
+                let mut stream = groups.join_stream(with_timeout(request)).await?.into_inner();
+                stream.message().await?;
+                tokio::spawn(async move { while let Ok(Some(_)) = stream.message().await {} });
+                anyhow::Ok(())
+            });
+        }
+        let Some(joined) = joins.join_next().await else { return Ok(refused) };
+        refused += usize::from(joined?.is_err());
+    }
+}
+
+/// Gives the number of refusals.
+async fn cycle_locks(channel: Channel, mut numbers: Range<usize>) -> Result<usize> {
+    let name = |id: u64| format!("order-{}-{id:09}", std::process::id());
+    let operation =
+        |id, request| v1::Operation { id, request: Some(request), timeout_ms: TIMEOUT_MS, ..Default::default() };
+    let (batches, outgoing) = mpsc::unbounded_channel();
+    let mut results = OperationsClient::new(channel).stream(UnboundedReceiverStream::new(outgoing)).await?.into_inner();
+    let (mut operations, mut in_flight, mut refused) = (Vec::new(), 0, 0);
+    while in_flight > 0 || !numbers.is_empty() {
+        for id in numbers.by_ref().take(LOCKS_IN_FLIGHT - in_flight).map(|number| number as u64 + 1) {
+            operations.push(operation(
+                id,
+                Request::Acquire(v1::AcquireRequest { lock: name(id), ttl_ms: TIMEOUT_MS, ..Default::default() }),
+            ));
+            in_flight += 1;
+        }
+        batches.send(v1::OperationBatch { operations: std::mem::take(&mut operations) })?;
+        for v1::Result { id, response } in results.message().await?.context("the stream ended")?.results {
+            match response {
+                Some(Response::Acquire(v1::AcquireResponse { token, .. })) => {
+                    let release = v1::ReleaseLockRequest { lock: name(id), token, ..Default::default() };
+                    operations.push(operation(id, Request::ReleaseLock(release)));
+                }
+                Some(Response::ReleaseLock(_)) => in_flight -= 1,
+                Some(Response::Failure(_)) => (in_flight, refused) = (in_flight - 1, refused + 1),
+                other => bail!("unexpected answer {other:?}"),
+            }
+        }
+    }
+    Ok(refused)
+}
