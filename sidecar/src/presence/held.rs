@@ -242,11 +242,13 @@ impl Held {
         let mut folded = self.mirror.folded();
         let mut session = self.session.status();
         let mut ended = self.ended();
+        let mut disruptions = self.session.disruptions();
         let departure = self.mirror.departure(self.id);
         let mut expired = Some(expired);
         loop {
             folded.mark_unchanged();
             session.mark_unchanged();
+            disruptions.mark_unchanged();
             let wake_ms = match self.step() {
                 Step::Ended(end) => return end,
                 Step::Expired => {
@@ -258,6 +260,9 @@ impl Held {
                 }
                 Step::Wait(wake_ms) => wake_ms,
             };
+            // An extension of a live session changes nothing for a member that is not elected.
+            let is_idle = !self.elected().0 && self.state.borrow().session == SessionState::Live;
+            let session = if is_idle { &mut disruptions } else { &mut session };
             tokio::select! {
                 _ = folded.changed() => {}
                 changed = session.changed() => if changed.is_err() { self.end(End::Stopped) },

@@ -61,6 +61,7 @@ pub struct Session {
     partition: PartitionId,
     id: SessionId,
     status: watch::Receiver<SessionStatus>,
+    disruptions: watch::Receiver<SessionStatus>,
     releases: Arc<Releases>,
     opened: mpsc::UnboundedSender<Opened>,
 }
@@ -76,9 +77,14 @@ impl Session {
         self.status.clone()
     }
 
+    /// Like [`Session::status`], without the keep-alives that only extend a live session: thousands may wait on one session.
+    pub fn disruptions(&self) -> watch::Receiver<SessionStatus> {
+        self.disruptions.clone()
+    }
+
     /// Waits until this sidecar knows that it is lost; `false`: the process ends first.
     pub async fn lost(&self) -> bool {
-        self.status().wait_for(|status| status.state == SessionState::Lost).await.is_ok()
+        self.disruptions().wait_for(|status| status.state == SessionState::Lost).await.is_ok()
     }
 
     /// The same where the partition has said so already; whether it was in time.
@@ -130,12 +136,20 @@ struct Table {
 struct Held {
     session: Session,
     status: watch::Sender<SessionStatus>,
+    disruptions: watch::Sender<SessionStatus>,
 }
 
 impl Held {
+    fn publish(&self, status: SessionStatus, now_ms: u64) {
+        let before = self.status.send_replace(status);
+        if before.at(now_ms) != SessionState::Live || status.at(now_ms) != SessionState::Live {
+            self.disruptions.send_replace(status);
+        }
+    }
+
     /// Nothing is vouched for any more.
     fn lose(&self, now_ms: u64) {
-        self.status.send_replace(SessionStatus { state: SessionState::Lost, valid_until_ms: now_ms });
+        self.publish(SessionStatus { state: SessionState::Lost, valid_until_ms: now_ms }, now_ms);
     }
 }
 
@@ -225,14 +239,17 @@ impl Sessions {
         let vouched = self.vouched(sent_ms);
         let unproven = SessionStatus { valid_until_ms: sent_ms, ..vouched };
         let (sender, status) = watch::channel(if is_new { vouched } else { unproven });
+        let (disrupted, disruptions) = watch::channel(*status.borrow());
         let (partition_of, opened) = (partition.clone(), inner.opened.clone());
-        let session = Session { partition: partition_of, id, status, releases: Arc::default(), opened };
+        let session = Session { partition: partition_of, id, status, disruptions, releases: Arc::default(), opened };
         let mut table = self.lock();
         if table.closed {
             // It expires.
             return Err(shutting_down());
         }
-        table.sessions.insert(partition.clone(), Held { session: session.clone(), status: sender });
+        table
+            .sessions
+            .insert(partition.clone(), Held { session: session.clone(), status: sender, disruptions: disrupted });
         drop(table);
         // An error: the process stops.
         let _ = inner.opened.send(Opened { partition: partition.clone(), id, is_new });

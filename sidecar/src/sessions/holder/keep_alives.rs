@@ -139,7 +139,7 @@ impl Sessions {
         let Some(held) = table.sessions.get(partition).filter(|held| held.session.id == id) else { return };
         match touched {
             Touched::Alive(releases) => {
-                held.status.send_replace(self.vouched(sent_ms));
+                held.publish(self.vouched(sent_ms), now_ms);
                 if held.session.releases.pending(releases, sent_ms, now_ms) {
                     held.session.hurry();
                 }
@@ -150,15 +150,13 @@ impl Sessions {
                 table.sessions.remove(partition);
             }
             Touched::Elsewhere(_) => {
-                held.status.send_if_modified(|status| {
-                    // A second keep-alive in a row is overdue: two thirds of the time-out are gone.
-                    let overdue = now_ms + self.0.ttl_ms / 3 >= status.valid_until_ms;
-                    let changed = overdue && status.state == SessionState::Live;
-                    if changed {
-                        status.state = SessionState::Suspended;
-                    }
-                    changed
-                });
+                let mut status = *held.status.borrow();
+                // A second keep-alive in a row is overdue: two thirds of the time-out are gone.
+                let overdue = now_ms + self.0.ttl_ms / 3 >= status.valid_until_ms;
+                if overdue && status.state == SessionState::Live {
+                    status.state = SessionState::Suspended;
+                    held.publish(status, now_ms);
+                }
             }
         }
     }
