@@ -21,7 +21,7 @@ use crate::machine::recovery::ATTEMPTS_LEAP;
 pub(in crate::machine) struct ConsumerLosses {
     /// Doubtful attempts that have not been counted.
     doubtful: u8,
-    /// Consumers that ended in the middle of this task or of another one that they held.
+    /// Consumers that ended in the middle of this task or of another one that they held. After the first, every end counts.
     crashes: u8,
 }
 
@@ -37,7 +37,8 @@ impl Task {
 
     /// Whether the current delivery should be isolated. Before a last attempt one crash is enough.
     pub(super) fn is_suspect(&self) -> bool {
-        self.losses.crashes >= if self.attempts_left() == 0 { 1 } else { CRASHES_UNTIL_SUSPECT }
+        let is_last = self.attempts_left() <= u32::from(self.losses.doubtful);
+        self.losses.crashes >= if is_last { 1 } else { CRASHES_UNTIL_SUSPECT }
     }
 
     /// The pause after a requeue without a delay: it doubles with each attempt that counted.
@@ -78,7 +79,9 @@ impl Queue {
                 task.refund_attempt();
                 continue;
             }
-            task.losses.crashes = task.losses.crashes.saturating_add(is_crash.into());
+            if is_crash || task.losses.crashes > 0 {
+                task.losses.crashes = task.losses.crashes.saturating_add(1);
+            }
             let is_unconfirmed = received.is_none() && open.progress == Progress::Begun;
             task.count_loss(if is_unconfirmed { Progress::Presumed } else { open.progress });
         }
