@@ -15,6 +15,8 @@ impl Overhead {
     pub(super) const ENTRY: Self = Self { memory_bytes: 200, snapshot_bytes: 16 };
     /// A task, a result, a session, a fence, or a holder or waiter of a lock.
     pub(super) const RECORD: Self = Self { memory_bytes: 400, snapshot_bytes: 64 };
+    /// The kept outcome of a request. Only later writes remove it, so its memory must not be a reason to refuse them.
+    const REQUEST: Self = Self { memory_bytes: 0, snapshot_bytes: 64 };
     /// A record with collections of its own: a map, a queue, a group or a member.
     pub(super) const COLLECTION: Self = Self { memory_bytes: 1_000, snapshot_bytes: 128 };
 }
@@ -57,7 +59,7 @@ impl Machine {
             total.add(Overhead::RECORD, 1 + lock.queue.len(), name.as_str().len());
         }
         for client in self.dedup.clients().values() {
-            total.add(Overhead::RECORD, 1 + client.results().len(), 0);
+            total.add(Overhead::REQUEST, 1 + client.results().len(), 0);
         }
         for address in self.directory.primitives.keys() {
             total.add(Overhead::ENTRY, 2, address.partition_group.as_str().len() + address.name.len());

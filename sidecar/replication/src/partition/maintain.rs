@@ -109,9 +109,11 @@ pub(super) fn spawn(
 fn frees_space(replica: &Replica, file: &SnapshotFile, sealed: Option<u64>) -> bool {
     let covered = file.current().and_then(|(meta, _)| meta.last_log_id).map(|id| id.index);
     let applied = replica.state().last.map(|id| id.index);
-    let freed_bytes = file.bytes().saturating_sub(replica.footprint().snapshot_bytes);
-    let has_shrunk = freed_bytes >= FREED_BYTES_MIN.max(file.bytes() / 16);
-    covered < applied && (has_shrunk || covered < sealed && sealed <= applied)
+    covered < applied && (has_shrunk(replica, file) || covered < sealed && sealed <= applied)
+}
+
+fn has_shrunk(replica: &Replica, file: &SnapshotFile) -> bool {
+    file.bytes().saturating_sub(replica.footprint().snapshot_bytes) >= FREED_BYTES_MIN.max(file.bytes() / 16)
 }
 
 enum Made {
@@ -120,13 +122,15 @@ enum Made {
 }
 
 async fn make(replica: &Replica, file: &SnapshotFile) -> Made {
-    if file.is_sending() && !replica.is_snapshot_overdue() || file.is_former_held().await {
+    let capacity = &replica.meter.capacity;
+    // Writes may be waiting for the space of deleted data.
+    let is_urgent = replica.is_snapshot_overdue() || capacity.needs_compaction() && has_shrunk(replica, file);
+    if file.is_sending() && !is_urgent || file.is_former_held().await {
         return Made::Later(SNAPSHOT_PAUSE);
     }
     if rarely(Point::SnapshotLater) {
         return Made::Later(SNAPSHOT_PAUSE);
     }
-    let capacity = &replica.meter.capacity;
     let bytes = replica.footprint().snapshot_bytes;
     // The log goes on while a large snapshot is written. A small one must fit where little else does.
     let log_bytes = capacity.volume().map_or(0, |volume| volume.segment_bytes.min(bytes));
