@@ -124,8 +124,7 @@ pub(crate) async fn open(
     let options = log::Options { segment_bytes: sizes.segment_bytes, ..Default::default() };
     let refuse =
         |error: log::Error| Ok((None, Some(Rejection::new(ErrorCode::DirectoryRolledBack, error.to_string()))));
-    let identity = directory.identity();
-    let log = match Log::open_in(env, &directory, options, &|found| complete::check_partitions(&identity, found)) {
+    let log = match Log::open_in(env, &directory, options, complete::check_partitions) {
         Err(error @ log::Error::Incomplete { .. }) => return refuse(error),
         opened => opened.map_err(Error::OpenLog)?,
     };

@@ -2,14 +2,13 @@
 
 use std::io;
 
-use coterie_core::PartitionId;
-use coterie_replication::storage_key;
-use coterie_store::directory::Identity;
 use coterie_store::log::Inspected;
 use coterie_store::{Log, Snapshots};
 
 /// Checks that no partition lacks the beginning of its log. A Raft log begins at index 0, or right after what was purged.
-pub(super) fn check_partitions(identity: &Identity, partitions: &[Inspected]) -> Result<(), String> {
+///
+/// An absent partition proves nothing: a member records its seat before the first entry arrives.
+pub(super) fn check_partitions(partitions: &[Inspected]) -> Result<(), String> {
     for Inspected { partition, state } in partitions {
         let expected = state.purged.as_ref().map_or(0, |(index, _)| index.saturating_add(1));
         if let Some(first) = state.first.filter(|first| *first > expected) {
@@ -18,11 +17,6 @@ pub(super) fn check_partitions(identity: &Identity, partitions: &[Inspected]) ->
         if state.committed.is_some() && state.vote.is_none() {
             return Err(format!("partition {partition} lacks its vote"));
         }
-    }
-    // A member that the management group has left keeps its vote.
-    let system = storage_key(&PartitionId::system(), 0);
-    if identity.formed && !partitions.iter().any(|found| found.partition == system) {
-        return Err("the log of the management group is gone".to_owned());
     }
     Ok(())
 }

@@ -179,7 +179,7 @@ impl Log {
         env: &Env,
         directory: &Arc<Directory>,
         options: Options,
-        check: CheckPartitions<'_>,
+        check: CheckPartitions,
     ) -> Result<Log, Error> {
         let recovered = recover::scan(env.disk.as_ref(), &directory.path().join("wal"))?;
         extent::check(directory, &recovered, check)?;

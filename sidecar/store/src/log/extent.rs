@@ -14,10 +14,10 @@ use super::{Error, Inspected, segment};
 use crate::directory::{Directory, Extent};
 
 /// Judges the partitions of a log whose first segments are gone; an error says what they lack.
-pub type CheckPartitions<'a> = &'a dyn Fn(&[Inspected]) -> Result<(), String>;
+pub type CheckPartitions = fn(&[Inspected]) -> Result<(), String>;
 
 /// Refuses a log that lacks segments.
-pub(super) fn check(directory: &Directory, log: &Recovered, partitions: CheckPartitions<'_>) -> Result<(), Error> {
+pub(super) fn check(directory: &Directory, log: &Recovered, partitions: CheckPartitions) -> Result<(), Error> {
     let gone = |seq| format!("the segment {} is missing", segment::path_of(Path::new("wal"), seq).display());
     let checked = match (directory.extent(), log.extent()) {
         (None, None) if !directory.has_met_cluster() => Ok(()),

@@ -59,7 +59,7 @@ pub fn open(disk: &MemDisk) -> Result<Log, Error> {
 pub fn open_as_member(disk: &MemDisk) -> Result<Log, Box<dyn std::error::Error>> {
     let env = env(disk, 1);
     let directory = Arc::new(Directory::open(&env, Path::new(DIR), "default", "member-1")?);
-    Ok(Log::open_in(&env, &directory, small(), &|_| Ok(()))?)
+    Ok(Log::open_in(&env, &directory, small(), |_| Ok(()))?)
 }
 
 pub fn bytes(content: impl AsRef<[u8]>) -> Bytes {
