@@ -86,6 +86,8 @@ async def test_a_consumer_has_at_most_its_credit_at_once(queues: list[Queue]) ->
 
 async def test_waiting_for_a_task_may_be_cancelled_and_loses_none(queues: list[Queue]) -> None:
     async with queues[1].consume() as tasks:
+        await queues[0].submit(b"opens the stream")
+        await (await anext(tasks)).ack()
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.2):
                 await anext(tasks)
