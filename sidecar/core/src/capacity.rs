@@ -47,6 +47,9 @@ impl WriteClass {
                 QueueOp::Consume { .. }
                 | QueueOp::Credit { .. }
                 | QueueOp::Leave(_)
+                | QueueOp::Disconnect(_)
+                | QueueOp::Cancel(_)
+                | QueueOp::MarkRead(_)
                 | QueueOp::Settle { .. }
                 | QueueOp::Redrive(_)
                 | QueueOp::Purge(_)

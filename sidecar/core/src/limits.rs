@@ -72,9 +72,10 @@ pub const CRASHES_UNTIL_SUSPECT: u8 = 2;
 /// How long it stays alone. Short, because consumers that collect batches or run long tasks in parallel wait meanwhile.
 pub const ISOLATION_MS: u64 = 1_500;
 /// Bytes of a reply that counts as small: a status or an id, which many producers never read.
-pub const SMALL_REPLY_BYTES_MAX: usize = 1024;
-/// Memory of the unread small results of one partition: 524,288 results without a reply.
-pub const UNREAD_SMALL_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const SMALL_REPLY_BYTES_MAX: usize = 256;
+/// Memory of the unread small results of one partition: 131,072 results without a reply. Producers that never read keep this
+/// full, so three partitions of it must leave room in the default memory budget.
+pub const UNREAD_SMALL_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Memory of the unread large results of one partition above which submissions are refused.
 pub const UNREAD_LARGE_SUBMIT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The same above which large replies are refused. The difference is room for tasks that are already accepted.

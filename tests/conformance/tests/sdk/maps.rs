@@ -82,7 +82,7 @@ fn what_was_put_is_read_through_every_member_and_conditions_say_whether_they_wer
         assert_eq!(second.previous, Some(first.revision));
         assert_eq!(map.put_if("k", "x", first.revision).await.expect("an answer"), None, "it has changed");
         assert_eq!(map.delete_if("k", first.revision).await.expect("an answer"), None);
-        let absent = coterie_client::Revision(0);
+        let absent = Revision(0);
         assert_eq!(map.put_if("k", "x", absent).await.expect("an answer"), None);
         assert_eq!(map.delete_if("k", absent).await.expect("an answer"), None);
         assert!(map.delete_if("other", absent).await.expect("an answer").is_some());

@@ -88,7 +88,7 @@ impl Queues {
         total.add(Overhead::RECORD, tasks, bytes + key_bytes + result_sizes.iter().sum::<usize>());
         total.add(Overhead::COLLECTION, self.by_id.len(), 0);
         for queue in self.by_id.values() {
-            total.add(Overhead::RECORD, queue.results.len() + queue.consumers.len(), 0);
+            total.add(Overhead::RECORD, queue.consumers.len(), 0);
         }
     }
 

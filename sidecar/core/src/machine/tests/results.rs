@@ -79,7 +79,7 @@ fn small_results_that_nobody_reads_stop_no_producer_and_drop_no_large_result() {
     let large = complete(&mut partition, 1, SMALL_REPLY_BYTES_MAX + 1);
     let small = complete(&mut partition, UNREAD_SMALL_BYTES_MAX / SMALL_REPLY_BYTES_MAX, SMALL_REPLY_BYTES_MAX);
     complete(&mut partition, 1, 0);
-    assert!((58_000..small.len()).contains(&kept(&partition, &small)));
+    assert!((43_000..small.len()).contains(&kept(&partition, &small)));
     partition.ok(queue(QueueOp::MarkRead(small.iter().copied().collect())));
     assert_eq!((kept(&partition, &small), kept(&partition, &large)), (SETTLED_KEPT, 1));
 }
