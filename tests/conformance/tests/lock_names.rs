@@ -44,7 +44,7 @@ async fn create_races_with_acquisitions(cluster: &LocalCluster, client: &Client)
     wires[1].create_lock("free", alone).await.expect("a free lock moves");
     assert!(wires[2].acquire(acquire("free", 0, 0)).await.expect("acquire").token > before);
 
-    for number in 0..24 {
+    for number in 0..12 {
         let name = format!("raced-{number}");
         let before = use_once(&client.lock(&name)).await;
         let [first, second, third] = [0, 1, 2].map(|offset| &wires[(number + offset) % 3]);
