@@ -365,7 +365,7 @@ type Group struct {
 	Revision       uint64                 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`                                    // of the partition when this was read
 	Releasing      bool                   `protobuf:"varint,9,opt,name=releasing,proto3" json:"releasing,omitempty"`                                  // the leader was asked to release
 	Consistency    Consistency            `protobuf:"varint,10,opt,name=consistency,proto3,enum=coterie.v1.Consistency" json:"consistency,omitempty"` // what this answer is: linearizable or stale
-	StaleMs        uint64                 `protobuf:"varint,11,opt,name=stale_ms,json=staleMs,proto3" json:"stale_ms,omitempty"`                      // for stale answers: how long ago the replica last heard from its leader
+	StaleMs        uint64                 `protobuf:"varint,11,opt,name=stale_ms,json=staleMs,proto3" json:"stale_ms,omitempty"`                      // for stale answers: how long ago the replica was last known to be current
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1035,8 +1035,10 @@ type JoinRequest struct {
 	Zone           string                 `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`                  // default: the sidecar's
 	TtlMs          uint64                 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`  // presence `lease`: time to live, 1,000 to 3,600,000, default 5,000
 	Candidate      *bool                  `protobuf:"varint,6,opt,name=candidate,proto3,oneof" json:"candidate,omitempty"` // whether it may be elected; default true
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The answer lists only the new member, and a stream carries no `event`: the cost does not grow with the group.
+	Brief         bool `protobuf:"varint,7,opt,name=brief,proto3" json:"brief,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinRequest) Reset() {
@@ -1107,6 +1109,13 @@ func (x *JoinRequest) GetTtlMs() uint64 {
 func (x *JoinRequest) GetCandidate() bool {
 	if x != nil && x.Candidate != nil {
 		return *x.Candidate
+	}
+	return false
+}
+
+func (x *JoinRequest) GetBrief() bool {
+	if x != nil {
+		return x.Brief
 	}
 	return false
 }
@@ -2666,6 +2675,7 @@ type SelfRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Member         uint64                 `protobuf:"varint,3,opt,name=member,proto3" json:"member,omitempty"` // only this membership; 0: all that the sidecar holds in the group
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2712,6 +2722,13 @@ func (x *SelfRequest) GetPartitionGroup() string {
 		return x.PartitionGroup
 	}
 	return ""
+}
+
+func (x *SelfRequest) GetMember() uint64 {
+	if x != nil {
+		return x.Member
+	}
+	return 0
 }
 
 type SelfResponse struct {
@@ -3885,8 +3902,9 @@ type DeleteEntryRequest struct {
 	Map            string                 `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`
 	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
 	Key            string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	IfRevision     uint64                 `protobuf:"varint,4,opt,name=if_revision,json=ifRevision,proto3" json:"if_revision,omitempty"`
+	IfRevision     uint64                 `protobuf:"varint,4,opt,name=if_revision,json=ifRevision,proto3" json:"if_revision,omitempty"` // 0: any
 	Fence          *Fence                 `protobuf:"bytes,5,opt,name=fence,proto3" json:"fence,omitempty"`
+	IfAbsent       bool                   `protobuf:"varint,6,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"` // deletes nothing: `revision_mismatch` if the entry exists. Excludes `if_revision`.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3954,6 +3972,13 @@ func (x *DeleteEntryRequest) GetFence() *Fence {
 		return x.Fence
 	}
 	return nil
+}
+
+func (x *DeleteEntryRequest) GetIfAbsent() bool {
+	if x != nil {
+		return x.IfAbsent
+	}
+	return false
 }
 
 type DeleteEntryResponse struct {
@@ -9375,14 +9400,15 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\"1\n" +
 	"\x13DeleteGroupResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\xa8\x02\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"\xbe\x02\n" +
 	"\vJoinRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12A\n" +
 	"\bmetadata\x18\x03 \x03(\v2%.coterie.v1.JoinRequest.MetadataEntryR\bmetadata\x12\x12\n" +
 	"\x04zone\x18\x04 \x01(\tR\x04zone\x12\x15\n" +
 	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12!\n" +
-	"\tcandidate\x18\x06 \x01(\bH\x00R\tcandidate\x88\x01\x01\x1a;\n" +
+	"\tcandidate\x18\x06 \x01(\bH\x00R\tcandidate\x88\x01\x01\x12\x14\n" +
+	"\x05brief\x18\a \x01(\bR\x05brief\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\f\n" +
@@ -9495,10 +9521,11 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\aDeleted\"<\n" +
 	"\n" +
 	"Connection\x12.\n" +
-	"\x05state\x18\x01 \x01(\x0e2\x18.coterie.v1.SessionStateR\x05state\"L\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x18.coterie.v1.SessionStateR\x05state\"d\n" +
 	"\vSelfRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
-	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\"i\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x16\n" +
+	"\x06member\x18\x03 \x01(\x04R\x06member\"i\n" +
 	"\fSelfResponse\x12/\n" +
 	"\amembers\x18\x01 \x03(\v2\x15.coterie.v1.SelfStateR\amembers\x12\x14\n" +
 	"\x05leads\x18\x02 \x01(\bR\x05leads\x12\x12\n" +
@@ -9597,14 +9624,15 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x10GetEntryResponse\x12'\n" +
 	"\x05entry\x18\x01 \x01(\v2\x11.coterie.v1.EntryR\x05entry\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
-	"\bstale_ms\x18\x03 \x01(\x04R\astaleMs\"\xab\x01\n" +
+	"\bstale_ms\x18\x03 \x01(\x04R\astaleMs\"\xc8\x01\n" +
 	"\x12DeleteEntryRequest\x12\x10\n" +
 	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x1f\n" +
 	"\vif_revision\x18\x04 \x01(\x04R\n" +
 	"ifRevision\x12'\n" +
-	"\x05fence\x18\x05 \x01(\v2\x11.coterie.v1.FenceR\x05fence\"^\n" +
+	"\x05fence\x18\x05 \x01(\v2\x11.coterie.v1.FenceR\x05fence\x12\x1b\n" +
+	"\tif_absent\x18\x06 \x01(\bR\bifAbsent\"^\n" +
 	"\x13DeleteEntryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
 	"\x11previous_revision\x18\x02 \x01(\x04R\x10previousRevision\"\xce\x01\n" +

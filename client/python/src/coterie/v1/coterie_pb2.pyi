@@ -203,7 +203,7 @@ class DeleteGroupResponse(_message.Message):
     def __init__(self, revision: _Optional[int] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "metadata", "zone", "ttl_ms", "candidate")
+    __slots__ = ("group", "partition_group", "metadata", "zone", "ttl_ms", "candidate", "brief")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -217,13 +217,15 @@ class JoinRequest(_message.Message):
     ZONE_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     CANDIDATE_FIELD_NUMBER: _ClassVar[int]
+    BRIEF_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     metadata: _containers.ScalarMap[str, str]
     zone: str
     ttl_ms: int
     candidate: bool
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., zone: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., candidate: bool = ...) -> None: ...
+    brief: bool
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., zone: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., candidate: bool = ..., brief: bool = ...) -> None: ...
 
 class JoinResponse(_message.Message):
     __slots__ = ("member", "group", "ttl_ms")
@@ -469,12 +471,14 @@ class Connection(_message.Message):
     def __init__(self, state: _Optional[_Union[SessionState, str]] = ...) -> None: ...
 
 class SelfRequest(_message.Message):
-    __slots__ = ("group", "partition_group")
+    __slots__ = ("group", "partition_group", "member")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ...) -> None: ...
+    member: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ...) -> None: ...
 
 class SelfResponse(_message.Message):
     __slots__ = ("members", "leads", "term")
@@ -687,18 +691,20 @@ class GetEntryResponse(_message.Message):
     def __init__(self, entry: _Optional[_Union[Entry, _Mapping]] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ...) -> None: ...
 
 class DeleteEntryRequest(_message.Message):
-    __slots__ = ("map", "partition_group", "key", "if_revision", "fence")
+    __slots__ = ("map", "partition_group", "key", "if_revision", "fence", "if_absent")
     MAP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     IF_REVISION_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
+    IF_ABSENT_FIELD_NUMBER: _ClassVar[int]
     map: str
     partition_group: str
     key: str
     if_revision: int
     fence: Fence
-    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., if_revision: _Optional[int] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ...) -> None: ...
+    if_absent: bool
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., if_revision: _Optional[int] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ..., if_absent: bool = ...) -> None: ...
 
 class DeleteEntryResponse(_message.Message):
     __slots__ = ("revision", "previous_revision")
