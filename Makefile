@@ -13,7 +13,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 # Everywhere the same build: of fewer packages crates have fewer features, and are compiled once more.
-BUILD := $(CARGO) build --workspace --bins
+# With the examples, dependencies have the features that `cargo test` gives them.
+BUILD := $(CARGO) build --workspace --bins --examples
 E2E := target/debug/coterie-e2e
 
 .PHONY: help demo bench bench-scale test test-go test-python sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
