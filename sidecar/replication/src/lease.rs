@@ -15,7 +15,7 @@
 //! start is the longest lease that there is.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_env::Clock;
@@ -36,6 +36,8 @@ const SUSPENDED_MS: u64 = 20;
 pub(crate) struct Lease {
     /// What the lease counts from.
     pub(crate) acks: watch::Sender<Acks>,
+    /// The leader lets the leases of its followers run out; see [`crate::Timing::pauses_heartbeats`].
+    pub(crate) are_heartbeats_paused: AtomicBool,
     length: Duration,
     begun: Instant,
     /// The last term in which the lead was given away, or was to be.
@@ -55,7 +57,14 @@ impl Lease {
     pub(crate) fn new(length: Duration, clock: &dyn Clock) -> Self {
         let begun = Instant::now();
         let awake = Mutex::new(Awake { since: begun, ahead_ms: clock.monotonic_ms() });
-        Self { acks: watch::Sender::default(), length, begun, given_away: AtomicU64::new(0), awake }
+        Self {
+            acks: watch::Sender::default(),
+            are_heartbeats_paused: AtomicBool::new(false),
+            length,
+            begun,
+            given_away: AtomicU64::new(0),
+            awake,
+        }
     }
 
     /// The lead of this term is about to be given away. Terms begin at 1.

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -176,6 +177,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         if self.is_answered_for() {
             self.listener.acked(sent);
             return Ok(AppendEntriesResponse::Success);
+        }
+        if request.entries.is_empty() && self.listener.lease.are_heartbeats_paused.load(Ordering::Relaxed) {
+            return Err(unreachable("heartbeats pause while the leader has no quorum"));
         }
         // A heartbeat that is late is worthless; entries that are being flushed are not.
         let timeout = if request.entries.is_empty() { option.soft_ttl() } else { self.append_timeout };

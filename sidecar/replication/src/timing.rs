@@ -47,6 +47,15 @@ impl Timing {
         Duration::from_millis(self.election_max_ms * 4)
     }
 
+    /// Whether a leader pauses its heartbeats after this long without a quorum. Without pauses, the followers that it still reaches
+    /// would never vote for another. A pause covers their lease, an election time-out and one split vote.
+    ///
+    /// Sending comes first. openraft's `quorum_loss_probe_interval` pauses first, which turns every lapse of the lease on a busy machine
+    /// into an election.
+    pub(crate) fn pauses_heartbeats(&self, without_quorum: Duration) -> bool {
+        without_quorum.as_millis() / u128::from(self.election_max_ms * 3) % 2 == 1
+    }
+
     /// How long entries may be on their way to a follower that says nothing. Not less than a busy disk may take for a
     /// flush: sending them once more would only keep it busier.
     pub(crate) fn append_timeout(&self) -> Duration {
@@ -139,9 +148,6 @@ pub(crate) fn config(name: String, timing: &Timing) -> Result<Config, ConfigErro
         log_stage_capacity: Some(1),
         // Followers flush while the leader flushes.
         broadcast_submitted_on_append: Some(true),
-        // A leader without a quorum pauses its heartbeats, or the followers that it still reaches would never vote for another.
-        // The pause covers their lease, an election time-out and one split vote.
-        quorum_loss_probe_interval: Some(timing.election_max_ms * 3),
         enable_pre_vote: Some(true),
         // A restarted leader might serve a state that is older than what it served before.
         enable_leader_restore: Some(false),

@@ -297,7 +297,11 @@ async fn follow_leader(node: Node, id: PartitionId, partition: Partition) {
     loop {
         let now = leadership.borrow_and_update().clone();
         if let Some(member) = now.leader {
-            node.directory().lead(&id, Leading { member, term: now.term });
+            node.directory().lead(&id, Leading { member: member.clone(), term: now.term });
+            if now.leading && now.has_quorum {
+                // After a recovery, other members may have named a lost leader of a higher term.
+                node.directory().note_leader(&id, &member);
+            }
         }
         if leadership.changed().await.is_err() {
             return;

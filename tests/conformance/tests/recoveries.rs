@@ -27,6 +27,8 @@ async fn go_on(cluster: &LocalCluster, left: &[usize]) -> Result<(), String> {
             held.entry(id).or_default().push((*place, replica));
         }
     }
+    // A restarted member opens the three partitions only once the management group has gone on.
+    let has_seen_all = held.len() == 4;
     let (mut lost, mut chosen) = (BTreeSet::new(), BTreeMap::<usize, Vec<RecoveredPartition>>::new());
     for ((partition_group, partition), replicas) in held {
         let (place, best) =
@@ -48,7 +50,7 @@ async fn go_on(cluster: &LocalCluster, left: &[usize]) -> Result<(), String> {
         let request = RecoverRequest { lost: lost.iter().copied().collect(), partitions };
         admin.recover(request).await.map_err(|status| status.to_string())?;
     }
-    if is_done { Ok(()) } else { Err("some have not gone on".to_owned()) }
+    if is_done && has_seen_all { Ok(()) } else { Err("some have not gone on".to_owned()) }
 }
 
 #[test]

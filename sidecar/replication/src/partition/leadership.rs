@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use coterie_core::{MemberName, NodeId};
 use coterie_env::Env;
@@ -10,10 +11,11 @@ use openraft::ServerState;
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::engine::Durable;
 use super::{Engine, Partition};
-use crate::lease::Restarted;
+use crate::lease::{Lease, Restarted};
 use crate::log_storage::LogStorage;
 use crate::lost::Lost;
 use crate::replica::Replica;
@@ -89,6 +91,7 @@ pub(super) struct Times {
     pub(super) restarted: Restarted,
     pub(super) log: LogStorage,
     pub(super) lost: Lost,
+    pub(super) lease: Arc<Lease>,
 }
 
 /// Keeps what [`Partition::leadership`] shows up to date, and the timers where they are needed.
@@ -100,12 +103,13 @@ pub(super) fn spawn(
     room: HandsOver,
     mut closed: watch::Receiver<bool>,
 ) -> watch::Receiver<Leadership> {
-    let Times { timing, mut ticker, restarted, log, lost } = times;
+    let Times { timing, mut ticker, restarted, log, lost, lease } = times;
     let (sender, receiver) = watch::channel(Leadership::default());
     let task = async move {
         let mut server = raft.server_metrics();
         let mut applied = replica.applied();
         let mut handed_over = None;
+        let mut quorum_lost: Option<Instant> = None;
         loop {
             applied.mark_unchanged();
             lost.vote(server.borrow_watched().membership_config.membership().get_joint_config());
@@ -120,6 +124,9 @@ pub(super) fn spawn(
             }
             let waits_for_barrier = now.raft_leader && !now.leadership.leading;
             let leads = now.raft_leader;
+            quorum_lost = (leads && !now.leadership.has_quorum).then(|| quorum_lost.unwrap_or_else(Instant::now));
+            let pauses = quorum_lost.is_some_and(|since| timing.pauses_heartbeats(since.elapsed()));
+            lease.are_heartbeats_paused.store(pauses, Ordering::Relaxed);
             // A leader that is heard of needs no election, and one that leads none of its own timer: the ticker sends its
             // heartbeats. After two that are missing openraft's timer still comes in time for the lease.
             let silent = now.silent_ms > SILENT_HEARTBEATS * timing.heartbeat_ms && !is_on(Mutant::TrustSilentLeader)

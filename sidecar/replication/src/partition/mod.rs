@@ -250,7 +250,8 @@ impl Partition {
         })?;
 
         let (closing, closed) = watch::channel(false);
-        let times = leadership::Times { timing, ticker, restarted, log: log.clone(), lost: lost.clone() };
+        let times =
+            leadership::Times { lease: lease.clone(), timing, ticker, restarted, log: log.clone(), lost: lost.clone() };
         let leadership = leadership::spawn(&env, raft.clone(), replica.clone(), times, hands_over, closed.clone());
         maintain::follow_capacity(replica.clone(), closed.clone());
         maintain::spawn(&env, raft.clone(), replica.clone(), file.clone(), log.clone(), closed);
