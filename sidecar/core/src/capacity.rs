@@ -10,7 +10,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Command, MapOp, QueueOp};
+use crate::command::{Command, MapOp, QueueOp, Settlement};
 use crate::machine::Machine;
 
 const MIB: u64 = 1 << 20;
@@ -44,6 +44,8 @@ impl WriteClass {
             },
             Command::Queue { id: _, op } => match op {
                 QueueOp::Submit(_) => Self::Data,
+                // The reply takes more room than its task gives back.
+                QueueOp::Settle { how: Settlement::Done(Some(_)), .. } => Self::Coordination,
                 QueueOp::Consume { .. }
                 | QueueOp::Credit { .. }
                 | QueueOp::Leave(_)

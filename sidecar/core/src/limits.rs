@@ -71,6 +71,12 @@ pub const DOUBTFUL_ATTEMPTS_MAX: u8 = 2;
 pub const CRASHES_UNTIL_SUSPECT: u8 = 2;
 /// How long it stays alone. Short, because consumers that collect batches or run long tasks in parallel wait meanwhile.
 pub const ISOLATION_MS: u64 = 1_500;
+/// The same on its last attempt, when a crash that another task causes would make it a dead letter.
+pub const ISOLATION_LAST_MS: u64 = 30_000;
+/// Hold times that a task waits behind an overdue one before it moves to a responsive consumer. Its own may just be slow.
+pub const STRANDED_HOLDS_UNTIL_MOVED: u8 = 3;
+/// The same before a stalled consumer gets it again, which may have dropped it.
+pub const STRANDED_HOLDS_UNTIL_REPEATED: u8 = 6;
 /// Bytes of a reply that counts as small: a status or an id, which many producers never read.
 pub const SMALL_REPLY_BYTES_MAX: usize = 256;
 /// Memory of the unread small results of one partition: 131,072 results without a reply. Producers that never read keep this
@@ -82,13 +88,15 @@ pub const UNREAD_LARGE_SUBMIT_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const UNREAD_LARGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The age at which an unread large result may make room, so that a producer that is gone does not block its queue for ever.
 pub const UNREAD_KEPT_MS: u64 = 3_600_000;
+/// The age at which it is dropped in any case, so that it does not fill the memory budget for ever.
+pub const UNREAD_EXPIRES_MS: u64 = 24 * 3_600_000;
 /// Results that a queue keeps after they were read, for producers that ask again.
 pub const SETTLED_KEPT: usize = 10_000;
-/// Bytes of them.
+/// Bytes of them in one partition. Nobody can delete them, so they must leave room in the default memory budget.
 pub const READ_RESULTS_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The same at machine version 1; the last one is kept whatever it has.
+/// Bytes of them in one queue at machine version 1; the last one is kept whatever it has.
 pub const SETTLED_BYTES_MAX: usize = 1024 * 1024;
-/// Bytes of those of all queues of one partition.
+/// Bytes of those of all queues of one partition at machine version 1.
 pub const SETTLED_OF_PARTITION_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Keys of tasks that a queue remembers.
 pub const KEYS_KEPT: usize = 10_000;

@@ -40,6 +40,8 @@ impl Room {
     pub(crate) fn for_version(self, machine_version: u32) -> Self {
         match self {
             Self::Limited { memory, volume } if machine_version < version::SECOND => {
+                // The first form refuses joins and locks too.
+                let memory = memory.filter(|shortage| shortage.up_to > WriteClass::Data);
                 volume.or(memory).map_or(Self::Ample, |shortage| Self::Short(shortage.reason))
             }
             room => room,
@@ -164,8 +166,10 @@ mod tests {
 
     #[test]
     fn a_partition_of_the_first_version_is_told_of_a_shortage_in_the_first_form() {
-        let memory = Some(Shortage { up_to: WriteClass::Data, reason: "7 bytes left".to_owned() });
-        let room = Room::Limited { memory, volume: None };
+        let limited =
+            |up_to| Room::Limited { memory: Some(Shortage { up_to, reason: "7 bytes left".to_owned() }), volume: None };
+        assert_eq!(limited(WriteClass::Data).for_version(version::FIRST), Room::Ample);
+        let room = limited(WriteClass::Coordination);
         assert_eq!(room.clone().for_version(version::FIRST), short());
         assert_eq!(room.clone().for_version(version::SECOND), room);
     }

@@ -6,14 +6,16 @@
 //! the consumer. Such an attempt is *doubtful*: it counts only once the task keeps losing consumers.
 //!
 //! A parallel consumer may crash on any task that it holds, while the first one is charged. So tasks that were present at
-//! several crashes are *suspect*: an idle consumer gets one of them alone for [`crate::limits::ISOLATION_MS`].
+//! several crashes are *suspect*: an idle consumer gets one of them alone for [`ISOLATION_MS`].
 
 use serde::{Deserialize, Serialize};
 
 use super::progress::{OpenDelivery, Progress};
 use super::{Queue, State, Step, Task, after};
 use crate::ids::{ConsumerId, QueueId, Revision, TaskId};
-use crate::limits::{BACKOFF_MS_FIRST, BACKOFF_MS_MAX, CRASHES_UNTIL_SUSPECT, DOUBTFUL_ATTEMPTS_MAX};
+use crate::limits::{
+    BACKOFF_MS_FIRST, BACKOFF_MS_MAX, CRASHES_UNTIL_SUSPECT, DOUBTFUL_ATTEMPTS_MAX, ISOLATION_LAST_MS, ISOLATION_MS,
+};
 use crate::machine::recovery::ATTEMPTS_LEAP;
 
 /// What a task remembers of consumers that ended while they held it.
@@ -35,16 +37,30 @@ impl Task {
         self.attempts_until = self.attempts_until.saturating_add(1);
     }
 
-    /// Whether the current delivery should be isolated. Before a last attempt one crash is enough.
-    pub(super) fn is_suspect(&self) -> bool {
+    fn attempts_used(&self) -> u32 {
+        self.attempts_max.saturating_sub(self.attempts_left())
+    }
+
+    /// How long the current delivery should be isolated, if at all. Before a last attempt one crash is enough.
+    pub(super) fn isolation_ms(&self) -> Option<u64> {
         let is_last = self.attempts_left() <= u32::from(self.losses.doubtful);
-        self.losses.crashes >= if is_last { 1 } else { CRASHES_UNTIL_SUSPECT }
+        match (self.losses.crashes, is_last) {
+            (CRASHES_UNTIL_SUSPECT.., true) => Some(ISOLATION_LAST_MS),
+            (CRASHES_UNTIL_SUSPECT.., false) | (1.., true) => Some(ISOLATION_MS),
+            _ => None,
+        }
     }
 
     /// The pause after a requeue without a delay: it doubles with each attempt that counted.
     pub(super) fn backoff_ms(&self) -> u64 {
-        let used = self.attempts_max.saturating_sub(self.attempts_left());
-        BACKOFF_MS_FIRST.saturating_mul(2_u64.saturating_pow(used.saturating_sub(1))).min(BACKOFF_MS_MAX)
+        BACKOFF_MS_FIRST
+            .saturating_mul(2_u64.saturating_pow(self.attempts_used().saturating_sub(1)))
+            .min(BACKOFF_MS_MAX)
+    }
+
+    /// The pause after its consumer has ended. The first failover is immediate, and the backoff starts with the second.
+    pub(super) fn crash_backoff_ms(&self) -> u64 {
+        if self.losses.crashes >= CRASHES_UNTIL_SUSPECT && self.attempts_used() > 1 { self.backoff_ms() / 2 } else { 0 }
     }
 
     fn count_loss(&mut self, progress: Progress) {

@@ -21,7 +21,7 @@ impl Machine {
         let before = self.queues.load(id);
         let outcome = self.apply_to_queue(step, id, op);
         self.queues.count(before, self.queues.load(id));
-        self.queues.trim_results();
+        self.queues.trim_results(step);
         outcome
     }
 
@@ -229,7 +229,7 @@ impl Machine {
         let before = self.queues.load(id);
         self.consumers_go(step, id, &lost.iter().map(|consumer| (*consumer, None)).collect());
         self.queues.count(before, self.queues.load(id));
-        self.queues.trim_results();
+        self.queues.trim_results(step);
     }
 
     /// Members have left a group: their tasks come to an end.
@@ -255,7 +255,8 @@ impl Machine {
             left.extend(queue.consumers.get(consumer).into_iter().flat_map(|consumer| consumer.held.iter().copied()));
         }
         for task in left {
-            queue.try_again(step, id, task, 0);
+            let pause_ms = queue.tasks.get(&task).map_or(0, |task| task.crash_backoff_ms());
+            queue.try_again(step, id, task, pause_ms);
         }
         queue.consumers.retain(|consumer, _| !leaving.contains_key(consumer));
         queue.give(step, id);

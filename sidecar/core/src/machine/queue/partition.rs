@@ -7,10 +7,13 @@ use super::{Load, Queue, State, Task, limit, unknown};
 use crate::chunks::Chunks;
 use crate::code::Rejection;
 use crate::command::{
-    DeadLetter, DeadLetters, DeadPage, Delivery, QueueOp, QueueStatus, QueueView, TaskResult, TaskStatus,
+    Awaits, DeadLetter, DeadLetters, DeadPage, Delivery, QueueOp, QueueStatus, QueueView, Settlement, TaskResult,
+    TaskStatus,
 };
 use crate::ids::{ConsumerId, EventId, QueueId, Revision, TaskId};
-use crate::limits::{KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, TASKS_BYTES_MAX, TASKS_MAX};
+use crate::limits::{
+    KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, SMALL_REPLY_BYTES_MAX, TASKS_BYTES_MAX, TASKS_MAX,
+};
 use crate::machine::footprint::{Footprint, Overhead};
 use crate::machine::recovery::ATTEMPTS_LEAP;
 
@@ -135,9 +138,12 @@ impl Queues {
             QueueOp::MarkRead(tasks) => tasks.iter().any(|task| queue.results.is_unread(*task)),
             QueueOp::Purge(DeadLetters::All) => !queue.dead.is_empty(),
             QueueOp::Purge(DeadLetters::One(task)) => queue.dead.contains_key(task),
-            QueueOp::Settle { task, .. } => {
-                matches!(queue.tasks.get(task), Some(Task { state: State::Held { .. }, .. }))
-            }
+            QueueOp::Settle { task, attempt: _, how } => queue.tasks.get(task).is_some_and(|task| {
+                let is_larger = |bytes: usize| bytes > task.value.len().max(SMALL_REPLY_BYTES_MAX);
+                let grows = task.awaits != Awaits::Nothing
+                    && matches!(how, Settlement::Done(Some(reply)) if is_larger(reply.len()));
+                matches!(task.state, State::Held { .. }) && !grows
+            }),
             // Times do not pass while there is no room: whoever holds a task could not ask for more of it either.
             QueueOp::PassTime
             | QueueOp::Submit(_)

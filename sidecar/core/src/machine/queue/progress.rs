@@ -6,7 +6,7 @@
 //! | progress | entered when | timer | if the consumer ends |
 //! |---|---|---|---|
 //! | `Buffered` | delivered behind an unsettled task | none | no attempt is used |
-//! | `Stranded` | buffered while the consumer has an overdue task | moves it to a responsive consumer | no attempt is used |
+//! | `Stranded` | buffered while the consumer has an overdue task | delivers it again after several hold times | no attempt is used |
 //! | `Presumed` | the consumer settles the last task before it | hold time | the attempt is doubtful ([`super::attempts`]) |
 //! | `Begun` | delivered to an idle consumer; or the consumer extends it, or settles or extends a later one | hold time | the attempt is used |
 //! | `Overdue` | its timer took it from the consumer, which may still work on it | none | |
@@ -19,7 +19,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Queue, State, Step, after};
 use crate::ids::{ConsumerId, Revision, TaskId};
-use crate::limits::ISOLATION_MS;
 
 /// How far a consumer is with one delivery; see the table above.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +38,8 @@ pub(super) struct OpenDelivery {
     /// The command that delivered it.
     pub(super) revision: Revision,
     pub(super) progress: Progress,
+    /// The hold times that have passed since it became stranded.
+    stranded_holds: u8,
 }
 
 /// The unsettled deliveries of one consumer.
@@ -69,6 +70,13 @@ impl Deliveries {
 
     pub(super) fn position(&self, task: TaskId, attempt: u32) -> Option<usize> {
         self.open.iter().position(|open| (open.task, open.attempt) == (task, attempt))
+    }
+
+    /// Counts a hold time of a stranded task, and returns how many it has waited. `None` if it is not stranded.
+    pub(super) fn count_stranded_hold(&mut self, task: TaskId) -> Option<u8> {
+        let open = self.open.iter_mut().find(|open| open.task == task && open.progress == Progress::Stranded)?;
+        open.stranded_holds = open.stranded_holds.saturating_add(1);
+        Some(open.stranded_holds)
     }
 
     pub(super) fn mark_overdue(&mut self, task: TaskId, attempt: u32) {
@@ -119,6 +127,7 @@ impl Deliveries {
                 Progress::Stranded if !is_stalled => Progress::Buffered,
                 _ => continue,
             };
+            open.stranded_holds = 0;
             timers.push((open.task, open.progress != Progress::Buffered));
         }
         timers
@@ -129,15 +138,15 @@ impl Queue {
     /// Records that a consumer was just given a task.
     pub(super) fn record_delivery(&mut self, step: &Step, by: ConsumerId, number: TaskId) {
         let task = self.tasks.get(&number).expect("it was just delivered");
-        let (attempt, is_suspect) = (task.attempts, task.is_suspect());
+        let (attempt, isolation_ms) = (task.attempts, task.isolation_ms());
         let deliveries = &mut self.consumers.get_mut(&by).expect("it was just given a task").deliveries;
         let is_alone = deliveries.open.is_empty();
         // A consumer that settles its last task and stops is given the next one by that same command.
         let was_idle = is_alone && deliveries.last_report != step.revision;
         let (revision, progress) = (step.revision, Progress::Buffered);
-        deliveries.open.push_back(OpenDelivery { task: number, attempt, revision, progress });
-        if is_alone && is_suspect {
-            self.change(by, |consumer| consumer.deliveries.isolated_until_ms = Some(after(step.time_ms, ISOLATION_MS)));
+        deliveries.open.push_back(OpenDelivery { task: number, attempt, revision, progress, stranded_holds: 0 });
+        if is_alone && let Some(isolation_ms) = isolation_ms {
+            self.change(by, |consumer| consumer.deliveries.isolated_until_ms = Some(after(step.time_ms, isolation_ms)));
         }
         self.advance(step, by, usize::from(was_idle));
     }
@@ -172,7 +181,13 @@ impl Queue {
         for consumer in self.consumers.values_mut() {
             let (revision, progress) = (Revision(0), Progress::Presumed);
             let open = |task: &TaskId| {
-                Some(OpenDelivery { task: *task, attempt: self.tasks.get(task)?.attempts, revision, progress })
+                Some(OpenDelivery {
+                    task: *task,
+                    attempt: self.tasks.get(task)?.attempts,
+                    revision,
+                    progress,
+                    stranded_holds: 0,
+                })
             };
             consumer.deliveries.open = consumer.held.iter().filter_map(open).collect();
         }

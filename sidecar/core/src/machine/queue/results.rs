@@ -20,7 +20,7 @@ use crate::command::{Awaits, QueueOp, Settlement, TaskResult};
 use crate::ids::{QueueId, Revision, TaskId};
 use crate::limits::{
     READ_RESULTS_BYTES_MAX, SETTLED_BYTES_MAX, SETTLED_KEPT, SETTLED_OF_PARTITION_BYTES_MAX, SMALL_REPLY_BYTES_MAX,
-    UNREAD_KEPT_MS, UNREAD_LARGE_BYTES_MAX, UNREAD_LARGE_SUBMIT_BYTES_MAX, UNREAD_SMALL_BYTES_MAX,
+    UNREAD_EXPIRES_MS, UNREAD_KEPT_MS, UNREAD_LARGE_BYTES_MAX, UNREAD_LARGE_SUBMIT_BYTES_MAX, UNREAD_SMALL_BYTES_MAX,
 };
 use crate::machine::version;
 
@@ -150,6 +150,16 @@ impl Results {
         }
     }
 
+    /// Whether an unread large result has reached [`UNREAD_EXPIRES_MS`].
+    pub(super) fn has_expired(&self, time_ms: u64) -> bool {
+        let since_ms = self.oldest(ResultClass::UnreadLarge).and_then(|(_, stored)| stored.unread_since_ms);
+        since_ms.is_some_and(|since_ms| time_ms.saturating_sub(since_ms) >= UNREAD_EXPIRES_MS)
+    }
+
+    pub(super) fn drop_expired(&mut self, time_ms: u64) {
+        self.drop_oldest_while(ResultClass::UnreadLarge, |results, _| results.has_expired(time_ms));
+    }
+
     fn trim_read(&mut self, step: &Step) {
         let bytes_max = if step.version >= version::SECOND { READ_RESULTS_BYTES_MAX } else { SETTLED_BYTES_MAX };
         self.drop_oldest_while(ResultClass::Read, |results, _| {
@@ -162,8 +172,10 @@ impl Results {
 
 impl Queues {
     /// Drops read results and small ones beyond the limits of the partition.
-    pub(super) fn trim_results(&mut self) {
-        self.trim(ResultClass::Read, SETTLED_OF_PARTITION_BYTES_MAX, |_| true);
+    pub(super) fn trim_results(&mut self, step: &Step) {
+        let read_max =
+            if step.version >= version::SECOND { READ_RESULTS_BYTES_MAX } else { SETTLED_OF_PARTITION_BYTES_MAX };
+        self.trim(ResultClass::Read, read_max, |_| true);
         self.trim(ResultClass::UnreadSmall, UNREAD_SMALL_BYTES_MAX, |_| true);
     }
 

@@ -1,11 +1,10 @@
 //! What happens to tasks by itself, by the partition's time: a delay passes, a retention ends, a consumer has held one for too long.
 
 use super::super::Step;
-use super::progress::Progress;
 use super::{Consumer, Queue, State, after};
 use crate::code::Rejection;
 use crate::ids::{ConsumerId, QueueId, TaskId};
-use crate::limits::TIMED_AT_ONCE;
+use crate::limits::{STRANDED_HOLDS_UNTIL_MOVED, STRANDED_HOLDS_UNTIL_REPEATED, TIMED_AT_ONCE};
 
 impl Queue {
     /// Its holder needs a task for longer; gives until when it may hold it now, or 0. Never until earlier than before: it may have
@@ -46,6 +45,7 @@ impl Queue {
                 }
             }
         }
+        self.results.drop_expired(step.time_ms);
         while let Some(&(_, consumer)) = self.isolated.first().filter(|(until_ms, _)| *until_ms <= step.time_ms) {
             self.change(consumer, |consumer| consumer.deliveries.isolated_until_ms = None);
         }
@@ -55,19 +55,22 @@ impl Queue {
     /// Whether [`Queue::pass_time`] has work at this time.
     pub(super) fn is_due(&self, time_ms: u64) -> bool {
         !self.gone.is_empty()
+            || self.results.has_expired(time_ms)
             || self.times.keys().next().is_some_and(|(due_ms, _)| *due_ms <= time_ms)
             || self.isolated.first().is_some_and(|(due_ms, _)| *due_ms <= time_ms)
     }
 
-    /// The timer of a held task has expired. A stranded task moves only if a responsive consumer could take it: its own may just
+    /// The timer of a held task has expired. A stranded task waits for several hold times first: its consumer may just
     /// be slow, and would then do it in vain.
     fn expire_hold(&mut self, step: &mut Step, id: &QueueId, number: TaskId, by: ConsumerId) {
         let task = self.tasks.get_mut(&number).expect("only tasks have times");
         let (attempt, bytes, member) = (task.attempts, task.value.len(), task.member);
-        let deliveries = &self.consumers.get(&by).expect("consumers that hold tasks exist").deliveries;
-        if deliveries.held().any(|open| open.task == number && open.progress == Progress::Stranded) {
-            let could_take = |other: &Consumer| {
-                other.credit > 0 && (member.is_none() || other.member == member) && !other.deliveries.is_stalled()
+        let deliveries = &mut self.consumers.get_mut(&by).expect("consumers that hold tasks exist").deliveries;
+        if let Some(holds) = deliveries.count_stranded_hold(number) {
+            let could_take = |other: &Consumer| match other.deliveries.is_stalled() {
+                _ if member.is_some() && other.member != member => false,
+                false => holds >= STRANDED_HOLDS_UNTIL_MOVED && other.credit > 0,
+                true => holds >= STRANDED_HOLDS_UNTIL_REPEATED && other.has_room(),
             };
             if !self.consumers.values().any(could_take) {
                 return self.set_hold_timer(step, by, number, true);

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use super::queues::{id, later, partition, queue, raised, settle, submission};
 use super::*;
-use crate::command::{Delivery, QueueOp, Settlement, Submission, Times};
+use crate::command::{Delivery, QueueOp, Settlement, Submission, TaskResult, TaskStatus, Times};
 use crate::ids::{ConsumerId, TaskId};
-use crate::limits::{BACKOFF_MS_MAX, ISOLATION_MS};
+use crate::limits::{BACKOFF_MS_MAX, ISOLATION_MS, STRANDED_HOLDS_UNTIL_MOVED, STRANDED_HOLDS_UNTIL_REPEATED};
 
 const HOLD_MS: u64 = 1_000;
 
@@ -63,6 +63,7 @@ fn only_the_task_that_crashes_its_consumers_becomes_a_dead_letter() {
                 given.extend(ack(&mut partition, &next));
             }
             stop(&mut partition, consumer);
+            later(&mut partition, BACKOFF_MS_MAX);
         }
         assert_eq!((dead(&partition), crashes), (vec![poison], expected_crashes), "parallel: {is_parallel}");
     }
@@ -90,6 +91,7 @@ fn isolation_delays_a_consumer_of_batches_only_briefly() {
         assert_eq!(given.len(), 4);
         stop(&mut partition, consumer);
     }
+    assert_eq!(partition.status().delayed, 1, "the task that lost two attempts pauses");
     assert_eq!(start(&mut partition, session, 4).1.len(), 1);
     assert_eq!(restore(&pieces(&partition.machine)).unwrap(), partition.machine);
     assert_eq!(later(&mut partition, ISOLATION_MS).len(), 3);
@@ -128,7 +130,9 @@ fn tasks_behind_a_hung_one_move_to_a_responsive_consumer_with_all_their_attempts
     let tasks = submit(&mut partition, 5, 1, HOLD_MS);
     start(&mut partition, session, 10);
     let (other, _) = start(&mut partition, session, 10);
-    later(&mut partition, HOLD_MS);
+    for _ in 0..STRANDED_HOLDS_UNTIL_MOVED {
+        assert_eq!(later(&mut partition, HOLD_MS), []);
+    }
     let moved = later(&mut partition, HOLD_MS);
     assert_eq!(moved.iter().map(|it| (it.consumer, it.attempt)).collect::<Vec<_>>(), [(other, 2); 4]);
     assert_eq!(dead(&partition), tasks[..1]);
@@ -197,4 +201,18 @@ fn pauses_after_a_requeue_double_unless_the_consumer_chooses_one() {
         held = later(&mut partition, 1).remove(0);
     }
     assert_eq!(partition.given(settle(&held, Settlement::Delayed { delay_ms: 0 })).len(), 1);
+}
+
+#[test]
+fn tasks_that_the_only_consumer_dropped_are_delivered_again() {
+    let (mut partition, session) = raised();
+    let tasks = submit(&mut partition, 2, 5, HOLD_MS);
+    start(&mut partition, session, 20);
+    later(&mut partition, HOLD_MS);
+    for _ in 0..=STRANDED_HOLDS_UNTIL_REPEATED {
+        for delivery in later(&mut partition, HOLD_MS) {
+            ack(&mut partition, &delivery);
+        }
+    }
+    assert!(tasks.iter().all(|task| partition.task(*task) == TaskStatus::Settled(TaskResult::Done(None))));
 }

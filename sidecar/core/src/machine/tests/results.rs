@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 
-use super::queues::{id, queue, raised, submission};
+use super::queues::{id, later, queue, raised, submission};
 use super::*;
+use crate::capacity::WriteClass;
 use crate::command::{Addressee, Awaits, QueueOp, Settlement, Submission, TaskResult, TaskStatus};
 use crate::ids::{QueueName, TaskId};
 use crate::limits::{
-    QUEUES_MAX, SETTLED_KEPT, SMALL_REPLY_BYTES_MAX, UNREAD_KEPT_MS, UNREAD_LARGE_BYTES_MAX,
+    QUEUES_MAX, SETTLED_KEPT, SMALL_REPLY_BYTES_MAX, UNREAD_EXPIRES_MS, UNREAD_KEPT_MS, UNREAD_LARGE_BYTES_MAX,
     UNREAD_LARGE_SUBMIT_BYTES_MAX, UNREAD_SMALL_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
@@ -109,4 +110,17 @@ fn a_cancelled_task_for_everyone_has_a_result_and_frees_its_key() {
     assert!(results.keys().eq(&members));
     assert_eq!(partition.task(other), TaskStatus::Ready);
     assert_ne!(partition.submit(for_all()), task);
+}
+
+#[test]
+fn a_large_reply_needs_memory_and_gives_it_back_after_a_day() {
+    let mut partition = with_consumer();
+    let task = partition.submit(submission("work"));
+    let class = |bytes| WriteClass::of(&reply(task, bytes), &partition.machine);
+    assert_eq!((class(2), class(VALUE_BYTES_MAX)), (WriteClass::Essential, WriteClass::Coordination));
+    partition.ok(reply(task, VALUE_BYTES_MAX));
+    later(&mut partition, UNREAD_EXPIRES_MS - 1);
+    assert_eq!(kept(&partition, &[task]), 1);
+    later(&mut partition, 1);
+    assert_eq!(kept(&partition, &[task]), 0);
 }
