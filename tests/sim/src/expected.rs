@@ -10,7 +10,8 @@ pub fn sentences(mutant: Mutant) -> &'static [&'static str] {
         Mutant::AcknowledgeBeforeFlush => {
             &[NOT_LINEARIZABLE, "cannot be trusted", "which was acknowledged", "differs on"]
         }
-        Mutant::SkipFence | Mutant::VouchPastDeadline => &["held by two"],
+        Mutant::SkipFence => &["held by two"],
+        Mutant::VouchPastDeadline => &["held by two", "renewed for 0 ms"],
         Mutant::SkipCondition => &[NOT_LINEARIZABLE],
         Mutant::ReuseMemberIdentity => &["joined again", "is elected while", "which has left"],
         Mutant::ReuseTerm => &["both led in term", "after term", "no larger term"],

@@ -66,6 +66,7 @@ impl Client {
         self.who.note(&format!("renewed {lock} token={token} for {} ms", renewed.ttl_ms));
         let hold = &mut self.who.seen().holds[number];
         hold.until_ms = hold.until_ms.max(asked_ms + renewed.ttl_ms);
+        hold.was_unvouched |= renewed.ttl_ms == 0;
         true
     }
 
@@ -82,7 +83,15 @@ impl Client {
         self.who.note(&format!("holds {lock} token={token} for {ttl_ms} ms"));
         let (client, granted_ms, until_ms) = (self.who.name.clone(), self.who.now_ms(), asked_ms + ttl_ms);
         let mut seen = self.who.seen();
-        seen.holds.push(Hold { lock, client, token, granted_ms, until_ms, released_ms: None });
+        seen.holds.push(Hold {
+            lock,
+            client,
+            token,
+            granted_ms,
+            until_ms,
+            released_ms: None,
+            was_unvouched: ttl_ms == 0,
+        });
         Some(seen.holds.len() - 1)
     }
 

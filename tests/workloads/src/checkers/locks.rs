@@ -1,5 +1,5 @@
 //! Locks: whoever is told that surely nobody else holds a lock for a while is right, tokens rise from holder to holder, and
-//! none is given twice.
+//! none is given twice. A success always vouches for some time.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,8 @@ pub struct Hold {
     pub until_ms: u64,
     /// When its holder asked for its release.
     pub released_ms: Option<u64>,
+    /// An acquire or a renewal succeeded with a `ttl_ms` of 0.
+    pub was_unvouched: bool,
 }
 
 impl Hold {
@@ -51,6 +53,9 @@ pub fn check(holds: &[Hold]) -> Result<()> {
             }
         }
     }
+    if let Some(hold) = holds.iter().find(|hold| hold.was_unvouched) {
+        bail!("lock {}: granted or renewed for 0 ms, when another may hold it\n{hold:?}", hold.lock);
+    }
     Ok(())
 }
 
@@ -59,7 +64,15 @@ mod tests {
     use super::*;
 
     fn hold(token: u64, granted_ms: u64, until_ms: u64, released_ms: Option<u64>) -> Hold {
-        Hold { lock: "l".into(), client: token.to_string(), token, granted_ms, until_ms, released_ms }
+        Hold {
+            lock: "l".into(),
+            client: token.to_string(),
+            token,
+            granted_ms,
+            until_ms,
+            released_ms,
+            was_unvouched: false,
+        }
     }
 
     #[test]
