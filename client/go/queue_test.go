@@ -257,7 +257,7 @@ func TestDeadLettersAreListedAndBecomeTasksAgainOrAreRemoved(t *testing.T) {
 
 func TestATaskIsSubmittedOnceUnderAKeyAndIsAnothersWhenItIsHeldForTooLong(t *testing.T) {
 	producer, _ := queues(t)
-	once := producer.WithOptions(SubmitOptions{Delay: 200 * time.Millisecond, Retention: time.Minute, Hold: time.Second})
+	once := producer.WithOptions(SubmitOptions{Retention: time.Minute, Hold: time.Second})
 	first, err := once.SubmitOnce(within(t), "order 17", []byte("work"))
 	must(t, err)
 	again, err := producer.SubmitOnce(within(t), "order 17", []byte("again"))
@@ -265,6 +265,8 @@ func TestATaskIsSubmittedOnceUnderAKeyAndIsAnothersWhenItIsHeldForTooLong(t *tes
 	if again.ID() != first.ID() {
 		t.Errorf("task %d after %d", again.ID(), first.ID())
 	}
+	_, err = producer.WithOptions(SubmitOptions{Delay: time.Hour}).SubmitOnce(within(t), "order 18", []byte("later"))
+	must(t, err)
 	info, err := producer.Get(within(t))
 	must(t, err)
 	if info.Delayed != 1 {

@@ -162,8 +162,9 @@ async def test_dead_letters_are_listed_and_become_tasks_again_or_are_removed(que
 async def test_a_task_is_submitted_once_under_a_key_and_is_another_s_when_it_is_held_for_too_long(
     queues: list[Queue], clients: list[Client], name: str
 ) -> None:
-    first = await queues[0].submit(b"work", key="order 17", delay=0.2, retention=60, hold=1)
+    first = await queues[0].submit(b"work", key="order 17", retention=60, hold=1)
     assert (await queues[1].submit(b"again", key="order 17")).id == first.id
+    await queues[0].submit(b"later", delay=3_600)
     assert (await queues[0].get()).delayed == 1
     async with queues[1].consume() as slow:
         held = await anext(slow)
