@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from support import Wire, until
 
-from coterie import Client, Entry, Error, Fence, Replication, map_event
+from coterie import Client, Entry, Error, Fence, Replication, Revision, map_event
 from coterie.map_event import Part
 
 
@@ -21,8 +21,8 @@ async def test_a_value_is_set_only_if_nobody_has_changed_it_since(clients: list[
     assert await one.put_if("mode", b"idle", revision) is None
     assert await one.put_if_absent("mode", b"idle") is None
     assert await one.delete_if("mode", revision) is False
-    assert await one.put_if("mode", b"idle", 0) is None
-    assert await one.delete_if("mode", 0) is False
+    assert await one.put_if("mode", b"idle", Revision(0)) is None
+    assert await one.delete_if("mode", Revision(0)) is False
     assert await one.get("mode") == Entry("mode", b"slow", changed)
     assert (await one.delete("mode"), await one.delete("mode")) == (True, False)
 
