@@ -284,7 +284,8 @@ async fn go_on_with(cluster: &LocalCluster, place: usize, left: &[usize]) -> Res
     let voters = replicas.iter().flat_map(|replica| &replica.voters).flat_map(|set| &set.voters);
     let lost: BTreeSet<u64> = voters.filter(|it| !left.contains(&it.member)).map(|voter| voter.node_id).collect();
     assert!(lost.len() > left.len(), "{replicas:?}");
-    let is_done = replicas.iter().all(|replica| replica.recoveries == Some(1));
+    // A restarted member opens the three partitions only once the management group has gone on.
+    let is_done = replicas.len() == 4 && replicas.iter().all(|replica| replica.recoveries == Some(1));
     let open = replicas.into_iter().filter(|replica| replica.recoveries.is_some());
     let partitions = open.map(|replica| RecoveredPartition {
         partition_group: replica.partition_group,
