@@ -210,7 +210,7 @@ impl Locks {
         let mut bound = false;
         loop {
             let session = inner.sessions.hold(&ask.partition, ask.deadline).await?;
-            let request = if bound { bind(ask.request, session.id()) } else { ask.request };
+            let request = if bound { bind(ask.request, session.id().0) } else { ask.request };
             let (ask, command) = (Ask { request, ..ask.clone() }, ask.command(&session));
             // From before the command is sent, so that no release in the background goes unnoticed.
             let _tracked = inner.requests.track(request);

@@ -189,10 +189,14 @@ impl Asked {
         Ok(consistency.into())
     }
 
+    fn optional_number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
+        let parse = |text: &str| text.parse().map_err(|_| invalid(name, format_args!("`{text}` is not a number")));
+        self.query(name).map(parse).transpose()
+    }
+
     /// A number in the query; 0 if there is none.
     fn number<T: std::str::FromStr + Default>(&self, name: &str) -> Result<T, Rejection> {
-        let Some(text) = self.query(name) else { return Ok(T::default()) };
-        text.parse().map_err(|_| invalid(name, format_args!("`{text}` is not a number")))
+        self.optional_number(name).map(Option::unwrap_or_default)
     }
 
     /// The same of one that has a default other than 0, which is given if it is left out.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use coterie_core::limits::WATCHES_MAX;
+use coterie_core::limits::{PAGE_ENTRIES_DEFAULT, WATCHES_MAX};
 use coterie_core::machine::validate;
 use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, RequestId};
 use coterie_proto::v1;
@@ -301,6 +301,12 @@ fn told_until_lost<T: Send + 'static>(
 
 fn answered_otherwise() -> Rejection {
     Rejection::new(ErrorCode::Internal, "the partition answered something else than what was asked")
+}
+
+/// The size of a page; 0 asks for the default.
+fn page_limit(limit: u32) -> Result<u32, Rejection> {
+    let limit = if limit == 0 { PAGE_ENTRIES_DEFAULT } else { limit };
+    validate::page(limit).map(|()| limit)
 }
 
 fn read_kind(consistency: i32) -> Result<ReadKind, Rejection> {

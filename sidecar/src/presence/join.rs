@@ -77,7 +77,7 @@ impl Presences {
         let mut bound = false;
         loop {
             let session = inner.sessions.hold(&join.partition, join.deadline).await?;
-            let request = if bound { bind(join.request, session.id()) } else { join.request };
+            let request = if bound { bind(join.request, session.id().0) } else { join.request };
             match self.propose_join(&join, &session, request, join.deadline).await {
                 Ok((revision, reply)) => match joined(reply, &session)? {
                     Ok((id, mut view)) => {
@@ -232,10 +232,10 @@ impl Presences {
     }
 }
 
-/// The id under which a request that was answered for another session is sent again with this one: always the same, so
-/// it is applied once per session (D11). It has the same client and the same time.
-pub(crate) fn bind(request: RequestId, session: SessionId) -> RequestId {
-    let bytes = request.request.to_be_bytes().into_iter().chain(session.0.to_be_bytes());
+/// The id under which an answered request is sent again, for example with another session as `salt`. It is always the same, so
+/// the request is applied once per salt (D11). It has the same client and the same time.
+pub(crate) fn bind(request: RequestId, salt: u64) -> RequestId {
+    let bytes = request.request.to_be_bytes().into_iter().chain(salt.to_be_bytes());
     let hash = bytes.fold(FNV_OFFSET, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(FNV_PRIME));
     RequestId { client: request.client, request: (request.request & !RANDOM_BITS) | (hash & RANDOM_BITS) }
 }

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use coterie_core::PartitionId;
 use coterie_core::command::{Command, DirectoryOp, MemberRecord};
 use coterie_core::machine::Directory;
-use coterie_core::PartitionId;
 use coterie_replication::Partition;
 use coterie_sidecar::deadline::Deadline;
 

@@ -15,7 +15,7 @@ const REVISION: HeaderName = HeaderName::from_static("coterie-revision");
 impl Asked {
     /// Whether the request says `if-revision=0`. 0 is the revision of an entry that does not exist.
     fn expects_no_entry(&self) -> Result<bool, Rejection> {
-        Ok(self.query("if-revision").is_some() && self.number::<u64>("if-revision")? == 0)
+        Ok(self.optional_number("if-revision")? == Some(0_u64))
     }
 
     /// What `fence=group/workers/3`, `fence=lock/nightly/17` or `fence=task/workers/770048/2` shows.

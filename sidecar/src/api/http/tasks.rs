@@ -116,7 +116,7 @@ pub(super) async fn requeue(State(ops): State<Ops>, asked: Asked) -> Result<Resp
         asked.only(&[PARTITION_GROUP, "attempt", "delay-ms"])?;
         let super::shape::Nothing {} = asked.body()?;
         let ([group, partition_group, queue], task) = (asked.queue(), asked.task()?);
-        let delay_ms = asked.query("delay-ms").map(|_| asked.number("delay-ms")).transpose()?;
+        let delay_ms = asked.optional_number("delay-ms")?;
         Ok(v1::RequeueRequest { group, partition_group, queue, task, attempt: asked.number("attempt")?, delay_ms })
     })?;
     Ok(ok(asked.ops(&ops).requeue(&asked.headers, request).await, shape::settled))

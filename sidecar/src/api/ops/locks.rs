@@ -3,7 +3,7 @@
 use coterie_core::command::{Answer, LockView, Query};
 use coterie_core::limits::{LOCK_WAIT_MS_MAX, SESSION_TTL_MS_DEFAULT};
 use coterie_core::machine::validate;
-use coterie_core::{ErrorCode, LockName, PrimitiveKind, Rejection, SessionId, Token};
+use coterie_core::{ErrorCode, LockName, PrimitiveKind, Rejection, Token};
 use coterie_proto::v1;
 
 use super::{Caller, Home, Ops, When, answered_otherwise, read_kind};
@@ -88,7 +88,7 @@ impl Ops {
                 Err(rejection) => return Err(rejection),
             };
             // A partition repeats its refusal for the same id. The next id is derived, so a resent request arrives at it too.
-            request = if next.partition == home.partition { bind(request, SessionId(0)) } else { caller.request };
+            request = if next.partition == home.partition { bind(request, 0) } else { caller.request };
             home = next;
         }
     }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use coterie_core::command::{
     Answer, Command, Condition, Entry, Fence, MapOp, MapView, Query, Reply, Source, attempt_token,
 };
-use coterie_core::limits::PAGE_ENTRIES_DEFAULT;
 use coterie_core::machine::validate;
 use coterie_core::{ErrorCode, MapName, PartitionId, Primitive, PrimitiveKind, Rejection, Revision, TaskId};
 use coterie_proto::v1;
@@ -14,7 +13,7 @@ use coterie_replication::{Read, ReadKind};
 use futures_util::stream::{BoxStream, StreamExt as _};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Caller, Home, Ops, When, answered_otherwise, read_kind};
+use super::{Caller, Home, Ops, When, answered_otherwise, page_limit, read_kind};
 use crate::api::call::{Calling, invalid};
 use crate::api::convert;
 use crate::api::map_feed::{MapFeed, Said};
@@ -178,8 +177,7 @@ impl Ops {
         let kind = read_kind(consistency)?;
         validate::prefix("prefix", &prefix)?;
         validate::prefix("after", &after)?;
-        let limit = if limit == 0 { PAGE_ENTRIES_DEFAULT } else { limit };
-        validate::page(limit)?;
+        let limit = page_limit(limit)?;
         let query = Query::Entries { map: home.map(), prefix, after, limit };
         let home = self.find(home, kind, caller.deadline).await?;
         let read = self.node().router().read(&home.partition, query, kind, caller.deadline).await?;

@@ -4,7 +4,7 @@ use coterie_core::command::{
     Addressee, Answer, Awaits, DeadLetter, DeadLetters, Delivery, MemberResult, Query, QueueOp, QueueStatus, Reply,
     Settlement, Submission, TaskResult, TaskStatus, Times,
 };
-use coterie_core::limits::{ATTEMPTS_DEFAULT, CREDIT_MAX, PAGE_ENTRIES_DEFAULT};
+use coterie_core::limits::{ATTEMPTS_DEFAULT, CREDIT_MAX};
 use coterie_core::machine::validate;
 use coterie_core::{ErrorCode, MemberId, QueueId, QueueName, Rejection, TaskId};
 use coterie_proto::v1;
@@ -13,7 +13,7 @@ use coterie_replication::ReadKind;
 use futures_util::stream::BoxStream;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Ops, When, answered_otherwise, groups, read_kind, told_until_lost};
+use super::{Ops, When, answered_otherwise, groups, page_limit, read_kind, told_until_lost};
 use crate::api::call::{Calling, invalid};
 use crate::deadline::Deadline;
 use crate::node::Node;
@@ -375,11 +375,6 @@ fn task(number: u64) -> Result<TaskId, Rejection> {
         0 => Err(invalid("task", "is missing; give the one that came with the task, or that submitting answered")),
         number => Ok(TaskId(number)),
     }
-}
-
-fn page_limit(limit: u32) -> Result<u32, Rejection> {
-    let limit = if limit == 0 { PAGE_ENTRIES_DEFAULT } else { limit };
-    validate::page(limit).map(|()| limit)
 }
 
 /// The state for a producer. A result in it counts as read.
