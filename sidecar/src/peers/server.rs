@@ -563,7 +563,7 @@ impl Peer for Service {
                 let tick = tokio::time::sleep(Duration::from_millis(limits::STALENESS_TICK_MS));
                 let frames = tokio::select! {
                     item = watcher.next() => Frame::of(item?),
-                    () = tick => vec![Frame::Silent(local.silent_ms())],
+                    () = tick => vec![Frame::Silent(local.stale_ms())],
                     () = stop.cancelled() => return None,
                 };
                 own.takes(side).then(|| (futures_util::stream::iter(frames), (watcher, local, stop, own)))
