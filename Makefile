@@ -7,7 +7,7 @@ SEEDS ?= 500
 FROM ?= 1
 SECONDS ?= 10
 ROUNDS ?= 2
-# The last commit of the machine version before the present one.
+# The first release. The last commit of machine version 2 is 07f4f18: make test-upgrade RELEASED=07f4f18
 RELEASED := c794394
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c

@@ -82,11 +82,11 @@ pub const SMALL_REPLY_BYTES_MAX: usize = 256;
 /// Memory of the unread small results of one partition: 131,072 results without a reply. Producers that never read keep this
 /// full, so three partitions of it must leave room in the default memory budget.
 pub const UNREAD_SMALL_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Memory of the unread large results of one partition above which submissions are refused.
-pub const UNREAD_LARGE_SUBMIT_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Memory of the protected results (unread, and requested or large) of one partition above which submissions are refused.
+pub const PROTECTED_SUBMIT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The same above which large replies are refused. The difference is room for tasks that are already accepted.
-pub const UNREAD_LARGE_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// The age at which an unread large result may make room, so that a producer that is gone does not block its queue for ever.
+pub const PROTECTED_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The age at which a protected result may make room, so that a producer that is gone does not block its queue for ever.
 pub const UNREAD_KEPT_MS: u64 = 3_600_000;
 /// The age at which it is dropped in any case, so that it does not fill the memory budget for ever.
 pub const UNREAD_EXPIRES_MS: u64 = 24 * 3_600_000;

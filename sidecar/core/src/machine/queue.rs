@@ -49,6 +49,7 @@ pub(super) use members::Whole;
 use members::{Free, Place};
 pub(super) use partition::Queues;
 pub(super) use progress::Deliveries;
+pub(super) use results::Unread;
 use results::{ResultSizes, Results};
 
 /// A task that has not come to an end, or a dead letter.
@@ -409,23 +410,33 @@ impl Queue {
             task.awaits = Awaits::Nothing;
         }
         if awaits != Awaits::Nothing {
-            self.end(step, id, number, member, MemberResult::Failed(reason));
+            self.end(step, id, number, member, awaits, MemberResult::Failed(reason));
         }
     }
 
     /// An awaited task has come to an end, or a member's copy of one.
-    fn end(&mut self, step: &mut Step, id: &QueueId, number: TaskId, member: Option<MemberId>, result: MemberResult) {
+    fn end(
+        &mut self,
+        step: &mut Step,
+        id: &QueueId,
+        number: TaskId,
+        member: Option<MemberId>,
+        awaits: Awaits,
+        result: MemberResult,
+    ) {
         let result = match (member, result) {
-            (Some(member), result) if number.is_copy() => return self.end_copy(step, id, number, member, result),
+            (Some(member), result) if number.is_copy() => {
+                return self.end_copy(step, id, number, member, awaits, result);
+            }
             (_, MemberResult::Done(answer)) => TaskResult::Done(answer),
             (_, MemberResult::Failed(reason)) => TaskResult::Failed(reason),
             (_, MemberResult::Left) => TaskResult::Failed(LEFT.to_owned()),
         };
-        self.tell_end(step, id, number, result);
+        self.tell_end(step, id, number, awaits, result);
     }
 
-    fn tell_end(&mut self, step: &mut Step, id: &QueueId, number: TaskId, result: TaskResult) {
-        self.results.add(step, number, result.clone());
+    fn tell_end(&mut self, step: &mut Step, id: &QueueId, number: TaskId, awaits: Awaits, result: TaskResult) {
+        self.results.add(step, number, awaits, result.clone());
         self.emit(step, id, QueueEvent::Settled { task: number, result });
     }
 
@@ -456,7 +467,7 @@ impl Queue {
             Settlement::Done(answer) => {
                 self.take_back(step, number);
                 if let Some(task) = self.remove(number).filter(|task| task.awaits != Awaits::Nothing) {
-                    self.end(step, id, number, task.member, MemberResult::Done(answer.clone()));
+                    self.end(step, id, number, task.member, task.awaits, MemberResult::Done(answer.clone()));
                 }
             }
         }

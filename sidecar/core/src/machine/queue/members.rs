@@ -104,7 +104,7 @@ impl Queue {
             self.add(copy, Task { member: Some(*member), ..task.clone() });
         }
         if members.is_empty() {
-            self.end_whole(step, id, number);
+            self.end_whole(step, id, number, task.awaits);
         }
     }
 
@@ -115,6 +115,7 @@ impl Queue {
         id: &QueueId,
         copy: TaskId,
         member: MemberId,
+        awaits: Awaits,
         result: MemberResult,
     ) {
         let whole = self.wholes.get_mut(&copy.whole()).expect("who awaits a copy awaits its whole");
@@ -124,15 +125,15 @@ impl Queue {
         whole.bytes += bytes;
         self.bytes += bytes;
         if whole.open == 0 {
-            self.end_whole(step, id, copy.whole());
+            self.end_whole(step, id, copy.whole(), awaits);
         }
     }
 
-    fn end_whole(&mut self, step: &mut Step, id: &QueueId, number: TaskId) {
+    fn end_whole(&mut self, step: &mut Step, id: &QueueId, number: TaskId, awaits: Awaits) {
         let Some(whole) = self.wholes.remove(&number) else { return };
         self.bytes -= whole.bytes;
         self.reserved -= whole.results.len();
-        self.tell_end(step, id, number, TaskResult::Members(Arc::unwrap_or_clone(whole).results));
+        self.tell_end(step, id, number, awaits, TaskResult::Members(Arc::unwrap_or_clone(whole).results));
     }
 
     /// How a task stands of which there are copies.
@@ -221,7 +222,7 @@ impl Queue {
         } else if let Some(copy) = self.remove(number)
             && copy.awaits != Awaits::Nothing
         {
-            self.end_copy(step, id, number, member, MemberResult::Left);
+            self.end_copy(step, id, number, member, copy.awaits, MemberResult::Left);
         }
     }
 }

@@ -1,15 +1,15 @@
 //! Keeps the results of awaited tasks for their producers.
 //!
-//! A submission says neither how large the reply will be nor whether anybody will read it. So results have three classes, each
-//! with a limit of its own:
+//! A submission does not say how large the reply will be. Unless it asks for a reply, it does not say that anybody will read the
+//! result either. So results have three classes, each with a limit of its own:
 //!
 //! | class | at its limit |
 //! |---|---|
-//! | unread, large | submissions are refused, and later replies; only results older than [`UNREAD_KEPT_MS`] make room |
+//! | protected: unread, and requested or large | submissions are refused, and later replies; only results older than [`UNREAD_KEPT_MS`] make room |
 //! | unread, small | the queue that has the most drops its oldest, so producers that never read keep working |
 //! | read | the oldest are dropped |
 //!
-//! Machine version 1 treats every result as read.
+//! Machine version 1 treats every result as read, and version 2 none as requested.
 
 use std::sync::Arc;
 
@@ -19,8 +19,8 @@ use crate::code::Rejection;
 use crate::command::{Awaits, QueueOp, Settlement, TaskResult};
 use crate::ids::{QueueId, Revision, TaskId};
 use crate::limits::{
-    READ_RESULTS_BYTES_MAX, SETTLED_BYTES_MAX, SETTLED_KEPT, SETTLED_OF_PARTITION_BYTES_MAX, SMALL_REPLY_BYTES_MAX,
-    UNREAD_EXPIRES_MS, UNREAD_KEPT_MS, UNREAD_LARGE_BYTES_MAX, UNREAD_LARGE_SUBMIT_BYTES_MAX, UNREAD_SMALL_BYTES_MAX,
+    PROTECTED_BYTES_MAX, PROTECTED_SUBMIT_BYTES_MAX, READ_RESULTS_BYTES_MAX, SETTLED_BYTES_MAX, SETTLED_KEPT,
+    SETTLED_OF_PARTITION_BYTES_MAX, SMALL_REPLY_BYTES_MAX, UNREAD_EXPIRES_MS, UNREAD_KEPT_MS, UNREAD_SMALL_BYTES_MAX,
 };
 use crate::machine::version;
 
@@ -32,17 +32,25 @@ const RESULT_OVERHEAD_BYTES: usize = 128;
 enum ResultClass {
     Read,
     UnreadSmall,
-    UnreadLarge,
+    Protected,
 }
 
 /// The memory that results take, by [`ResultClass`].
 pub(super) type ResultSizes = [usize; 3];
 
+/// What is known of a result until it is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::machine) struct Unread {
+    /// When the task ended, by the partition's time.
+    pub(in crate::machine) since_ms: u64,
+    /// The submission asked for a reply.
+    pub(in crate::machine) is_requested: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct StoredResult {
     result: TaskResult,
-    /// When the task ended, by the partition's time. `None` once the result is read.
-    unread_since_ms: Option<u64>,
+    unread: Option<Unread>,
 }
 
 impl StoredResult {
@@ -51,10 +59,10 @@ impl StoredResult {
             TaskResult::Members(results) => results.values().all(|result| result.bytes() <= SMALL_REPLY_BYTES_MAX),
             TaskResult::Done(_) | TaskResult::Failed(_) => self.result.bytes() <= SMALL_REPLY_BYTES_MAX,
         };
-        match self.unread_since_ms {
+        match self.unread {
             None => ResultClass::Read,
-            Some(_) if is_small => ResultClass::UnreadSmall,
-            Some(_) => ResultClass::UnreadLarge,
+            Some(unread) if is_small && !unread.is_requested => ResultClass::UnreadSmall,
+            Some(_) => ResultClass::Protected,
         }
     }
 
@@ -63,7 +71,11 @@ impl StoredResult {
     }
 
     fn is_abandoned(&self, time_ms: u64) -> bool {
-        self.unread_since_ms.is_some_and(|since_ms| time_ms.saturating_sub(since_ms) >= UNREAD_KEPT_MS)
+        self.is_unread_for(UNREAD_KEPT_MS, time_ms)
+    }
+
+    fn is_unread_for(&self, age_ms: u64, time_ms: u64) -> bool {
+        self.unread.is_some_and(|unread| time_ms.saturating_sub(unread.since_ms) >= age_ms)
     }
 }
 
@@ -92,12 +104,14 @@ impl Results {
 
     /// Whether the queue may be dropped with its results to make room for another.
     pub(super) fn may_be_dropped(&self, time_ms: u64) -> bool {
-        self.classes[ResultClass::UnreadLarge as usize].values().all(|stored| stored.is_abandoned(time_ms))
+        self.classes[ResultClass::Protected as usize].values().all(|stored| stored.is_abandoned(time_ms))
     }
 
     /// Keeps the result of a task that ends.
-    pub(super) fn add(&mut self, step: &Step, task: TaskId, result: TaskResult) {
-        self.insert(step.revision, task, result, (step.version >= version::SECOND).then_some(step.time_ms));
+    pub(super) fn add(&mut self, step: &Step, task: TaskId, awaits: Awaits, result: TaskResult) {
+        let is_requested = awaits == Awaits::Answer && step.version >= version::THIRD;
+        let unread = Unread { since_ms: step.time_ms, is_requested };
+        self.insert(step.revision, task, result, (step.version >= version::SECOND).then_some(unread));
         self.trim_read(step);
     }
 
@@ -116,10 +130,10 @@ impl Results {
         at: Revision,
         task: TaskId,
         result: TaskResult,
-        unread_since_ms: Option<u64>,
+        unread: Option<Unread>,
     ) -> bool {
         let is_new = self.remove(task).is_none();
-        let stored = StoredResult { result, unread_since_ms };
+        let stored = StoredResult { result, unread };
         let class = stored.class();
         self.sizes[class as usize] += stored.size();
         self.classes[class as usize].insert((at, task), stored);
@@ -135,9 +149,9 @@ impl Results {
     }
 
     /// All results for a snapshot, as [`Results::insert`] takes them.
-    pub(in crate::machine) fn iter(&self) -> impl Iterator<Item = (Revision, TaskId, &TaskResult, Option<u64>)> {
+    pub(in crate::machine) fn iter(&self) -> impl Iterator<Item = (Revision, TaskId, &TaskResult, Option<Unread>)> {
         let all = self.classes.iter().flat_map(Chunks::iter);
-        all.map(|((at, task), stored)| (*at, *task, &stored.result, stored.unread_since_ms))
+        all.map(|((at, task), stored)| (*at, *task, &stored.result, stored.unread))
     }
 
     fn oldest(&self, class: ResultClass) -> Option<(&(Revision, TaskId), &StoredResult)> {
@@ -150,14 +164,13 @@ impl Results {
         }
     }
 
-    /// Whether an unread large result has reached [`UNREAD_EXPIRES_MS`].
+    /// Whether a protected result has reached [`UNREAD_EXPIRES_MS`].
     pub(super) fn has_expired(&self, time_ms: u64) -> bool {
-        let since_ms = self.oldest(ResultClass::UnreadLarge).and_then(|(_, stored)| stored.unread_since_ms);
-        since_ms.is_some_and(|since_ms| time_ms.saturating_sub(since_ms) >= UNREAD_EXPIRES_MS)
+        self.oldest(ResultClass::Protected).is_some_and(|(_, stored)| stored.is_unread_for(UNREAD_EXPIRES_MS, time_ms))
     }
 
     pub(super) fn drop_expired(&mut self, time_ms: u64) {
-        self.drop_oldest_while(ResultClass::UnreadLarge, |results, _| results.has_expired(time_ms));
+        self.drop_oldest_while(ResultClass::Protected, |results, _| results.has_expired(time_ms));
     }
 
     fn trim_read(&mut self, step: &Step) {
@@ -185,29 +198,29 @@ impl Queues {
     /// `limit_reached`.
     pub(super) fn make_room_for_result(&mut self, step: &Step, id: &QueueId, op: &QueueOp) -> Result<(), Rejection> {
         let Some(bytes_max) = self.exceeded_result_limit(id, op) else { return Ok(()) };
-        self.trim(ResultClass::UnreadLarge, bytes_max, |stored| stored.is_abandoned(step.time_ms));
+        self.trim(ResultClass::Protected, bytes_max, |stored| stored.is_abandoned(step.time_ms));
         if self.exceeded_result_limit(id, op).is_none() {
             return Ok(());
         }
-        let bytes = self.load.result_sizes[ResultClass::UnreadLarge as usize];
+        let bytes = self.load.result_sizes[ResultClass::Protected as usize];
         Err(limit(format!(
             "the partition keeps {bytes} bytes of unread task results, and the limit is {bytes_max}; read results, and submit \
              tasks whose results nobody reads with complete-when=accepted"
         )))
     }
 
-    /// The limit of unread large results that keeps a command out, if one does.
+    /// The limit of protected results that keeps a command out, if one does.
     fn exceeded_result_limit(&self, id: &QueueId, op: &QueueOp) -> Option<usize> {
-        let large = ResultClass::UnreadLarge as usize;
-        let exceeded = |bytes_max: usize| (self.load.result_sizes[large] > bytes_max).then_some(bytes_max);
+        let protected = ResultClass::Protected as usize;
+        let exceeded = |bytes_max: usize| (self.load.result_sizes[protected] > bytes_max).then_some(bytes_max);
         match op {
             QueueOp::Submit(submission) if submission.awaits != Awaits::Nothing => {
-                let (bytes_max, queue) = (exceeded(UNREAD_LARGE_SUBMIT_BYTES_MAX)?, self.by_id.get(id)?);
+                let (bytes_max, queue) = (exceeded(PROTECTED_SUBMIT_BYTES_MAX)?, self.by_id.get(id)?);
                 // A queue without such results is not shut out by its neighbours.
-                (queue.results.sizes[large] > 0 && queue.keys.task(&submission.key).is_none()).then_some(bytes_max)
+                (queue.results.sizes[protected] > 0 && queue.keys.task(&submission.key).is_none()).then_some(bytes_max)
             }
             QueueOp::Settle { task, attempt, how: Settlement::Done(Some(reply)) } => {
-                let bytes_max = exceeded(UNREAD_LARGE_BYTES_MAX)?;
+                let bytes_max = exceeded(PROTECTED_BYTES_MAX)?;
                 let (task, _) = self.by_id.get(id)?.held(*task, *attempt).ok()?;
                 (task.awaits != Awaits::Nothing && reply.len() > SMALL_REPLY_BYTES_MAX).then_some(bytes_max)
             }
@@ -225,7 +238,7 @@ impl Queues {
             });
             let chosen = match class {
                 ResultClass::Read => candidates.min_by_key(|(_, oldest, _)| **oldest),
-                ResultClass::UnreadSmall | ResultClass::UnreadLarge => candidates.max_by_key(|(.., size)| *size),
+                ResultClass::UnreadSmall | ResultClass::Protected => candidates.max_by_key(|(.., size)| *size),
             };
             let Some((id, kept)) = chosen.map(|(id, _, size)| (id.clone(), size.saturating_sub(excess))) else {
                 return;

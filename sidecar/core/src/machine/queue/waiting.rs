@@ -28,7 +28,7 @@ impl Queue {
         let chosen: Vec<TaskId> = self.waiting(which).take(CANCELLED_AT_ONCE).collect();
         for number in &chosen {
             if let Some(task) = self.discard(*number).filter(|task| task.awaits != Awaits::Nothing) {
-                self.end(step, id, *number, task.member, MemberResult::Failed(CANCELLED.to_owned()));
+                self.end(step, id, *number, task.member, task.awaits, MemberResult::Failed(CANCELLED.to_owned()));
             }
         }
         self.give(step, id);

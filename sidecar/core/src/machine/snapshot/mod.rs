@@ -100,6 +100,8 @@ enum Part<'a> {
     ConsumerLosses(TaskId, ConsumerLosses),
     Deliveries(ConsumerId, Cow<'a, Deliveries>),
     ReservedLock(Cow<'a, Option<LockName>>),
+    /// An unread result of a task that asked for a reply. Machine version 3.
+    RequestedResult(Revision, TaskId, Cow<'a, TaskResult>, u64),
 }
 
 /// What there is once.
@@ -230,9 +232,10 @@ impl Image {
         let locks = locks.chain(self.reserved_locks.keys().map(|name| Part::ReservedLock(Ref(name))));
         let queues = self.queues.iter().flat_map(|(id, queue)| {
             let tasks = queue.tasks.iter().map(|(id, task)| Part::Task(*id, Ref(task)));
-            let settled = queue.results.iter().map(|(at, id, result, unread_since_ms)| match unread_since_ms {
+            let settled = queue.results.iter().map(|(at, id, result, unread)| match unread {
                 None => Part::Settled(at, id, Ref(result)),
-                Some(since_ms) => Part::UnreadResult(at, id, Ref(result), since_ms),
+                Some(unread) if unread.is_requested => Part::RequestedResult(at, id, Ref(result), unread.since_ms),
+                Some(unread) => Part::UnreadResult(at, id, Ref(result), unread.since_ms),
             });
             let losses = queue.losses().map(|(id, losses)| Part::ConsumerLosses(id, losses));
             let deliveries = queue.deliveries().map(|(id, deliveries)| Part::Deliveries(id, Ref(deliveries)));

@@ -7,7 +7,7 @@ use super::super::dedup::{Client, Dedup};
 use super::super::group::Group;
 use super::super::lock::Lock;
 use super::super::map::Map;
-use super::super::queue::Queue;
+use super::super::queue::{Queue, Unread};
 use super::super::sessions::Thing;
 use super::super::version::{self, Unknown};
 use super::{Head, Machine, Part, SNAPSHOT_VERSION, WHAT};
@@ -115,6 +115,7 @@ impl Restorer {
                 | Part::Settled(..)
                 | Part::Key(..)
                 | Part::UnreadResult(..)
+                | Part::RequestedResult(..)
                 | Part::ConsumerLosses(..)
                 | Part::Deliveries(..)
         );
@@ -170,7 +171,12 @@ impl Restorer {
                 queue.results.insert(at, id, result.into_owned(), None).then_some(())?;
             }
             (Part::UnreadResult(at, id, result, since_ms), Open::Queue(_, queue)) => {
-                queue.results.insert(at, id, result.into_owned(), Some(since_ms)).then_some(())?;
+                let unread = Unread { since_ms, is_requested: false };
+                queue.results.insert(at, id, result.into_owned(), Some(unread)).then_some(())?;
+            }
+            (Part::RequestedResult(at, id, result, since_ms), Open::Queue(_, queue)) => {
+                let unread = Unread { since_ms, is_requested: true };
+                queue.results.insert(at, id, result.into_owned(), Some(unread)).then_some(())?;
             }
             (Part::ConsumerLosses(id, losses), Open::Queue(_, queue)) => queue.restore_losses(id, losses)?,
             (Part::Deliveries(id, deliveries), Open::Queue(_, queue)) => {
@@ -191,6 +197,7 @@ impl Restorer {
                 | Part::Settled(..)
                 | Part::Key(..)
                 | Part::UnreadResult(..)
+                | Part::RequestedResult(..)
                 | Part::ConsumerLosses(..)
                 | Part::Deliveries(..)
                 | Part::End(_),

@@ -8,8 +8,8 @@ use crate::capacity::WriteClass;
 use crate::command::{Addressee, Awaits, QueueOp, Settlement, Submission, TaskResult, TaskStatus};
 use crate::ids::{QueueName, TaskId};
 use crate::limits::{
-    QUEUES_MAX, SETTLED_KEPT, SMALL_REPLY_BYTES_MAX, UNREAD_EXPIRES_MS, UNREAD_KEPT_MS, UNREAD_LARGE_BYTES_MAX,
-    UNREAD_LARGE_SUBMIT_BYTES_MAX, UNREAD_SMALL_BYTES_MAX, VALUE_BYTES_MAX,
+    PROTECTED_BYTES_MAX, PROTECTED_SUBMIT_BYTES_MAX, QUEUES_MAX, SETTLED_KEPT, SMALL_REPLY_BYTES_MAX,
+    UNREAD_EXPIRES_MS, UNREAD_KEPT_MS, UNREAD_SMALL_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
 static ZEROS: [u8; VALUE_BYTES_MAX] = [0; VALUE_BYTES_MAX];
@@ -45,7 +45,7 @@ fn submit_to(number: usize) -> Command {
 #[test]
 fn unread_large_results_refuse_submissions_until_they_are_read_or_abandoned() {
     let mut partition = with_consumer();
-    let tasks = complete(&mut partition, UNREAD_LARGE_SUBMIT_BYTES_MAX / VALUE_BYTES_MAX, VALUE_BYTES_MAX);
+    let tasks = complete(&mut partition, PROTECTED_SUBMIT_BYTES_MAX / VALUE_BYTES_MAX, VALUE_BYTES_MAX);
     let submit = || queue(QueueOp::Submit(submission("work")));
     assert_eq!(partition.refused(submit()).code, ErrorCode::LimitReached);
     partition.ok(submit_to(1));
@@ -63,7 +63,7 @@ fn unread_large_results_refuse_submissions_until_they_are_read_or_abandoned() {
 #[test]
 fn a_reply_that_cannot_be_kept_is_refused_and_drops_no_other() {
     let mut partition = with_consumer();
-    let count = UNREAD_LARGE_BYTES_MAX / VALUE_BYTES_MAX;
+    let count = PROTECTED_BYTES_MAX / VALUE_BYTES_MAX;
     let tasks: Vec<TaskId> = (0..=count).map(|_| partition.submit(submission("work"))).collect();
     for task in &tasks[..count] {
         partition.ok(reply(*task, VALUE_BYTES_MAX));
@@ -123,4 +123,29 @@ fn a_large_reply_needs_memory_and_gives_it_back_after_a_day() {
     assert_eq!(kept(&partition, &[task]), 1);
     later(&mut partition, 1);
     assert_eq!(kept(&partition, &[task]), 0);
+}
+
+#[test]
+fn small_requested_replies_are_kept_and_their_limit_refuses_the_submission() {
+    let mut partition = with_consumer();
+    let request = || Submission { awaits: Awaits::Answer, ..submission("work") };
+    let complete_request = |partition: &mut Partition| {
+        let task = partition.submit(request());
+        partition.ok(reply(task, SMALL_REPLY_BYTES_MAX));
+        task
+    };
+    let of_second_version = complete_request(&mut partition);
+    partition.ok(Command::RaiseVersion(version::THIRD));
+    let mut requested = vec![complete_request(&mut partition)];
+    partition.machine = restore(&pieces(&partition.machine)).unwrap();
+    complete(&mut partition, UNREAD_SMALL_BYTES_MAX / SMALL_REPLY_BYTES_MAX, SMALL_REPLY_BYTES_MAX);
+    assert_eq!((kept(&partition, &[of_second_version]), kept(&partition, &requested)), (0, 1));
+
+    let large = PROTECTED_SUBMIT_BYTES_MAX / VALUE_BYTES_MAX - 1;
+    complete(&mut partition, large, VALUE_BYTES_MAX);
+    // A result counts with its reply and 128 bytes.
+    let fitting = (VALUE_BYTES_MAX - large * 128) / (SMALL_REPLY_BYTES_MAX + 128);
+    requested.extend((0..fitting).map(|_| complete_request(&mut partition)));
+    assert_eq!(partition.refused(queue(QueueOp::Submit(request()))).code, ErrorCode::LimitReached);
+    assert_eq!(kept(&partition, &requested), requested.len());
 }
