@@ -85,7 +85,7 @@ pub const EXPIRE_BATCH_MAX: usize = 1_000;
 pub const STALENESS_TICK_MS: u64 = 250;
 /// A view counts as stale when its replica has not heard of a leader for this long.
 pub const STALE_MS: u64 = 1_500;
-/// A replica on another member that has not heard of a leader for this long is left for another: what keeps it from the leader
+/// A replica on another member that has been stale for this long is left for another: what keeps it from the leader
 /// need not keep others from it.
 pub const DEAF_MS: u64 = 5_000;
 /// How long the process may take to hand over when it is asked to stop.

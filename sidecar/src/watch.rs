@@ -85,7 +85,7 @@ pub enum Frame {
     Resync(Option<View>),
     /// See [`Item::Event`].
     Event(Event),
-    /// How long the replica has not heard of its leader.
+    /// How long ago the replica last had all that its leader had committed.
     Silent(u64),
     /// Entries of the map whose view comes next.
     Part(Page),

@@ -182,3 +182,30 @@ async fn an_answer_that_is_too_large_is_refused_and_the_stream_goes_on() {
     drop(stream);
     sidecar.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_watch_of_one_membership_reports_only_its_state_and_ends_with_it() {
+    let sidecar = Sidecar::start().await;
+    let (leader, _) = joined(&sidecar).await;
+    let (successor, member) = joined(&sidecar).await;
+    let mut watcher = Operations::open(&sidecar).await;
+    let watch = |member| Request::WatchGroup(v1::WatchRequest { group: group(), member, ..Default::default() });
+    let leads = |response| match response {
+        Response::WatchGroup(event) => match event.kind {
+            Some(group_event::Kind::SelfState(state)) if state.member == member => Some(state.leads),
+            other => panic!("{other:?} is not its state"),
+        },
+        Response::Ended(_) => None,
+        other => panic!("{other:?} is not of a watch"),
+    };
+    assert_eq!(leads(watcher.call(1, watch(member)).await), Some(false));
+    let bystander = joined(&sidecar).await;
+    drop(leader);
+    while !leads(watcher.next(1).await).unwrap() {}
+    drop(successor);
+    while leads(watcher.next(1).await).is_some() {}
+    let Response::Failure(failure) = watcher.call(2, watch(u64::MAX)).await else { panic!("it is not held") };
+    assert_eq!(failure.code, "member_unknown");
+    drop((watcher, bystander));
+    sidecar.node.stop().await;
+}

@@ -25,6 +25,7 @@ use holder::Holder;
 
 mod holder;
 mod lead;
+mod lease_watch;
 
 /// Whether a member leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

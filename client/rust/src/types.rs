@@ -422,6 +422,7 @@ impl TryFrom<v1::GroupEvent> for Event {
             }
             Kind::Deleted(v1::Deleted {}) => EventKind::Deleted,
             Kind::Connection(connection) => EventKind::Connection(connection.state().into()),
+            Kind::SelfState(_) => return Err(Error::Protocol { missing: "event" }),
         };
         Ok(Self { id, revision, kind })
     }

@@ -44,6 +44,19 @@ impl Stream for Watch {
     }
 }
 
+/// Opens the watch of a group, or of one membership in it.
+pub(crate) async fn open(
+    group: &Group,
+    after: String,
+    member: Option<MemberId>,
+) -> Result<Streaming<v1::GroupEvent>, Error> {
+    let client = group.client();
+    let (group, partition_group) = group.address();
+    let message = v1::WatchRequest { group, partition_group, after, member: member.map_or(0, |member| member.0) };
+    let mut wire = client.wire();
+    client.open(wire.watch(client.open_request(message, None))).await
+}
+
 /// The changes of one group.
 struct Changes(Group);
 
@@ -52,11 +65,7 @@ impl Source for Changes {
     type Event = Event;
 
     async fn open(&self, after: String) -> Result<Streaming<v1::GroupEvent>, Error> {
-        let (group, partition_group) = self.0.address();
-        let message = v1::WatchRequest { group, partition_group, after };
-        let client = self.0.client();
-        let mut wire = client.wire();
-        client.open(wire.watch(client.open_request(message, None))).await
+        open(&self.0, after, None).await
     }
 
     fn read(&mut self, event: v1::GroupEvent) -> Result<Event, Error> {

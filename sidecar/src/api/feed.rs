@@ -244,6 +244,20 @@ pub fn gone() -> v1::GroupEvent {
     unplaced(v1::group_event::Kind::Deleted(v1::Deleted {}))
 }
 
+/// The watch of one membership. `permit` is held as long as it is read.
+pub fn self_events(
+    node: &Node,
+    states: impl Stream<Item = SelfState> + Send + 'static,
+    permit: OwnedSemaphorePermit,
+) -> BoxStream<'static, v1::GroupEvent> {
+    let clock = node.env().clock.clone();
+    let events = states.map(move |state| {
+        let _held = &permit;
+        unplaced(v1::group_event::Kind::SelfState(convert::self_state(&state, clock.monotonic_ms())))
+    });
+    events.take_until(node.stopping().cancelled_owned()).boxed()
+}
+
 fn unplaced(kind: v1::group_event::Kind) -> v1::GroupEvent {
     v1::GroupEvent { id: String::new(), revision: 0, kind: Some(kind) }
 }

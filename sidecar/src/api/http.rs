@@ -473,9 +473,9 @@ async fn release(State(ops): State<Ops>, asked: Asked) -> Result<Response, Respo
 
 async fn watch(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
     let request = read(&ops, || {
-        asked.only(&[PARTITION_GROUP, "after"])?;
-        let after = sse::resume_after(&asked.headers, asked.query("after"))?;
-        Ok(v1::WatchRequest { group: asked.group(), partition_group: asked.partition_group(), after })
+        asked.only(&[PARTITION_GROUP, "after", "member"])?;
+        let (after, member) = (sse::resume_after(&asked.headers, asked.query("after"))?, asked.positive("member")?);
+        Ok(v1::WatchRequest { group: asked.group(), partition_group: asked.partition_group(), after, member })
     })?;
     match asked.ops(&ops).watch(&asked.headers, request).await {
         Ok(events) => Ok(sse::respond(events)),

@@ -472,6 +472,7 @@ pub fn event(event: &v1::GroupEvent) -> (&'static str, Value) {
         Some(Kind::Updated(view)) => ("updated", member(view)),
         Some(Kind::Deleted(v1::Deleted {})) => ("deleted", json!({})),
         Some(Kind::Connection(connection)) => ("connection", session(connection.state())),
+        Some(Kind::SelfState(state)) => ("self_state", self_state(state)),
         None => ("unknown", json!({})),
     };
     (name, json!({ "id": event.id, "revision": text(event.revision), name: kind }))

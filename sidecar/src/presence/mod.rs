@@ -24,6 +24,7 @@ use coterie_core::command::{Command, GroupOp, GroupView, Presence, Reply};
 use coterie_core::limits::DEADLINE_MS_DEFAULT;
 use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, RequestId, Revision, Term};
 use coterie_env::Env;
+use futures_util::stream::{self, Stream};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -392,6 +393,30 @@ impl Presences {
             None => self.members(partition, group),
         };
         Own { members: members.iter().map(|held| held.tell()).collect() }
+    }
+
+    /// The state of one membership, at once and after each change, until the membership ends.
+    ///
+    /// # Errors
+    /// `member_unknown` if this sidecar does not hold it.
+    pub fn follow(
+        &self,
+        partition: &PartitionId,
+        group: &GroupName,
+        member: MemberId,
+    ) -> Result<impl Stream<Item = SelfState> + use<>, Rejection> {
+        let held = self.find(partition, group, member).ok_or_else(|| unheld(member, group))?;
+        let mut states = held.state();
+        states.mark_changed();
+        Ok(stream::unfold((held, states), |(held, mut states)| async move {
+            let mut ended = held.ended();
+            tokio::select! {
+                biased;
+                _ = ended.wait_for(Option::is_some) => return None,
+                changed = states.changed() => changed.ok()?,
+            }
+            Some((held.tell(), (held, states)))
+        }))
     }
 
     /// How many memberships lead their group.

@@ -44,6 +44,7 @@ pub fn describe(event: &Event) -> Option<String> {
         Event::Elected(elected) => format!("elected {} {}", elected.leader, elected.term),
         Event::Vacated(vacated) => format!("vacated {} {}", vacated.leader, vacated.term),
         Event::Term(term) => format!("term {term}"),
+        Event::SelfState(state) => format!("self {}", state.member),
         Event::Releasing(releasing) => format!("releasing {} {}", releasing.leader, releasing.term),
         Event::Config(config) => format!("config {}", config.config_revision),
         Event::Updated(member) => format!("updated {} {}", member.id, u8::from(member.candidate)),

@@ -1924,7 +1924,8 @@ type WatchRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
-	After          string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"` // the `id` of the last event that was seen; empty: from now
+	After          string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`    // the `id` of the last event that was seen; empty: from now
+	Member         uint64                 `protobuf:"varint,4,opt,name=member,proto3" json:"member,omitempty"` // only `self_state` events of this membership, which the sidecar holds, until it ends; 0: the whole group
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1980,6 +1981,13 @@ func (x *WatchRequest) GetAfter() string {
 	return ""
 }
 
+func (x *WatchRequest) GetMember() uint64 {
+	if x != nil {
+		return x.Member
+	}
+	return 0
+}
+
 // One change. `id` resumes a watch after it; it is given back as it is.
 type GroupEvent struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2000,6 +2008,7 @@ type GroupEvent struct {
 	//	*GroupEvent_Deleted
 	//	*GroupEvent_Connection
 	//	*GroupEvent_Promoted
+	//	*GroupEvent_SelfState
 	Kind          isGroupEvent_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2173,6 +2182,15 @@ func (x *GroupEvent) GetPromoted() *Promoted {
 	return nil
 }
 
+func (x *GroupEvent) GetSelfState() *SelfState {
+	if x != nil {
+		if x, ok := x.Kind.(*GroupEvent_SelfState); ok {
+			return x.SelfState
+		}
+	}
+	return nil
+}
+
 type isGroupEvent_Kind interface {
 	isGroupEvent_Kind()
 }
@@ -2229,6 +2247,10 @@ type GroupEvent_Promoted struct {
 	Promoted *Promoted `protobuf:"bytes,15,opt,name=promoted,proto3,oneof"` // it leads next
 }
 
+type GroupEvent_SelfState struct {
+	SelfState *SelfState `protobuf:"bytes,16,opt,name=self_state,json=selfState,proto3,oneof"` // only in a watch of one `member`; has no id
+}
+
 func (*GroupEvent_Snapshot) isGroupEvent_Kind() {}
 
 func (*GroupEvent_Resync) isGroupEvent_Kind() {}
@@ -2254,6 +2276,8 @@ func (*GroupEvent_Deleted) isGroupEvent_Kind() {}
 func (*GroupEvent_Connection) isGroupEvent_Kind() {}
 
 func (*GroupEvent_Promoted) isGroupEvent_Kind() {}
+
+func (*GroupEvent_SelfState) isGroupEvent_Kind() {}
 
 type MemberLeft struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9469,11 +9493,12 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x16\n" +
 	"\x06member\x18\x03 \x01(\x04R\x06member\x12\x1c\n" +
-	"\tcandidate\x18\x04 \x01(\bR\tcandidate\"c\n" +
+	"\tcandidate\x18\x04 \x01(\bR\tcandidate\"{\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05after\"\xad\x05\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12\x16\n" +
+	"\x06member\x18\x04 \x01(\x04R\x06member\"\xe5\x05\n" +
 	"\n" +
 	"GroupEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
@@ -9493,7 +9518,9 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\n" +
 	"connection\x18\x0e \x01(\v2\x16.coterie.v1.ConnectionH\x00R\n" +
 	"connection\x122\n" +
-	"\bpromoted\x18\x0f \x01(\v2\x14.coterie.v1.PromotedH\x00R\bpromotedB\x06\n" +
+	"\bpromoted\x18\x0f \x01(\v2\x14.coterie.v1.PromotedH\x00R\bpromoted\x126\n" +
+	"\n" +
+	"self_state\x18\x10 \x01(\v2\x15.coterie.v1.SelfStateH\x00R\tselfStateB\x06\n" +
 	"\x04kind\"P\n" +
 	"\n" +
 	"MemberLeft\x12\x16\n" +
@@ -10285,239 +10312,240 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	37,  // 28: coterie.v1.GroupEvent.deleted:type_name -> coterie.v1.Deleted
 	38,  // 29: coterie.v1.GroupEvent.connection:type_name -> coterie.v1.Connection
 	32,  // 30: coterie.v1.GroupEvent.promoted:type_name -> coterie.v1.Promoted
-	7,   // 31: coterie.v1.ConfigChanged.config:type_name -> coterie.v1.GroupConfig
-	2,   // 32: coterie.v1.Connection.state:type_name -> coterie.v1.SessionState
-	41,  // 33: coterie.v1.SelfResponse.members:type_name -> coterie.v1.SelfState
-	2,   // 34: coterie.v1.SelfState.session:type_name -> coterie.v1.SessionState
-	44,  // 35: coterie.v1.StatusResponse.members:type_name -> coterie.v1.ClusterMember
-	45,  // 36: coterie.v1.StatusResponse.partition_groups:type_name -> coterie.v1.PartitionGroupStatus
-	46,  // 37: coterie.v1.PartitionGroupStatus.partitions:type_name -> coterie.v1.PartitionStatus
-	3,   // 38: coterie.v1.Replication.mode:type_name -> coterie.v1.ReplicationMode
-	49,  // 39: coterie.v1.CreateMapRequest.replication:type_name -> coterie.v1.Replication
-	49,  // 40: coterie.v1.CreateMapResponse.replication:type_name -> coterie.v1.Replication
-	48,  // 41: coterie.v1.PutRequest.fence:type_name -> coterie.v1.Fence
-	0,   // 42: coterie.v1.GetEntryRequest.consistency:type_name -> coterie.v1.Consistency
-	47,  // 43: coterie.v1.GetEntryResponse.entry:type_name -> coterie.v1.Entry
-	48,  // 44: coterie.v1.DeleteEntryRequest.fence:type_name -> coterie.v1.Fence
-	0,   // 45: coterie.v1.ListEntriesRequest.consistency:type_name -> coterie.v1.Consistency
-	47,  // 46: coterie.v1.ListEntriesResponse.entries:type_name -> coterie.v1.Entry
-	62,  // 47: coterie.v1.MapEvent.snapshot:type_name -> coterie.v1.Entries
-	62,  // 48: coterie.v1.MapEvent.resync:type_name -> coterie.v1.Entries
-	47,  // 49: coterie.v1.MapEvent.put:type_name -> coterie.v1.Entry
-	37,  // 50: coterie.v1.MapEvent.dropped:type_name -> coterie.v1.Deleted
-	38,  // 51: coterie.v1.MapEvent.connection:type_name -> coterie.v1.Connection
-	47,  // 52: coterie.v1.Entries.entries:type_name -> coterie.v1.Entry
-	48,  // 53: coterie.v1.DropMapRequest.fence:type_name -> coterie.v1.Fence
-	49,  // 54: coterie.v1.CreateLockRequest.replication:type_name -> coterie.v1.Replication
-	49,  // 55: coterie.v1.CreateLockResponse.replication:type_name -> coterie.v1.Replication
-	0,   // 56: coterie.v1.GetLockRequest.consistency:type_name -> coterie.v1.Consistency
-	4,   // 57: coterie.v1.SubmitRequest.complete_when:type_name -> coterie.v1.CompleteWhen
-	5,   // 58: coterie.v1.TaskState.status:type_name -> coterie.v1.TaskStatus
-	77,  // 59: coterie.v1.TaskState.members:type_name -> coterie.v1.MemberState
-	5,   // 60: coterie.v1.MemberState.status:type_name -> coterie.v1.TaskStatus
-	81,  // 61: coterie.v1.ConsumeResponse.task:type_name -> coterie.v1.Task
-	2,   // 62: coterie.v1.ConsumeResponse.session:type_name -> coterie.v1.SessionState
-	0,   // 63: coterie.v1.GetQueueRequest.consistency:type_name -> coterie.v1.Consistency
-	91,  // 64: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
-	96,  // 65: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
-	5,   // 66: coterie.v1.WaitingTask.status:type_name -> coterie.v1.TaskStatus
-	101, // 67: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
-	52,  // 68: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
-	54,  // 69: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
-	56,  // 70: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
-	58,  // 71: coterie.v1.Operation.list:type_name -> coterie.v1.ListEntriesRequest
-	60,  // 72: coterie.v1.Operation.watch:type_name -> coterie.v1.WatchMapRequest
-	67,  // 73: coterie.v1.Operation.acquire:type_name -> coterie.v1.AcquireRequest
-	69,  // 74: coterie.v1.Operation.renew_lock:type_name -> coterie.v1.RenewLockRequest
-	71,  // 75: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
-	73,  // 76: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
-	10,  // 77: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
-	102, // 78: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
-	63,  // 79: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
-	75,  // 80: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
-	78,  // 81: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
-	79,  // 82: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
-	82,  // 83: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
-	83,  // 84: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
-	84,  // 85: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
-	85,  // 86: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
-	87,  // 87: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
-	89,  // 88: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
-	92,  // 89: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
-	92,  // 90: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
-	108, // 91: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
-	110, // 92: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
-	113, // 93: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
-	9,   // 94: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
-	11,  // 95: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
-	13,  // 96: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
-	14,  // 97: coterie.v1.Operation.delete_group:type_name -> coterie.v1.DeleteGroupRequest
-	16,  // 98: coterie.v1.Operation.join_lease:type_name -> coterie.v1.JoinRequest
-	16,  // 99: coterie.v1.Operation.join:type_name -> coterie.v1.JoinRequest
-	19,  // 100: coterie.v1.Operation.renew:type_name -> coterie.v1.RenewRequest
-	21,  // 101: coterie.v1.Operation.leave:type_name -> coterie.v1.LeaveRequest
-	23,  // 102: coterie.v1.Operation.set_metadata:type_name -> coterie.v1.SetMetadataRequest
-	24,  // 103: coterie.v1.Operation.step_down:type_name -> coterie.v1.StepDownRequest
-	25,  // 104: coterie.v1.Operation.release:type_name -> coterie.v1.ReleaseRequest
-	26,  // 105: coterie.v1.Operation.promote:type_name -> coterie.v1.PromoteRequest
-	27,  // 106: coterie.v1.Operation.evict:type_name -> coterie.v1.EvictRequest
-	28,  // 107: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
-	29,  // 108: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
-	39,  // 109: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
-	94,  // 110: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
-	97,  // 111: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
-	98,  // 112: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
-	104, // 113: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
-	107, // 114: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
-	53,  // 115: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
-	55,  // 116: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
-	57,  // 117: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
-	59,  // 118: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
-	61,  // 119: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
-	68,  // 120: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
-	70,  // 121: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
-	72,  // 122: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
-	74,  // 123: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
-	6,   // 124: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
-	106, // 125: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
-	64,  // 126: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
-	76,  // 127: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
-	76,  // 128: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
-	80,  // 129: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
-	86,  // 130: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
-	86,  // 131: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
-	86,  // 132: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
-	86,  // 133: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
-	88,  // 134: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
-	90,  // 135: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
-	93,  // 136: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
-	93,  // 137: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
-	109, // 138: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
-	111, // 139: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
-	114, // 140: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
-	6,   // 141: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
-	12,  // 142: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
-	6,   // 143: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
-	15,  // 144: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
-	17,  // 145: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
-	18,  // 146: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
-	20,  // 147: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
-	22,  // 148: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
-	8,   // 149: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
-	6,   // 150: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
-	6,   // 151: coterie.v1.Result.release:type_name -> coterie.v1.Group
-	6,   // 152: coterie.v1.Result.promote:type_name -> coterie.v1.Group
-	6,   // 153: coterie.v1.Result.evict:type_name -> coterie.v1.Group
-	8,   // 154: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
-	30,  // 155: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
-	40,  // 156: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
-	105, // 157: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
-	95,  // 158: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
-	99,  // 159: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
-	99,  // 160: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
-	112, // 161: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
-	2,   // 162: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
-	9,   // 163: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
-	10,  // 164: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
-	11,  // 165: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
-	13,  // 166: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
-	14,  // 167: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
-	16,  // 168: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
-	16,  // 169: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
-	19,  // 170: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
-	21,  // 171: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
-	23,  // 172: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
-	24,  // 173: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
-	25,  // 174: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
-	26,  // 175: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
-	27,  // 176: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
-	28,  // 177: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
-	29,  // 178: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
-	39,  // 179: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
-	50,  // 180: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
-	52,  // 181: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
-	54,  // 182: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
-	56,  // 183: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
-	58,  // 184: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
-	60,  // 185: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
-	63,  // 186: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
-	65,  // 187: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
-	67,  // 188: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
-	69,  // 189: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
-	71,  // 190: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
-	73,  // 191: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
-	75,  // 192: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
-	78,  // 193: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
-	79,  // 194: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
-	82,  // 195: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
-	83,  // 196: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
-	84,  // 197: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
-	85,  // 198: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
-	87,  // 199: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
-	89,  // 200: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
-	92,  // 201: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
-	92,  // 202: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
-	94,  // 203: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
-	97,  // 204: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
-	98,  // 205: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
-	108, // 206: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
-	110, // 207: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
-	113, // 208: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
-	100, // 209: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
-	42,  // 210: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
-	6,   // 211: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
-	6,   // 212: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
-	12,  // 213: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
-	6,   // 214: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
-	15,  // 215: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
-	17,  // 216: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
-	18,  // 217: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
-	20,  // 218: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
-	22,  // 219: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
-	8,   // 220: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
-	6,   // 221: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
-	6,   // 222: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
-	6,   // 223: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
-	6,   // 224: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
-	8,   // 225: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
-	30,  // 226: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
-	40,  // 227: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
-	51,  // 228: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
-	53,  // 229: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
-	55,  // 230: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
-	57,  // 231: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
-	59,  // 232: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
-	61,  // 233: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
-	64,  // 234: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
-	66,  // 235: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
-	68,  // 236: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
-	70,  // 237: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
-	72,  // 238: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
-	74,  // 239: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
-	76,  // 240: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
-	76,  // 241: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
-	80,  // 242: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
-	86,  // 243: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
-	86,  // 244: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
-	86,  // 245: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
-	86,  // 246: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
-	88,  // 247: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
-	90,  // 248: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
-	93,  // 249: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
-	93,  // 250: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
-	95,  // 251: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
-	99,  // 252: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
-	99,  // 253: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
-	109, // 254: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
-	111, // 255: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
-	114, // 256: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
-	103, // 257: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
-	43,  // 258: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
-	211, // [211:259] is the sub-list for method output_type
-	163, // [163:211] is the sub-list for method input_type
-	163, // [163:163] is the sub-list for extension type_name
-	163, // [163:163] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	41,  // 31: coterie.v1.GroupEvent.self_state:type_name -> coterie.v1.SelfState
+	7,   // 32: coterie.v1.ConfigChanged.config:type_name -> coterie.v1.GroupConfig
+	2,   // 33: coterie.v1.Connection.state:type_name -> coterie.v1.SessionState
+	41,  // 34: coterie.v1.SelfResponse.members:type_name -> coterie.v1.SelfState
+	2,   // 35: coterie.v1.SelfState.session:type_name -> coterie.v1.SessionState
+	44,  // 36: coterie.v1.StatusResponse.members:type_name -> coterie.v1.ClusterMember
+	45,  // 37: coterie.v1.StatusResponse.partition_groups:type_name -> coterie.v1.PartitionGroupStatus
+	46,  // 38: coterie.v1.PartitionGroupStatus.partitions:type_name -> coterie.v1.PartitionStatus
+	3,   // 39: coterie.v1.Replication.mode:type_name -> coterie.v1.ReplicationMode
+	49,  // 40: coterie.v1.CreateMapRequest.replication:type_name -> coterie.v1.Replication
+	49,  // 41: coterie.v1.CreateMapResponse.replication:type_name -> coterie.v1.Replication
+	48,  // 42: coterie.v1.PutRequest.fence:type_name -> coterie.v1.Fence
+	0,   // 43: coterie.v1.GetEntryRequest.consistency:type_name -> coterie.v1.Consistency
+	47,  // 44: coterie.v1.GetEntryResponse.entry:type_name -> coterie.v1.Entry
+	48,  // 45: coterie.v1.DeleteEntryRequest.fence:type_name -> coterie.v1.Fence
+	0,   // 46: coterie.v1.ListEntriesRequest.consistency:type_name -> coterie.v1.Consistency
+	47,  // 47: coterie.v1.ListEntriesResponse.entries:type_name -> coterie.v1.Entry
+	62,  // 48: coterie.v1.MapEvent.snapshot:type_name -> coterie.v1.Entries
+	62,  // 49: coterie.v1.MapEvent.resync:type_name -> coterie.v1.Entries
+	47,  // 50: coterie.v1.MapEvent.put:type_name -> coterie.v1.Entry
+	37,  // 51: coterie.v1.MapEvent.dropped:type_name -> coterie.v1.Deleted
+	38,  // 52: coterie.v1.MapEvent.connection:type_name -> coterie.v1.Connection
+	47,  // 53: coterie.v1.Entries.entries:type_name -> coterie.v1.Entry
+	48,  // 54: coterie.v1.DropMapRequest.fence:type_name -> coterie.v1.Fence
+	49,  // 55: coterie.v1.CreateLockRequest.replication:type_name -> coterie.v1.Replication
+	49,  // 56: coterie.v1.CreateLockResponse.replication:type_name -> coterie.v1.Replication
+	0,   // 57: coterie.v1.GetLockRequest.consistency:type_name -> coterie.v1.Consistency
+	4,   // 58: coterie.v1.SubmitRequest.complete_when:type_name -> coterie.v1.CompleteWhen
+	5,   // 59: coterie.v1.TaskState.status:type_name -> coterie.v1.TaskStatus
+	77,  // 60: coterie.v1.TaskState.members:type_name -> coterie.v1.MemberState
+	5,   // 61: coterie.v1.MemberState.status:type_name -> coterie.v1.TaskStatus
+	81,  // 62: coterie.v1.ConsumeResponse.task:type_name -> coterie.v1.Task
+	2,   // 63: coterie.v1.ConsumeResponse.session:type_name -> coterie.v1.SessionState
+	0,   // 64: coterie.v1.GetQueueRequest.consistency:type_name -> coterie.v1.Consistency
+	91,  // 65: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
+	96,  // 66: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
+	5,   // 67: coterie.v1.WaitingTask.status:type_name -> coterie.v1.TaskStatus
+	101, // 68: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
+	52,  // 69: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
+	54,  // 70: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
+	56,  // 71: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
+	58,  // 72: coterie.v1.Operation.list:type_name -> coterie.v1.ListEntriesRequest
+	60,  // 73: coterie.v1.Operation.watch:type_name -> coterie.v1.WatchMapRequest
+	67,  // 74: coterie.v1.Operation.acquire:type_name -> coterie.v1.AcquireRequest
+	69,  // 75: coterie.v1.Operation.renew_lock:type_name -> coterie.v1.RenewLockRequest
+	71,  // 76: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
+	73,  // 77: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
+	10,  // 78: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
+	102, // 79: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
+	63,  // 80: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
+	75,  // 81: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
+	78,  // 82: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
+	79,  // 83: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
+	82,  // 84: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
+	83,  // 85: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
+	84,  // 86: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
+	85,  // 87: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
+	87,  // 88: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
+	89,  // 89: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
+	92,  // 90: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
+	92,  // 91: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
+	108, // 92: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
+	110, // 93: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
+	113, // 94: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
+	9,   // 95: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
+	11,  // 96: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
+	13,  // 97: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
+	14,  // 98: coterie.v1.Operation.delete_group:type_name -> coterie.v1.DeleteGroupRequest
+	16,  // 99: coterie.v1.Operation.join_lease:type_name -> coterie.v1.JoinRequest
+	16,  // 100: coterie.v1.Operation.join:type_name -> coterie.v1.JoinRequest
+	19,  // 101: coterie.v1.Operation.renew:type_name -> coterie.v1.RenewRequest
+	21,  // 102: coterie.v1.Operation.leave:type_name -> coterie.v1.LeaveRequest
+	23,  // 103: coterie.v1.Operation.set_metadata:type_name -> coterie.v1.SetMetadataRequest
+	24,  // 104: coterie.v1.Operation.step_down:type_name -> coterie.v1.StepDownRequest
+	25,  // 105: coterie.v1.Operation.release:type_name -> coterie.v1.ReleaseRequest
+	26,  // 106: coterie.v1.Operation.promote:type_name -> coterie.v1.PromoteRequest
+	27,  // 107: coterie.v1.Operation.evict:type_name -> coterie.v1.EvictRequest
+	28,  // 108: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
+	29,  // 109: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
+	39,  // 110: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
+	94,  // 111: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
+	97,  // 112: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
+	98,  // 113: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
+	104, // 114: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
+	107, // 115: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
+	53,  // 116: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
+	55,  // 117: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
+	57,  // 118: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
+	59,  // 119: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
+	61,  // 120: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
+	68,  // 121: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
+	70,  // 122: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
+	72,  // 123: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
+	74,  // 124: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
+	6,   // 125: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
+	106, // 126: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
+	64,  // 127: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
+	76,  // 128: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
+	76,  // 129: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
+	80,  // 130: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
+	86,  // 131: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
+	86,  // 132: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
+	86,  // 133: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
+	86,  // 134: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
+	88,  // 135: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
+	90,  // 136: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
+	93,  // 137: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
+	93,  // 138: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
+	109, // 139: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
+	111, // 140: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
+	114, // 141: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
+	6,   // 142: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
+	12,  // 143: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
+	6,   // 144: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
+	15,  // 145: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
+	17,  // 146: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
+	18,  // 147: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
+	20,  // 148: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
+	22,  // 149: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
+	8,   // 150: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
+	6,   // 151: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
+	6,   // 152: coterie.v1.Result.release:type_name -> coterie.v1.Group
+	6,   // 153: coterie.v1.Result.promote:type_name -> coterie.v1.Group
+	6,   // 154: coterie.v1.Result.evict:type_name -> coterie.v1.Group
+	8,   // 155: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
+	30,  // 156: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
+	40,  // 157: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
+	105, // 158: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
+	95,  // 159: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
+	99,  // 160: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
+	99,  // 161: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
+	112, // 162: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
+	2,   // 163: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
+	9,   // 164: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
+	10,  // 165: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
+	11,  // 166: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
+	13,  // 167: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
+	14,  // 168: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
+	16,  // 169: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
+	16,  // 170: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
+	19,  // 171: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
+	21,  // 172: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
+	23,  // 173: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
+	24,  // 174: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
+	25,  // 175: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
+	26,  // 176: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
+	27,  // 177: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
+	28,  // 178: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
+	29,  // 179: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
+	39,  // 180: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
+	50,  // 181: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
+	52,  // 182: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
+	54,  // 183: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
+	56,  // 184: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
+	58,  // 185: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
+	60,  // 186: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
+	63,  // 187: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
+	65,  // 188: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
+	67,  // 189: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
+	69,  // 190: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
+	71,  // 191: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
+	73,  // 192: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
+	75,  // 193: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
+	78,  // 194: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
+	79,  // 195: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
+	82,  // 196: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
+	83,  // 197: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
+	84,  // 198: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
+	85,  // 199: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
+	87,  // 200: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
+	89,  // 201: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
+	92,  // 202: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
+	92,  // 203: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
+	94,  // 204: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
+	97,  // 205: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
+	98,  // 206: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
+	108, // 207: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
+	110, // 208: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
+	113, // 209: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
+	100, // 210: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
+	42,  // 211: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
+	6,   // 212: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
+	6,   // 213: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
+	12,  // 214: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
+	6,   // 215: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
+	15,  // 216: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
+	17,  // 217: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
+	18,  // 218: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
+	20,  // 219: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
+	22,  // 220: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
+	8,   // 221: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
+	6,   // 222: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
+	6,   // 223: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
+	6,   // 224: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
+	6,   // 225: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
+	8,   // 226: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
+	30,  // 227: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
+	40,  // 228: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
+	51,  // 229: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
+	53,  // 230: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
+	55,  // 231: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
+	57,  // 232: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
+	59,  // 233: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
+	61,  // 234: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
+	64,  // 235: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
+	66,  // 236: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
+	68,  // 237: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
+	70,  // 238: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
+	72,  // 239: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
+	74,  // 240: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
+	76,  // 241: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
+	76,  // 242: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
+	80,  // 243: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
+	86,  // 244: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
+	86,  // 245: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
+	86,  // 246: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
+	86,  // 247: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
+	88,  // 248: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
+	90,  // 249: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
+	93,  // 250: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
+	93,  // 251: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
+	95,  // 252: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
+	99,  // 253: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
+	99,  // 254: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
+	109, // 255: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
+	111, // 256: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
+	114, // 257: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
+	103, // 258: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
+	43,  // 259: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
+	212, // [212:260] is the sub-list for method output_type
+	164, // [164:212] is the sub-list for method input_type
+	164, // [164:164] is the sub-list for extension type_name
+	164, // [164:164] is the sub-list for extension extendee
+	0,   // [0:164] is the sub-list for field type_name
 }
 
 func init() { file_coterie_v1_coterie_proto_init() }
@@ -10547,6 +10575,7 @@ func file_coterie_v1_coterie_proto_init() {
 		(*GroupEvent_Deleted)(nil),
 		(*GroupEvent_Connection)(nil),
 		(*GroupEvent_Promoted)(nil),
+		(*GroupEvent_SelfState)(nil),
 	}
 	file_coterie_v1_coterie_proto_msgTypes[43].OneofWrappers = []any{}
 	file_coterie_v1_coterie_proto_msgTypes[55].OneofWrappers = []any{

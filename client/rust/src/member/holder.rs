@@ -8,14 +8,16 @@ use coterie_proto::v1;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
+use super::lease_watch::LeaseWatch;
 use super::{Asked, Leadership, Shared, ask};
 use crate::clock::Deadline;
 use crate::error::{Error, Kind};
 use crate::group::{Group, JoinOptions};
-use crate::types::{EventKind, MemberId, SessionState, Term};
-use crate::watch::Watch;
+use crate::resume::{self, Received};
+use crate::types::{MemberId, SessionState, Term};
 
 /// How often a member that does not lead asks how its session is.
 const IDLE: Duration = Duration::from_secs(2);
@@ -33,7 +35,8 @@ pub(super) enum Source {
     /// The membership ends when it is not renewed.
     Lease {
         /// Tells when to ask.
-        watch: Watch,
+        watch: Received<Said>,
+        _watching: AbortOnDropHandle<()>,
         /// What the sidecar granted.
         ttl: Duration,
         /// When to renew.
@@ -71,7 +74,9 @@ pub(super) async fn join_lease(
     let mut wire = client.wire();
     let joined = client.write(|request| async move { wire.join(request).await }, message, group.request()).await?;
     let ttl = Duration::from_millis(joined.ttl_ms);
-    let source = Source::Lease { watch: group.watch(), ttl, renew: Instant::now() + ttl / 3 };
+    let member = MemberId(joined.member.as_ref().ok_or(Error::Protocol { missing: "member" })?.id);
+    let (watch, _watching) = resume::start(LeaseWatch { group: group.clone(), member }, String::new());
+    let source = Source::Lease { watch, _watching, ttl, renew: Instant::now() + ttl / 3 };
     Ok((joined, source))
 }
 
@@ -84,7 +89,7 @@ fn message(group: &Group, options: JoinOptions, ttl_ms: u64) -> v1::JoinRequest 
 }
 
 /// What the source says.
-enum Said {
+pub(super) enum Said {
     /// The sidecar pushed how this member is.
     Itself(v1::SelfState),
     /// The sidecar pushed how the session is.
@@ -154,6 +159,10 @@ impl Holder {
                 said = self.source.next(&self.group, self.member) => match said {
                     Said::Over => return,
                     Said::Itself(state) => {
+                        match state.session().into() {
+                            SessionState::Lost => return,
+                            session => self.said_session(session),
+                        }
                         self.pushed(&state);
                         // An answer that is under way may be older than this push.
                         asking = None;
@@ -253,11 +262,8 @@ impl Source {
                 Ok(Some(v1::JoinStreamResponse { kind: None })) => Said::Nothing,
                 Ok(None) | Err(_) => Said::Over,
             },
-            Self::Lease { watch, ttl, renew } => tokio::select! {
-                event = watch.next() => match event {
-                    Some(Ok(event)) => from_event(&event.kind, member),
-                    Some(Err(_)) | None => Said::Over,
-                },
+            Self::Lease { watch, ttl, renew, .. } => tokio::select! {
+                said = watch.recv() => said.and_then(Result::ok).unwrap_or(Said::Over),
                 () = tokio::time::sleep_until(*renew) => {
                     let answer = renewal(group, member, *ttl / 3).await;
                     *renew = Instant::now() + answer.as_ref().map_or(AGAIN.min(*ttl / 6), |_| *ttl / 3);
@@ -280,28 +286,6 @@ fn from_stream(kind: v1::join_stream_response::Kind) -> Said {
             Said::Session(v1::SessionState::try_from(state).unwrap_or(v1::SessionState::Unspecified).into())
         }
         Kind::Joined(_) | Kind::Event(_) => Said::Nothing,
-    }
-}
-
-fn from_event(kind: &EventKind, me: MemberId) -> Said {
-    match kind {
-        EventKind::Left { member, .. } if *member == me => Said::Over,
-        EventKind::Deleted => Said::Over,
-        EventKind::Elected { leader, .. } | EventKind::Vacated { leader, .. } | EventKind::Releasing { leader, .. }
-            if *leader == me =>
-        {
-            Said::Changed
-        }
-        EventKind::Snapshot(_) | EventKind::Resync(_) | EventKind::Connection(_) => Said::Changed,
-        EventKind::Joined(_)
-        | EventKind::Updated(_)
-        | EventKind::Left { .. }
-        | EventKind::Promoted { .. }
-        | EventKind::Term(_)
-        | EventKind::Elected { .. }
-        | EventKind::Vacated { .. }
-        | EventKind::Releasing { .. }
-        | EventKind::Config { .. } => Said::Nothing,
     }
 }
 

@@ -273,7 +273,7 @@ impl Ops {
         .await
     }
 
-    /// Watches a group.
+    /// Watches a group, or one membership in it.
     pub async fn watch(
         &self,
         by: &impl Calling,
@@ -282,6 +282,11 @@ impl Ops {
         self.run("watch", by, When::Serving, async |caller| {
             let permit = self.watch_permit()?;
             let place = self.place(&request.group, &request.partition_group, caller.deadline).await?;
+            if request.member != 0 {
+                let states =
+                    self.node().presences().follow(&place.partition, &place.group, MemberId(request.member))?;
+                return Ok(feed::self_events(self.node(), states, permit));
+            }
             if request.after.is_empty() {
                 return self.watch_from_now(&place, Change::Snapshot, permit, caller.deadline).await;
             }

@@ -363,17 +363,19 @@ class SetCandidateRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., candidate: bool = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "after")
+    __slots__ = ("group", "partition_group", "after", "member")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     after: str
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., after: _Optional[str] = ...) -> None: ...
+    member: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., after: _Optional[str] = ..., member: _Optional[int] = ...) -> None: ...
 
 class GroupEvent(_message.Message):
-    __slots__ = ("id", "revision", "snapshot", "resync", "joined", "left", "term", "elected", "vacated", "releasing", "config", "updated", "deleted", "connection", "promoted")
+    __slots__ = ("id", "revision", "snapshot", "resync", "joined", "left", "term", "elected", "vacated", "releasing", "config", "updated", "deleted", "connection", "promoted", "self_state")
     ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
@@ -389,6 +391,7 @@ class GroupEvent(_message.Message):
     DELETED_FIELD_NUMBER: _ClassVar[int]
     CONNECTION_FIELD_NUMBER: _ClassVar[int]
     PROMOTED_FIELD_NUMBER: _ClassVar[int]
+    SELF_STATE_FIELD_NUMBER: _ClassVar[int]
     id: str
     revision: int
     snapshot: Group
@@ -404,7 +407,8 @@ class GroupEvent(_message.Message):
     deleted: Deleted
     connection: Connection
     promoted: Promoted
-    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., snapshot: _Optional[_Union[Group, _Mapping]] = ..., resync: _Optional[_Union[Group, _Mapping]] = ..., joined: _Optional[_Union[Member, _Mapping]] = ..., left: _Optional[_Union[MemberLeft, _Mapping]] = ..., term: _Optional[int] = ..., elected: _Optional[_Union[Elected, _Mapping]] = ..., vacated: _Optional[_Union[Vacated, _Mapping]] = ..., releasing: _Optional[_Union[Releasing, _Mapping]] = ..., config: _Optional[_Union[ConfigChanged, _Mapping]] = ..., updated: _Optional[_Union[Member, _Mapping]] = ..., deleted: _Optional[_Union[Deleted, _Mapping]] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., promoted: _Optional[_Union[Promoted, _Mapping]] = ...) -> None: ...
+    self_state: SelfState
+    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., snapshot: _Optional[_Union[Group, _Mapping]] = ..., resync: _Optional[_Union[Group, _Mapping]] = ..., joined: _Optional[_Union[Member, _Mapping]] = ..., left: _Optional[_Union[MemberLeft, _Mapping]] = ..., term: _Optional[int] = ..., elected: _Optional[_Union[Elected, _Mapping]] = ..., vacated: _Optional[_Union[Vacated, _Mapping]] = ..., releasing: _Optional[_Union[Releasing, _Mapping]] = ..., config: _Optional[_Union[ConfigChanged, _Mapping]] = ..., updated: _Optional[_Union[Member, _Mapping]] = ..., deleted: _Optional[_Union[Deleted, _Mapping]] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., promoted: _Optional[_Union[Promoted, _Mapping]] = ..., self_state: _Optional[_Union[SelfState, _Mapping]] = ...) -> None: ...
 
 class MemberLeft(_message.Message):
     __slots__ = ("member", "reason", "note")
