@@ -98,8 +98,8 @@ build_programs() {
     printf '\t_ "github.com/coredns/coredns/plugin/%s"\n' bind cache errors kubernetes
     printf ')\n\nfunc main() { coremain.Run() }\n'; } > coredns/main.go
   quietly go mod tidy
-  # The compiler runs faster if it does not collect garbage so often.
-  GOGC=400 quietly go build -trimpath -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=v$K8S" -o "$dir/out/" "${packages[@]}" ./coredns
+  # The compiler runs faster if it does not collect garbage so often, and writes no debug information for the linker to drop.
+  GOGC=400 quietly go build -trimpath -gcflags all=-dwarf=false -ldflags "-s -w -X k8s.io/component-base/version.gitVersion=v$K8S" -o "$dir/out/" "${packages[@]}" ./coredns
   mv "$dir/out/server" "$dir/out/etcd"
   mv "$dir/out"/* "$BIN/"
 }
