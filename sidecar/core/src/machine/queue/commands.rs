@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::super::sessions::Thing;
-use super::super::{Machine, Step, group, validate};
+use super::super::{Machine, Step, group, validate, version};
 use super::{Consumer, ConsumerLosses, Deliveries, Queue, State, Task, after, limit, members, unknown};
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
@@ -108,7 +108,10 @@ impl Machine {
         let oldest =
             unused.min_by_key(|(_, queue)| (queue.results.has_unread(), queue.last_event)).map(|(id, _)| id.clone());
         let oldest = oldest.ok_or_else(|| {
-            limit(format!("the partition has {QUEUES_MAX} task queues in use, which is the limit; use fewer names"))
+            let advice = if step.version >= version::THIRD { ", or read their results" } else { "" };
+            limit(format!(
+                "the partition has {QUEUES_MAX} task queues in use, which is the limit; use fewer names{advice}"
+            ))
         })?;
         self.queues.take(&oldest);
         step.emit((&oldest).into(), EventKind::Queue(QueueEvent::Deleted));

@@ -28,7 +28,8 @@ impl Queue {
         let chosen: Vec<TaskId> = self.waiting(which).take(CANCELLED_AT_ONCE).collect();
         for number in &chosen {
             if let Some(task) = self.discard(*number).filter(|task| task.awaits != Awaits::Nothing) {
-                self.end(step, id, *number, task.member, task.awaits, MemberResult::Failed(CANCELLED.to_owned()));
+                // Its producer rarely comes back for this result, so it does not count as requested.
+                self.end(step, id, *number, task.member, Awaits::End, MemberResult::Failed(CANCELLED.to_owned()));
             }
         }
         self.give(step, id);

@@ -149,3 +149,15 @@ fn small_requested_replies_are_kept_and_their_limit_refuses_the_submission() {
     assert_eq!(partition.refused(queue(QueueOp::Submit(request()))).code, ErrorCode::LimitReached);
     assert_eq!(kept(&partition, &requested), requested.len());
 }
+
+#[test]
+fn a_cancelled_request_does_not_keep_its_queue_in_use() {
+    let (mut partition, _) = raised();
+    partition.ok(Command::RaiseVersion(version::THIRD));
+    let task = partition.submit(Submission { awaits: Awaits::Answer, ..submission("work") });
+    partition.ok(queue(QueueOp::Cancel(Some(task))));
+    for number in 0..QUEUES_MAX {
+        partition.ok(submit_to(number));
+    }
+    assert_eq!(kept(&partition, &[task]), 0);
+}
