@@ -202,10 +202,14 @@ async fn the_watch_of_one_membership_reports_only_its_state_and_ends_with_it() {
     let bystander = joined(&sidecar).await;
     drop(leader);
     while !leads(watcher.next(1).await).unwrap() {}
-    drop(successor);
-    while leads(watcher.next(1).await).is_some() {}
+    watcher.call(3, Request::DeleteGroup(v1::DeleteGroupRequest { group: group(), ..Default::default() })).await;
+    let mut last = true;
+    while let Some(state) = leads(watcher.next(1).await) {
+        last = state;
+    }
+    assert!(!last, "a removed leader is told before the watch ends");
     let Response::Failure(failure) = watcher.call(2, watch(u64::MAX)).await else { panic!("it is not held") };
     assert_eq!(failure.code, "member_unknown");
-    drop((watcher, bystander));
+    drop((watcher, successor, bystander));
     sidecar.node.stop().await;
 }

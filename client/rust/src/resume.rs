@@ -1,6 +1,9 @@
 //! A stream of changes that goes on across broken connections.
 
+use std::time::Duration;
+
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
@@ -10,6 +13,8 @@ use crate::types::SessionState;
 
 /// Events that wait for a slow reader; beyond that the sidecar keeps them, and in the end says resync.
 const QUEUE: usize = 64;
+/// A connection that lasts this long resets the backoff.
+const STABLE: Duration = Duration::from_secs(1);
 
 /// Where changes come from.
 pub(crate) trait Source: Send + 'static {
@@ -72,7 +77,7 @@ impl<S: Source> Pump<S> {
     async fn run(mut self) {
         let mut pauses = Pauses::default();
         loop {
-            let before = self.last.clone();
+            let (before, opened) = (self.last.clone(), Instant::now());
             match self.stretch().await {
                 Ok(Ended::Done) => return,
                 Err(error) if error.retry() == Retry::Never => {
@@ -82,7 +87,8 @@ impl<S: Source> Pump<S> {
                 }
                 Ok(Ended::Broken) | Err(_) => {}
             }
-            if self.last != before {
+            // Events without ids show no progress, so a connection that lasted counts too.
+            if self.last != before || (self.session == SessionState::Live && opened.elapsed() >= STABLE) {
                 pauses = Pauses::default();
             }
             if !self.connection(SessionState::Suspended).await {

@@ -421,10 +421,7 @@ fn ends(kind: &v1::group_event::Kind, own: MemberId) -> Option<End> {
 /// What is still to be said when a membership has ended: that it leads no more, and that its session is lost.
 fn last_words(said: Option<&SelfState>, lost: bool) -> Option<SelfState> {
     let said = said?;
-    let session = if lost { SessionState::Lost } else { said.session };
-    let news = said.leads || said.session != session;
-    let elected_at = EventId::default();
-    news.then(|| SelfState { leads: false, valid_until_ms: 0, releasing: false, session, elected_at, ..said.clone() })
+    Some(said.ended(lost)).filter(|last| said.leads || said.session != last.session)
 }
 
 /// What may be said to a reader who has seen everything up to `at`.

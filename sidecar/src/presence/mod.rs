@@ -395,7 +395,7 @@ impl Presences {
         Own { members: members.iter().map(|held| held.tell()).collect() }
     }
 
-    /// The state of one membership, at once and after each change, until the membership ends.
+    /// The state of one membership, at once and after each change. The last one, when it ends, does not lead.
     ///
     /// # Errors
     /// `member_unknown` if this sidecar does not hold it.
@@ -408,14 +408,18 @@ impl Presences {
         let held = self.find(partition, group, member).ok_or_else(|| unheld(member, group))?;
         let mut states = held.state();
         states.mark_changed();
-        Ok(stream::unfold((held, states), |(held, mut states)| async move {
+        Ok(stream::unfold(Some((held, states)), |following| async move {
+            let (held, mut states) = following?;
             let mut ended = held.ended();
-            tokio::select! {
+            let end = tokio::select! {
                 biased;
-                _ = ended.wait_for(Option::is_some) => return None,
-                changed = states.changed() => changed.ok()?,
-            }
-            Some((held.tell(), (held, states)))
+                end = ended.wait_for(Option::is_some) => *end.ok()?,
+                _ = states.changed() => None,
+            };
+            Some(match end {
+                Some(end) => (states.borrow().ended(end == End::Lost), None),
+                None => (held.tell(), Some((held, states))),
+            })
         }))
     }
 
@@ -539,7 +543,8 @@ pub(super) fn unheld(member: MemberId, group: &GroupName) -> Rejection {
     Rejection::new(
         ErrorCode::MemberUnknown,
         format!(
-            "this sidecar holds no lease of member {member} in group `{group}`: it ran out or was lost; join again"
+            "this sidecar holds no lease of member {member} in group `{group}`: ask the sidecar at which it joined; \
+             if that is this one, it ran out or was lost; join again"
         ),
     )
 }

@@ -212,6 +212,16 @@ pub struct SelfState {
     pub elected_at: EventId,
 }
 
+impl SelfState {
+    /// The state after the membership has ended.
+    #[must_use]
+    pub fn ended(&self, is_session_lost: bool) -> Self {
+        let session = if is_session_lost { SessionState::Lost } else { self.session };
+        let elected_at = EventId::default();
+        Self { leads: false, valid_until_ms: 0, releasing: false, session, elected_at, ..self.clone() }
+    }
+}
+
 /// What is known by the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionSays {
