@@ -138,8 +138,8 @@ pub(crate) fn config(name: String, timing: &Timing) -> Result<Config, ConfigErro
         max_append_entries: Some(APPEND_ENTRIES_MAX),
         // Snapshots are taken by entries and bytes: see `Replica::count`.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: ENTRIES_KEPT,
-        purge_batch_size: ENTRIES_KEPT,
+        // Only `partition/maintain.rs` purges. Raft's own policy would move a pending early purge back, which Raft asserts against.
+        max_in_snapshot_log_to_keep: u64::MAX,
         api_channel_size: Some(API_QUEUE),
         api_batch_capacity: APPEND_ENTRIES_MAX,
         notification_channel_size: Some(NOTIFICATION_QUEUE),

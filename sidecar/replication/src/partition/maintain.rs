@@ -12,12 +12,15 @@ use tokio::sync::watch;
 use crate::log_storage::LogStorage;
 use crate::replica::Replica;
 use crate::snapshots::SnapshotFile;
+use crate::timing::ENTRIES_KEPT;
 use crate::types::Raft;
 
 /// How often it is looked whether a snapshot that is due can be made now.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(1);
 /// How soon it is tried again after one has filled the volume, which keeps everybody there from writing for a moment.
 const FULL_PAUSE: Duration = Duration::from_secs(10);
+/// How long Raft may take to register a snapshot. Past that, the next snapshot purges the log.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A snapshot is not written early to free less than this.
 const FREED_BYTES_MIN: u64 = 64 << 10;
@@ -47,7 +50,7 @@ pub(super) fn follow_capacity(replica: Arc<Replica>, mut closed: watch::Receiver
     env.spawn.spawn("footprint", Box::pin(task));
 }
 
-/// Makes a snapshot whenever one is due, once it can be, and tells Raft, which drops the log behind it. One for which the
+/// Makes a snapshot whenever one is due, once it can be, tells Raft, and purges the log behind it. One for which the
 /// volume proves too small is tried again; any other failure ends the replica, as a failure of its log does.
 pub(super) fn spawn(
     env: &Env,
@@ -69,7 +72,7 @@ pub(super) fn spawn(
             loop {
                 let is_short = replica.meter.capacity.needs_compaction();
                 let sealed = if is_short { log.last_sealed_index() } else { None };
-                // Raft keeps entries behind a snapshot by their number, however large they are. It purges none that the snapshot lacks.
+                // Entries stay behind a snapshot by their number, however large they are. Raft purges none that the snapshot lacks.
                 if let Some(index) = sealed
                     && raft.trigger().purge_log(index).await.is_err()
                 {
@@ -99,10 +102,27 @@ pub(super) fn spawn(
                 if raft.trigger().snapshot().await.is_err() {
                     return;
                 }
+                tokio::select! {
+                    biased;
+                    _ = closed.changed() => return,
+                    () = purge_behind_snapshot(&raft, &file) => {}
+                }
             }
         }
     };
     env.spawn.spawn("snapshots", Box::pin(task));
+}
+
+/// Waits until Raft knows the present snapshot, then purges all but [`ENTRIES_KEPT`] entries behind it, if at least as many go.
+async fn purge_behind_snapshot(raft: &Raft, file: &SnapshotFile) {
+    let Some(last) = file.current().and_then(|(meta, _)| meta.last_log_id) else { return };
+    let wait = raft.wait(Some(REGISTRATION_TIMEOUT));
+    let Ok(metrics) = wait.metrics(|metrics| metrics.snapshot >= Some(last), "snapshot").await else { return };
+    let (start, end) = (metrics.purged.map_or(0, |id| id.index + 1), (last.index + 1).saturating_sub(ENTRIES_KEPT));
+    if start + ENTRIES_KEPT <= end {
+        // It fails only when Raft has stopped.
+        let _ = raft.trigger().purge_log(end - 1).await;
+    }
 }
 
 /// Whether a snapshot of the applied state lets go of the log's sealed segments, or is clearly smaller than the present one.
