@@ -12,6 +12,7 @@ use crate::ids::{
     ConsumerId, EventId, GroupName, LockName, MapName, MemberId, MemberName, PartitionGroupName, Primitive, QueueId,
     RequestId, Revision, Run, SessionId, TaskId,
 };
+use crate::listing::{ListPage, ListQuery};
 use crate::machine::{TERM_BITS, version};
 use crate::primary_backup::Configuration;
 
@@ -145,6 +146,7 @@ impl Command {
                 name: _,
                 op: LockOp::Reserve | LockOp::ReserveAll | LockOp::Unreserve | LockOp::RaiseTokens(_),
             } => version::SECOND,
+            Self::Directory(DirectoryOp::SetDefaultGroup { .. }) => version::THIRD,
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
@@ -180,6 +182,7 @@ impl Command {
                 | DirectoryOp::Retire { member: _, is_retired: _ }
                 | DirectoryOp::Place(_)
                 | DirectoryOp::Locate { .. }
+                | DirectoryOp::SetDefaultGroup { .. }
                 | DirectoryOp::Reconfigure { partition: _, asked: _ } => true,
                 DirectoryOp::CreatePartitionGroup(_)
                 | DirectoryOp::DeletePartitionGroup { name: _, force: _ }
@@ -330,6 +333,8 @@ pub enum Query {
     },
     /// Answers like [`Query::Revision`] if every lock of the partition is free, else `not_empty`. From machine version 2 on.
     LocksFree,
+    /// A page of groups, maps, locks or queues. Programs that know machine version 3 answer it.
+    List(Box<ListQuery>),
 }
 
 /// The answer of a query.
@@ -365,6 +370,8 @@ pub enum Answer {
     Run(Option<Run>),
     /// Waiting tasks.
     WaitingTasks(WaitingPage),
+    /// A page of a listing.
+    List(ListPage),
 }
 
 /// A primitive as it is at one revision: what a watch begins with.

@@ -36,7 +36,7 @@ pub const LOCKS_MAX: usize = 100_000;
 pub const LOCK_WAITERS_MAX: usize = 1_000;
 /// The longest wait for a lock over a stream of operations, in milliseconds: a place that nobody wants any more does not
 /// stay for ever. A single call waits no longer than its deadline.
-pub const LOCK_WAIT_MS_MAX: u64 = 3_600_000;
+pub const LOCK_WAIT_MS_MAX: u64 = 366 * 24 * 3_600_000;
 /// Task queues of one partition. Past that one that is not used makes room.
 pub const QUEUES_MAX: usize = 1_000;
 /// Tasks of all queues of one partition, dead letters among them.

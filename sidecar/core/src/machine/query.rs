@@ -2,8 +2,10 @@
 
 use super::{Machine, group, validate};
 use crate::code::Rejection;
-use crate::command::{Answer, Query};
-use crate::ids::Run;
+use crate::command::{Answer, PrimitiveAddress, Query};
+use crate::ids::{GroupName, LockName, MapName, Primitive, PrimitiveKind, Run};
+use crate::listing::{ListItem, ListKind, ListPage, ListQuery};
+use crate::names;
 
 impl Machine {
     /// Answers a query from what is applied.
@@ -14,6 +16,7 @@ impl Machine {
     pub fn query(&self, query: &Query) -> Result<Answer, Rejection> {
         match query {
             Query::Directory | Query::Run(_) | Query::Primitive(_) => self.check_directory_lives_here()?,
+            Query::List(list) if matches!(list.kind, ListKind::RecordedMaps(_)) => self.check_directory_lives_here()?,
             Query::Revision => {}
             Query::Group(_)
             | Query::Groups
@@ -21,6 +24,7 @@ impl Machine {
             | Query::Entries { .. }
             | Query::Lock(_)
             | Query::LocksFree
+            | Query::List(_)
             | Query::Queue(_)
             | Query::Task { .. }
             | Query::DeadLetters { .. }
@@ -50,6 +54,7 @@ impl Machine {
                 validate::page(*limit)?;
                 Ok(Answer::Entries(self.maps.page(map, prefix, after, *limit)))
             }
+            Query::List(list) => validate::page(list.limit).map(|()| Answer::List(self.list(list))),
             Query::Lock(name) => Ok(Answer::Lock(Box::new(self.lock_view(name)))),
             Query::LocksFree => self.check_locks_free().map(|()| Answer::Revision(self.revision)),
             Query::Revision => Ok(Answer::Revision(self.revision)),
@@ -65,4 +70,62 @@ impl Machine {
             }
         }
     }
+
+    fn list(&self, query: &ListQuery) -> ListPage {
+        let start = query.prefix.as_str().max(&query.after.1);
+        match &query.kind {
+            ListKind::Groups => {
+                let groups = self.groups.iter_from(&GroupName::from(start));
+                page_by_name(query, groups.map(|(_, group)| ListItem::Group(group.view(self.revision))))
+            }
+            ListKind::Maps => {
+                let maps = self.maps.named().iter_from(&MapName::from(start));
+                page_by_name(query, maps.map(|(name, map)| ListItem::Map(name.clone(), map.entries().len() as u64)))
+            }
+            ListKind::Locks => {
+                let locks = self.locks.iter_from(&LockName::from(start));
+                page_by_name(query, locks.map(|(name, _)| ListItem::Lock(self.lock_view(name))))
+            }
+            ListKind::Queues(group) => {
+                let ids = self.queues.named().keys().filter(|id| {
+                    group.as_ref().is_none_or(|group| *group == id.group)
+                        && query.selects((id.group.as_str(), id.queue.as_str()))
+                });
+                let queues = ids.map(|id| ListItem::Queue(id.clone(), self.queues.status(id), self.revision));
+                ListPage::first(queues, query.limit)
+            }
+            ListKind::RecordedMaps(group) => {
+                let kind = PrimitiveKind::Map.label();
+                let first =
+                    PrimitiveAddress { partition_group: group.clone(), kind: kind.to_owned(), name: start.to_owned() };
+                let records = self.directory.primitives.iter_from(&first);
+                let maps = records
+                    .take_while(|(address, _)| address.partition_group == *group && address.kind == kind)
+                    .filter(|(_, record)| !record.is_gone);
+                page_by_name(query, maps.map(|(address, _)| ListItem::Map(address.name.as_str().into(), 0)))
+            }
+        }
+    }
+
+    /// Whether the partition stores a primitive.
+    pub fn contains(&self, of: &Primitive) -> bool {
+        match of.kind {
+            PrimitiveKind::Lock => self.locks.contains_key(&LockName::from(&*of.name)),
+            PrimitiveKind::Group | PrimitiveKind::Map | PrimitiveKind::Queue => self.last_event(of).is_some(),
+        }
+    }
+
+    /// The locks and queues whose names break the rule for new names: the kind, the group of a queue, and the name.
+    pub fn non_canonical_locks_and_queues(&self) -> Vec<(PrimitiveKind, String, String)> {
+        let locks = self.locks.keys().map(|name| (PrimitiveKind::Lock, "", name.as_str()));
+        let queues = self.queues.named().keys().map(|id| (PrimitiveKind::Queue, id.group.as_str(), id.queue.as_str()));
+        let found = locks.chain(queues).filter(|(_, _, name)| !names::is_canonical(name));
+        found.map(|(kind, group, name)| (kind, group.to_owned(), name.to_owned())).collect()
+    }
+}
+
+/// `items` are sorted by name and begin at the prefix or at the cursor, whichever is later.
+fn page_by_name(query: &ListQuery, items: impl Iterator<Item = ListItem>) -> ListPage {
+    let matching = items.take_while(|item| item.key().1.starts_with(&query.prefix));
+    ListPage::first(matching.filter(|item| query.selects(item.key())), query.limit)
 }

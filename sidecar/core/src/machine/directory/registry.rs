@@ -10,6 +10,7 @@ use crate::code::{ErrorCode, Rejection};
 use crate::command::{PrimitiveAddress, PrimitiveRecord};
 use crate::ids::PartitionGroupName;
 use crate::limits::PRIMITIVES_MAX;
+use crate::names;
 
 type Records = Chunks<PrimitiveAddress, PrimitiveRecord>;
 
@@ -22,9 +23,23 @@ pub struct PrimitiveRegistry {
     tombstones: Chunks<PrimitiveAddress, ()>,
     /// How many other records each partition group has; never 0.
     live: BTreeMap<PartitionGroupName, usize>,
+    /// The live records whose names break the rule for new names: the canonical address, and the stored name.
+    non_canonical: Chunks<(PrimitiveAddress, String), ()>,
 }
 
 impl PrimitiveRegistry {
+    /// The primitives whose names break the rule for new names: the canonical address, and the stored name.
+    pub fn non_canonical(&self) -> impl Iterator<Item = &(PrimitiveAddress, String)> {
+        self.non_canonical.keys()
+    }
+
+    /// The stored names that look like the canonical name in `address` and differ from it.
+    pub fn other_spellings(&self, address: PrimitiveAddress) -> Vec<String> {
+        let first = (address, String::new());
+        let same = self.non_canonical.iter_from(&first).take_while(|((address, _), ())| *address == first.0);
+        same.map(|((_, name), ())| name.clone()).collect()
+    }
+
     /// Checks that one more primitive fits.
     ///
     /// # Errors
@@ -67,6 +82,9 @@ impl PrimitiveRegistry {
 
     pub(super) fn remove(&mut self, address: &PrimitiveAddress) {
         let Some(record) = self.records.remove(address) else { return };
+        if let Some(key) = non_canonical_key(address) {
+            self.non_canonical.remove(&key);
+        }
         if record.is_gone {
             self.tombstones.remove(address);
         } else if let Some(count @ 2..) = self.live.get_mut(&address.partition_group) {
@@ -86,8 +104,15 @@ impl PrimitiveRegistry {
             self.tombstones.insert(address.clone(), ());
         } else {
             *self.live.entry(address.partition_group.clone()).or_default() += 1;
+            self.non_canonical.extend(non_canonical_key(address).map(|key| (key, ())));
         }
     }
+}
+
+fn non_canonical_key(address: &PrimitiveAddress) -> Option<(PrimitiveAddress, String)> {
+    let name = names::canonical(&address.name);
+    (name != address.name)
+        .then(|| (PrimitiveAddress { name: name.into_owned(), ..address.clone() }, address.name.clone()))
 }
 
 impl Deref for PrimitiveRegistry {

@@ -14,6 +14,7 @@ use crate::ids::{ConsumerId, EventId, QueueId, Revision, TaskId};
 use crate::limits::{
     KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, SMALL_REPLY_BYTES_MAX, TASKS_BYTES_MAX, TASKS_MAX,
 };
+use crate::listing::page;
 use crate::machine::footprint::{Footprint, Overhead};
 use crate::machine::recovery::ATTEMPTS_LEAP;
 
@@ -205,18 +206,4 @@ impl Queues {
         };
         Err(limit(format!("{problem}; purge dead letters, or submit it again when some are done")))
     }
-}
-
-/// Takes items until there are `limit` of them, or enough bytes. Also returns whether more follow.
-pub(super) fn page<T>(items: impl Iterator<Item = T>, limit: u32, size: impl Fn(&T) -> usize) -> (Vec<T>, bool) {
-    let (mut page, mut bytes) = (Vec::new(), 0);
-    for item in items {
-        bytes += size(&item);
-        let is_full = page.len() == usize::try_from(limit).unwrap_or(usize::MAX);
-        if is_full || (bytes > PAGE_BYTES_MAX && !page.is_empty()) {
-            return (page, true);
-        }
-        page.push(item);
-    }
-    (page, false)
 }

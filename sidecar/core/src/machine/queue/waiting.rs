@@ -1,10 +1,10 @@
 //! Lists and cancels waiting tasks: those that are ready or delayed.
 
-use super::partition::page;
 use super::{Queue, Queues, State, Step, Task};
 use crate::command::{Awaits, MemberResult, WaitingPage, WaitingTask};
 use crate::ids::{QueueId, TaskId};
 use crate::limits::CANCELLED_AT_ONCE;
+use crate::listing::page;
 
 /// The reason that the producer of a cancelled task reads.
 const CANCELLED: &str = "cancelled";
