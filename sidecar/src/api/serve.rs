@@ -25,6 +25,9 @@ use crate::limits::{CONNECTION_END_MS_MAX, CONNECTIONS_MAX, RETRY_PAUSE_MS_MAX};
 /// Everybody in the pod may connect: containers run as different users.
 const SOCKET_MODE: u32 = 0o666;
 
+/// h2 closes a connection that has more than one small unread DATA frame for this many bytes of its window.
+const WINDOW_BYTES_PER_STREAM: u32 = 512;
+
 /// What connections share.
 #[derive(Clone)]
 struct Shared {
@@ -187,6 +190,13 @@ where
     builder.http1().timer(TokioTimer::new());
     let streams = u32::try_from(WATCHES_MAX).unwrap_or(u32::MAX);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(streams);
+    // By default h2 closes a connection after 20 calls that are cancelled before they are accepted, or after 1,024 stream errors
+    // in its whole life. That would end the memberships on it, so a client may cancel as many calls as it may open.
+    builder
+        .http2()
+        .max_pending_accept_reset_streams(WATCHES_MAX)
+        .max_local_error_reset_streams(None)
+        .initial_connection_window_size(streams.saturating_mul(WINDOW_BYTES_PER_STREAM));
     let service = TowerToHyperService::new(shared.routes.clone());
     let served = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(served);
@@ -257,6 +267,42 @@ mod tests {
         }
         drop(client);
         ended.await.unwrap();
+    }
+
+    fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+        let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
+        [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+    }
+
+    #[tokio::test]
+    async fn a_burst_of_cancelled_calls_leaves_the_other_streams_open() {
+        let (data, headers, reset, settings, go_away) = (0, 1, 3, 4, 7);
+        // HPACK's static entries for GET, http and /, with END_HEADERS.
+        let request = |stream| frame(headers, 4, stream, &[0x82, 0x86, 0x84]);
+        let (routes, mut ended) = endless();
+        let shared = Shared::new(&coterie_env::real::real(), &routes, &Ending::default());
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        tokio::spawn(async move { connection(&shared, server).await });
+        let mut bytes = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(settings, 0, 0, &[])].concat();
+        let mut streams = (1..).step_by(2);
+        for cancelled in [0, 6_000, 6_000] {
+            for stream in streams.by_ref().take(cancelled) {
+                bytes.extend(
+                    [request(stream), frame(data, 0, stream, b"x"), frame(reset, 0, stream, &[0, 0, 0, 8])].concat(),
+                );
+            }
+            let last = streams.next().unwrap();
+            bytes.extend(request(last));
+            client.write_all(&std::mem::take(&mut bytes)).await.unwrap();
+            let mut head = [0; 9];
+            while head[5..] != last.to_be_bytes() {
+                client.read_exact(&mut head).await.unwrap();
+                let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+                client.read_exact(&mut payload).await.unwrap();
+                assert_ne!(head[3], go_away, "{}", String::from_utf8_lossy(&payload));
+            }
+        }
+        assert_eq!(ended.try_recv(), Err(oneshot::error::TryRecvError::Empty));
     }
 
     #[tokio::test]
