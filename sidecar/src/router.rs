@@ -31,11 +31,14 @@ use crate::watch::{Watch, Ways};
 
 mod homes;
 mod ids;
+mod listing;
 mod lock_placement;
+mod names;
 mod route;
 
 pub use homes::Home;
 use ids::Ids;
+pub use listing::ALL_GROUPS;
 
 /// How late an answer is of which the simulator has it come late.
 const LATE: Duration = Duration::from_millis(500);

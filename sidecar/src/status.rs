@@ -4,7 +4,7 @@ use coterie_core::command::{MemberKind, PartitionRecord};
 use coterie_core::config::protocol_label;
 use coterie_core::machine::Directory;
 use coterie_core::primary_backup::Configuration;
-use coterie_core::{PartitionGroupName, PartitionId, Run};
+use coterie_core::{PartitionGroupName, PartitionId, Run, routing};
 use coterie_proto::v1;
 
 use crate::node::Node;
@@ -16,6 +16,8 @@ pub fn of(node: &Node) -> v1::StatusResponse {
     let view = node.directory().view().ok();
     let identity = node.identity();
     let cluster_id = view.as_ref().map(|view| view.cluster_id).or(identity.cluster_id);
+    let configured = node.config().default_partition_group.as_ref();
+    let default_group = view.as_ref().and_then(|view| routing::resolve(&view.directory, configured, None).ok());
     v1::StatusResponse {
         member: node.config().local.name.0.clone(),
         cluster: node.config().cluster.clone(),
@@ -29,6 +31,9 @@ pub fn of(node: &Node) -> v1::StatusResponse {
         members: members(node),
         partition_groups: partition_groups(node),
         start_counter: identity.start_counter,
+        // The API adds them: probes and metrics, which also read this status, should not pay for the scan.
+        look_alike_names: Vec::new(),
+        default_partition_group: default_group.unwrap_or_default().0,
     }
 }
 
@@ -83,7 +88,8 @@ pub(crate) fn kind(kind: MemberKind) -> &'static str {
     }
 }
 
-fn partition_groups(node: &Node) -> Vec<v1::PartitionGroupStatus> {
+/// The partitions, each as its local replica or the directory reports it.
+pub(crate) fn partition_groups(node: &Node) -> Vec<v1::PartitionGroupStatus> {
     let mut groups = Vec::new();
     let (system, view) = (PartitionId::system(), node.directory().view());
     let replicas = seats(node);
@@ -121,6 +127,9 @@ fn partition_groups(node: &Node) -> Vec<v1::PartitionGroupStatus> {
             partitions,
             state: if forming { "forming" } else { "running" }.to_owned(),
         });
+    }
+    if node.store().is_none() {
+        crate::quorum::verify(node, &mut groups);
     }
     groups
 }

@@ -3,6 +3,12 @@
 #![allow(clippy::unwrap_used)] // helpers of tests
 
 mod common;
+#[path = "api_primitives/http_clients.rs"]
+mod http_clients;
+#[path = "api_primitives/listings.rs"]
+mod listings;
+#[path = "api_primitives/names.rs"]
+mod names;
 
 use std::time::Duration;
 
@@ -16,6 +22,7 @@ use coterie_proto::v1::map_event::Kind;
 use coterie_proto::v1::maps_client::MapsClient;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -450,9 +457,36 @@ async fn a_sidecar_that_stops_does_not_wait_for_who_gives_its_lock_back() {
 
 /// One request over HTTP/1.1: the head and the body of its answer.
 async fn http(sidecar: &Sidecar, method: &str, path: &str, body: &[u8]) -> (String, Vec<u8>) {
+    http_with(sidecar, method, path, "Host: localhost", body).await
+}
+
+/// The JSON answer to a request that must succeed.
+async fn succeed(sidecar: &Sidecar, method: &str, path: &str) -> Value {
+    let (head, body) = http(sidecar, method, path, b"").await;
+    assert!(head.starts_with("http/1.1 20"), "{path}: {}", String::from_utf8_lossy(&body));
+    serde_json::from_slice(&body).unwrap()
+}
+
+/// The sentence of a refusal.
+async fn refusal(sidecar: &Sidecar, method: &str, path: &str) -> String {
+    let (head, body) = http(sidecar, method, path, b"").await;
+    assert!(head.starts_with("http/1.1 4"), "{path}: {head}");
+    serde_json::from_slice::<Value>(&body).unwrap()["detail"].as_str().unwrap().to_owned()
+}
+
+/// Changes the directory, and waits until the sidecar's view shows it.
+async fn change_directory(sidecar: &Sidecar, op: DirectoryOp) {
+    let (router, deadline) = (sidecar.node.router(), coterie_sidecar::Deadline::after_ms(sidecar.node.env(), 10_000));
+    let (revision, _) =
+        router.write(router.mint(), &PartitionId::system(), Command::Directory(op), deadline).await.unwrap();
+    sidecar.node.directory().has_come_to(revision).await;
+}
+
+async fn http_with(sidecar: &Sidecar, method: &str, path: &str, headers: &str, body: &[u8]) -> (String, Vec<u8>) {
     let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", sidecar.port)).await.unwrap();
     let length = body.len();
-    let head = format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n");
+    let head =
+        format!("{method} {path} HTTP/1.1\r\n{headers}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n");
     stream.write_all(&[head.as_bytes(), body].concat()).await.unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await.unwrap();
@@ -467,7 +501,7 @@ async fn a_value_is_the_body_of_its_request_and_of_its_answer_over_http() {
     let entry = "/v1/maps/m/entries/a%2Fb%20c";
     let (head, body) = http(&sidecar, "PUT", &format!("{entry}?if-absent=true"), &value).await;
     assert!(head.starts_with("http/1.1 200"), "{head}");
-    let written: serde_json::Value = serde_json::from_slice(&body).unwrap();
+    let written: Value = serde_json::from_slice(&body).unwrap();
     let revision = written["revision"].as_str().unwrap();
     let (head, body) = http(&sidecar, "GET", entry, b"").await;
     assert_eq!(body, value);
@@ -478,7 +512,7 @@ async fn a_value_is_the_body_of_its_request_and_of_its_answer_over_http() {
     assert!(head.starts_with("http/1.1 409") && head.contains("coterie-code: revision_mismatch"), "{head}");
     assert!(String::from_utf8(body).unwrap().contains("a/b c"));
     let (_, body) = http(&sidecar, "GET", "/v1/maps/m/entries?prefix=a", b"").await;
-    let page: serde_json::Value = serde_json::from_slice(&body).unwrap();
+    let page: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!(page["entries"][0], serde_json::json!({"key": "a/b c", "value": "AJ+Slg==", "revision": revision}));
     let (head, _) = http(&sidecar, "DELETE", entry, b"").await;
     assert!(head.starts_with("http/1.1 200"), "{head}");
@@ -503,7 +537,7 @@ async fn a_lock_is_acquired_renewed_and_released_over_http() {
     let sidecar = start().await;
     let call = async |path: &str, body: &str| {
         let (head, body) = http(&sidecar, "POST", &format!("/v1/locks/l/{path}"), body.as_bytes()).await;
-        let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
+        let body: Value = serde_json::from_slice(&body).unwrap();
         (head[9..12].to_owned(), body)
     };
     let (status, acquired) = call("acquire", r#"{"ttl_ms": "60000"}"#).await;
@@ -514,7 +548,7 @@ async fn a_lock_is_acquired_renewed_and_released_over_http() {
     let (status, renewed) = call("renew", &token).await;
     assert_eq!(status, "200", "{renewed}");
     let (_, body) = http(&sidecar, "GET", "/v1/locks/l", b"").await;
-    let seen: serde_json::Value = serde_json::from_slice(&body).unwrap();
+    let seen: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!((&seen["token"], &seen["sidecar"]), (&acquired["token"], &"one".into()));
     assert_eq!(call("release", &token).await.0, "200");
     assert_eq!(call("release", &token).await.1["code"], "token_unknown");

@@ -44,7 +44,7 @@ fn held_bytes(disk: &MemDisk) -> u64 {
 async fn http(port: u16, method: &str, group: &str) -> (u16, serde_json::Value) {
     let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     let request = format!(
-        "{method} /v1/groups/{group} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: application/json\r\n\
+        "{method} /v1/groups/{group} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: application/json\r\n\
          Content-Length: 2\r\n\r\n{{}}"
     );
     stream.write_all(request.as_bytes()).await.unwrap();

@@ -3,7 +3,7 @@
 
 use axum::http::{HeaderMap, HeaderName};
 use coterie_core::limits::{DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX};
-use coterie_core::{ErrorCode, Rejection, RequestId};
+use coterie_core::{ErrorCode, Rejection, RequestId, numbers};
 use uuid::Uuid;
 
 /// The client instance, a UUID (D11).
@@ -27,6 +27,11 @@ pub struct Call {
 /// `invalid_argument` about one field.
 pub fn invalid(field: &str, problem: impl std::fmt::Display) -> Rejection {
     Rejection::new(ErrorCode::InvalidArgument, format!("{field}: {problem}"))
+}
+
+/// `invalid_argument` about a header or a query parameter that takes a whole number.
+pub fn not_a_number(field: &str, text: &str) -> Rejection {
+    invalid(field, format_args!("is `{text}`; {}", numbers::advice(field, text)))
 }
 
 /// Whoever calls an operation, over one wire or another.
@@ -105,12 +110,7 @@ fn uuid(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Uuid>, Rejectio
 
 /// Longer waits than [`DEADLINE_MS_MAX`] are cut to it: a caller may always be answered earlier.
 fn timeout_ms(headers: &HeaderMap) -> Result<u64, Rejection> {
-    let own = match text(headers, &TIMEOUT_MS)? {
-        Some(text) => Some(milliseconds(text).ok_or_else(|| {
-            invalid(TIMEOUT_MS.as_str(), format_args!("`{text}` is not a number of milliseconds from 1"))
-        })?),
-        None => None,
-    };
+    let own = text(headers, &TIMEOUT_MS)?.map(milliseconds).transpose()?;
     let grpc = match text(headers, &GRPC_TIMEOUT)? {
         Some(text) => Some(
             grpc_timeout_ms(text)
@@ -122,8 +122,11 @@ fn timeout_ms(headers: &HeaderMap) -> Result<u64, Rejection> {
     Ok(asked.unwrap_or(DEADLINE_MS_DEFAULT).clamp(1, DEADLINE_MS_MAX))
 }
 
-fn milliseconds(text: &str) -> Option<u64> {
-    text.parse().ok().filter(|ms| *ms > 0)
+fn milliseconds(text: &str) -> Result<u64, Rejection> {
+    match text.parse() {
+        Ok(0) => Err(invalid(TIMEOUT_MS.as_str(), "is 0; choose 1 or more, or leave it out")),
+        parsed => parsed.map_err(|_| not_a_number(TIMEOUT_MS.as_str(), text)),
+    }
 }
 
 /// As in "gRPC over HTTP2": up to eight digits and a unit. Rounded up to milliseconds.

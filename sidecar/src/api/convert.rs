@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use coterie_core::command::{
-    Entry, Event, EventKind, GroupConfig, GroupEvent, GroupView, LeaveReason, MemberView, Presence, Replication, Wanted,
+    Entry, Event, EventKind, GroupConfig, GroupEvent, GroupView, LeaveReason, LockView, MemberView, Presence,
+    QueueStatus, Replication, Wanted,
 };
-use coterie_core::{MemberId, Rejection, Term};
+use coterie_core::{MemberId, QueueId, Rejection, Revision, Term};
 use coterie_proto::v1;
 
 use super::call::invalid;
@@ -205,6 +206,21 @@ pub fn if_term(term: u64) -> Option<Term> {
 /// Metadata from the wire, in order.
 pub fn metadata(metadata: std::collections::HashMap<String, String>) -> BTreeMap<String, String> {
     metadata.into_iter().collect()
+}
+
+/// A lock.
+pub fn lock(view: LockView, partition_group: String) -> v1::Lock {
+    let LockView { name, holder, waiting, revision } = view;
+    let (token, sidecar) = holder.map_or((0, String::new()), |holder| (holder.token.0, holder.sidecar.0));
+    let waiting = u32::try_from(waiting.len()).unwrap_or(u32::MAX);
+    v1::Lock { name: name.0, partition_group, token, sidecar, waiting, revision: revision.0, stale_ms: 0 }
+}
+
+/// A queue.
+pub fn queue(id: QueueId, status: QueueStatus, partition_group: String, revision: Revision) -> v1::Queue {
+    let QueueStatus { delayed, ready, held, dead, consumers, oldest_ms } = status;
+    let (name, group, revision) = (id.queue.0, id.group.0, revision.0);
+    v1::Queue { name, group, partition_group, ready, held, dead, consumers, oldest_ms, revision, stale_ms: 0, delayed }
 }
 
 #[cfg(test)]

@@ -24,7 +24,8 @@ pub fn advice(code: ErrorCode) -> &'static str {
     }
 }
 
-fn annotate(headers: &mut HeaderMap, code: ErrorCode) {
+/// Adds the code and the advice as headers.
+pub(super) fn annotate(headers: &mut HeaderMap, code: ErrorCode) {
     headers.insert(CODE, HeaderValue::from_static(code.label()));
     headers.insert(RETRY, HeaderValue::from_static(advice(code)));
 }
@@ -60,13 +61,18 @@ pub fn problem_with_status(rejection: &Rejection, status: u16) -> Response {
     let status = StatusCode::from_u16(status).expect("codes map to valid statuses");
     let mut body = problem_json(rejection);
     body["status"] = json!(status.as_u16());
-    let mut response = (status, [(header::CONTENT_TYPE, PROBLEM_JSON)], body.to_string()).into_response();
+    let mut response = (status, [(header::CONTENT_TYPE, PROBLEM_JSON)], format!("{body}\n")).into_response();
     annotate(response.headers_mut(), rejection.code);
     if rejection.code == ErrorCode::TooLarge {
         // What is left of the body is not read (RFC 9110, 15.5.14).
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     response
+}
+
+/// A refusal in the protocol of the request with these headers.
+pub fn refuse(request: &HeaderMap, rejection: Rejection) -> Response {
+    if is_grpc(request) { to_status(rejection).into_http() } else { problem(&rejection) }
 }
 
 /// Whether a request or an answer is gRPC.

@@ -254,6 +254,10 @@ impl Maps for Services {
     async fn drop(&self, request: Request<v1::DropMapRequest>) -> Result<Response<v1::DropMapResponse>, Status> {
         unary!(self, request, drop_map)
     }
+
+    async fn list_maps(&self, request: Request<v1::ListMapsRequest>) -> Result<Response<v1::ListMapsResponse>, Status> {
+        unary!(self, request, list_maps)
+    }
 }
 
 #[tonic::async_trait]
@@ -282,6 +286,13 @@ impl Locks for Services {
 
     async fn get(&self, request: Request<v1::GetLockRequest>) -> Result<Response<v1::Lock>, Status> {
         unary!(self, request, get_lock)
+    }
+
+    async fn list_locks(
+        &self,
+        request: Request<v1::ListLocksRequest>,
+    ) -> Result<Response<v1::ListLocksResponse>, Status> {
+        unary!(self, request, list_locks)
     }
 }
 
@@ -320,6 +331,13 @@ impl Tasks for Services {
 
     async fn get(&self, request: Request<v1::GetQueueRequest>) -> Result<Response<v1::Queue>, Status> {
         unary!(self, request, get_queue)
+    }
+
+    async fn list_queues(
+        &self,
+        request: Request<v1::ListQueuesRequest>,
+    ) -> Result<Response<v1::ListQueuesResponse>, Status> {
+        unary!(self, request, list_queues)
     }
 
     async fn list_dead(&self, request: Request<v1::ListDeadRequest>) -> Result<Response<v1::ListDeadResponse>, Status> {

@@ -17,10 +17,11 @@ use coterie_proto::v1;
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 
-use super::call::{Call, invalid};
+use super::call::{Call, invalid, not_a_number};
 use super::ops::{Admitted, Ops};
 use super::{error, json as shape, openapi, sse};
 
+mod listings;
 mod locks;
 mod maps;
 mod messages;
@@ -45,7 +46,10 @@ macro_rules! routes {
 }
 
 routes! {
-    "/v1/groups" => { GET list }
+    "/v1/groups" => { GET listings::groups }
+    "/v1/maps" => { GET listings::maps }
+    "/v1/locks" => { GET listings::locks }
+    "/v1/queues" => { GET listings::queues }
     "/v1/groups/{group}" => { PUT create, GET get, PATCH configure, DELETE delete }
     "/v1/groups/{group}/members" => { POST join, GET join_events }
     "/v1/groups/{group}/members/{member}" => { DELETE leave }
@@ -58,6 +62,7 @@ routes! {
     "/v1/groups/{group}/release" => { POST release }
     "/v1/groups/{group}/watch" => { GET watch }
     "/v1/groups/{group}/self" => { GET own }
+    "/v1/groups/{group}/queues" => { GET listings::queues }
     "/v1/groups/{group}/queues/{queue}" => { GET get_queue }
     "/v1/groups/{group}/queues/{queue}/tasks" => { POST submit, GET consume }
     "/v1/groups/{group}/queues/{queue}/tasks/{task}" => { GET wait_task }
@@ -190,7 +195,7 @@ impl Asked {
     }
 
     fn optional_number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
-        let parse = |text: &str| text.parse().map_err(|_| invalid(name, format_args!("`{text}` is not a number")));
+        let parse = |text: &str| text.parse().map_err(|_| not_a_number(name, text));
         self.query(name).map(parse).transpose()
     }
 
@@ -274,21 +279,17 @@ fn read<T>(ops: &Ops, read: impl FnOnce() -> Result<T, Rejection>) -> Result<T, 
 
 fn answer<T>(result: Result<T, Rejection>, status: StatusCode, shape: impl FnOnce(&T) -> Value) -> Response {
     match result {
-        Ok(reply) => (status, axum::Json(shape(&reply))).into_response(),
+        Ok(reply) => {
+            let mut body = serde_json::to_vec(&shape(&reply)).expect("a JSON value has only string keys");
+            body.push(b'\n');
+            (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+        }
         Err(rejection) => error::problem(&rejection),
     }
 }
 
 fn ok<T>(result: Result<T, Rejection>, shape: impl FnOnce(&T) -> Value) -> Response {
     answer(result, StatusCode::OK, shape)
-}
-
-async fn list(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
-    let request = read(&ops, || {
-        asked.only(&[PARTITION_GROUP])?;
-        Ok(v1::ListGroupsRequest { partition_group: asked.partition_group() })
-    })?;
-    Ok(ok(asked.ops(&ops).list(&asked.headers, request).await, shape::groups))
 }
 
 async fn create(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
@@ -355,7 +356,8 @@ async fn join(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response
         Ok((v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate, brief }, stream))
     })?;
     if stream {
-        return Ok(join_sse(&asked.ops(&ops), &asked.headers, request).await);
+        let joined = asked.ops(&ops).join_stream(&asked.headers, request).await;
+        return joined.map(sse::respond).map_err(|rejection| error::problem(&rejection));
     }
     Ok(answer(asked.ops(&ops).join(&asked.headers, request).await, StatusCode::CREATED, shape::joined))
 }
@@ -373,7 +375,7 @@ async fn join_events(State(ops): State<Ops>, asked: Asked) -> Result<Response, R
             return Err(invalid("presence", advice));
         }
         let metadata = match asked.query("metadata") {
-            Some(text) => serde_json::from_str(text).map_err(|wrong| invalid("metadata", wrong))?,
+            Some(text) => shape::parse_object(text.as_bytes()).map_err(|wrong| invalid("metadata", wrong))?,
             None => std::collections::HashMap::new(),
         };
         let zone = asked.query("zone").unwrap_or_default().to_owned();
@@ -383,14 +385,7 @@ async fn join_events(State(ops): State<Ops>, asked: Asked) -> Result<Response, R
         let brief = asked.flag("brief")?;
         Ok(v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms: 0, candidate, brief })
     })?;
-    Ok(join_sse(&asked.ops(&ops), &asked.headers, request).await)
-}
-
-async fn join_sse(ops: &Ops, headers: &HeaderMap, request: v1::JoinRequest) -> Response {
-    match ops.join_stream(headers, request).await {
-        Ok(messages) => sse::respond(messages),
-        Err(rejection) => error::problem(&rejection),
-    }
+    Ok(sse::respond_to_get(&asked.headers, asked.ops(&ops).join_stream(&asked.headers, request).await))
 }
 
 async fn leave(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
@@ -477,10 +472,7 @@ async fn watch(State(ops): State<Ops>, asked: Asked) -> Result<Response, Respons
         let (after, member) = (sse::resume_after(&asked.headers, asked.query("after"))?, asked.positive("member")?);
         Ok(v1::WatchRequest { group: asked.group(), partition_group: asked.partition_group(), after, member })
     })?;
-    match asked.ops(&ops).watch(&asked.headers, request).await {
-        Ok(events) => Ok(sse::respond(events)),
-        Err(rejection) => Err(error::problem(&rejection)),
-    }
+    Ok(sse::respond_to_get(&asked.headers, asked.ops(&ops).watch(&asked.headers, request).await))
 }
 
 async fn own(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {
@@ -510,8 +502,7 @@ async fn openapi_document() -> Response {
 }
 
 async fn unknown_path(State(ops): State<Ops>, uri: Uri, headers: HeaderMap) -> Response {
-    let nearest = nearest(uri.path()).join(", ");
-    let message = format!("there is no `{}`; nearest: {nearest}; all: /openapi.json", uri.path());
+    let message = format!("there is no `{}`; {}; all: /openapi.json", uri.path(), path_advice(uri.path()));
     let rejection = Rejection::new(ErrorCode::NotFound, message);
     ops.refused(&rejection);
     if error::is_grpc(&headers) { error::grpc_unknown(&rejection) } else { error::problem(&rejection) }
@@ -527,6 +518,16 @@ async fn wrong_method(State(ops): State<Ops>, method: Method, uri: Uri) -> Respo
         response.headers_mut().insert(header::ALLOW, methods);
     }
     response
+}
+
+/// A stray slash is refused and not ignored: it is often an empty variable, and the shorter path names something else.
+fn path_advice(path: &str) -> String {
+    let tidy: String = path.split('/').filter(|part| !part.is_empty()).flat_map(|part| ["/", part]).collect();
+    if tidy == path || methods_of(&tidy).is_empty() {
+        return format!("nearest: {}", nearest(path).join(", "));
+    }
+    let slash = if path.ends_with('/') { "trailing" } else { "doubled" };
+    format!("remove the {slash} slash (`{tidy}`), or fill in the name that is missing there")
 }
 
 fn methods_of(path: &str) -> &'static [&'static str] {

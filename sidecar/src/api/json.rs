@@ -7,80 +7,24 @@ use std::collections::{BTreeMap, HashMap};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use coterie_core::Rejection;
 use coterie_proto::v1;
-use serde::{Deserialize, Deserializer, de};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::call::invalid;
-
 pub mod messages;
+mod read;
 pub mod tasks;
 
-/// Reads a request's body. An empty one is an empty object.
-///
-/// # Errors
-/// `invalid_argument`, naming the field or the place in the text.
-pub fn parse<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Rejection> {
-    let body = if body.iter().all(u8::is_ascii_whitespace) { b"{}" } else { body };
-    // Without this an array would be taken too, its elements as the fields in their order.
-    if body.trim_ascii_start().first() != Some(&b'{') {
-        return Err(invalid("body", "is not a JSON object, such as `{}`"));
-    }
-    serde_json::from_slice(body).map_err(|error| invalid("body", error))
-}
-
-/// An object of texts, in which no name comes twice.
-fn texts<'a, D: Deserializer<'a>>(from: D) -> Result<HashMap<String, String>, D::Error> {
-    struct Visitor;
-    impl<'a> de::Visitor<'a> for Visitor {
-        type Value = HashMap<String, String>;
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("an object of texts")
-        }
-        fn visit_map<A: de::MapAccess<'a>>(self, mut from: A) -> Result<Self::Value, A::Error> {
-            let mut texts = HashMap::new();
-            while let Some((name, text)) = from.next_entry::<String, String>()? {
-                if texts.contains_key(&name) {
-                    return Err(de::Error::custom(format_args!("`{name}` is given twice")));
-                }
-                texts.insert(name, text);
-            }
-            Ok(texts)
-        }
-    }
-    from.deserialize_map(Visitor)
-}
-
-/// A `u64` as a decimal string; a JSON number is taken as well.
-fn u64_text<'a, D: Deserializer<'a>>(from: D) -> Result<u64, D::Error> {
-    struct Visitor;
-    impl de::Visitor<'_> for Visitor {
-        type Value = u64;
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("a decimal string such as \"17\"")
-        }
-        fn visit_u64<E: de::Error>(self, number: u64) -> Result<u64, E> {
-            Ok(number)
-        }
-        fn visit_str<E: de::Error>(self, text: &str) -> Result<u64, E> {
-            text.parse().map_err(|_| E::invalid_value(de::Unexpected::Str(text), &self))
-        }
-    }
-    from.deserialize_any(Visitor)
-}
-
-fn u64_text_option<'a, D: Deserializer<'a>>(from: D) -> Result<Option<u64>, D::Error> {
-    u64_text(from).map(Some)
-}
+use read::{nullable_number, number, optional_number, texts};
+pub use read::{parse, parse_object};
 
 /// `config` of a group.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    #[serde(default, deserialize_with = "u64_text_option")]
+    #[serde(default, deserialize_with = "optional_number")]
     release_timeout_ms: Option<u64>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable_number")]
     max_members: Option<u32>,
 }
 
@@ -94,7 +38,7 @@ impl From<Config> for v1::GroupConfig {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Replication {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "nullable_number")]
     backups: Option<u32>,
     #[serde(default)]
     mode: Option<Mode>,
@@ -158,10 +102,10 @@ pub struct Configure {
     #[serde(default)]
     pub config: Option<Config>,
     /// See [`v1::ConfigureGroupRequest`].
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub if_config_revision: u64,
     /// See [`v1::ConfigureGroupRequest`].
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub if_term: u64,
 }
 
@@ -176,7 +120,7 @@ pub struct Join {
     #[serde(default)]
     pub zone: String,
     /// Of a lease; 0: the default.
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub ttl_ms: u64,
     /// Whether it may be elected; `None`: it may.
     #[serde(default)]
@@ -191,7 +135,7 @@ pub struct SetMetadata {
     #[serde(deserialize_with = "texts")]
     pub metadata: HashMap<String, String>,
     /// See [`v1::SetMetadataRequest`].
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub if_term: u64,
 }
 
@@ -200,7 +144,7 @@ pub struct SetMetadata {
 #[serde(deny_unknown_fields)]
 pub struct StepDown {
     /// See [`v1::StepDownRequest`].
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub if_term: u64,
     /// See [`v1::StepDownRequest`].
     #[serde(default)]
@@ -229,7 +173,7 @@ pub struct SetCandidate {
 #[serde(deny_unknown_fields)]
 pub struct Release {
     /// The term that ends.
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub term: u64,
 }
 
@@ -238,10 +182,10 @@ pub struct Release {
 #[serde(deny_unknown_fields)]
 pub struct Acquire {
     /// How long to wait; 0: only if it is free.
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub wait_ms: u64,
     /// Of the lease; 0: the default.
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub ttl_ms: u64,
 }
 
@@ -250,7 +194,7 @@ pub struct Acquire {
 #[serde(deny_unknown_fields)]
 pub struct WithToken {
     /// See [`v1::AcquireResponse`].
-    #[serde(default, deserialize_with = "u64_text")]
+    #[serde(default, deserialize_with = "number")]
     pub token: u64,
 }
 
@@ -300,9 +244,16 @@ pub fn group(group: &v1::Group) -> Value {
     value
 }
 
-/// A list of groups.
-pub fn groups(list: &v1::ListGroupsResponse) -> Value {
-    json!({ "groups": list.groups.iter().map(group).collect::<Vec<_>>() })
+/// A page of a listing, with its items under `name`.
+pub fn listing(name: &str, items: impl Iterator<Item = Value>, next_after: &str) -> Value {
+    let mut page = json!({ "more": !next_after.is_empty(), "next_after": next_after });
+    page[name] = items.collect();
+    page
+}
+
+/// A map in a listing.
+pub fn map_summary(map: &v1::MapSummary) -> Value {
+    json!({ "name": map.name, "partition_group": map.partition_group, "entries": text(map.entries) })
 }
 
 fn config(config: &v1::GroupConfig) -> Value {
@@ -490,7 +441,14 @@ pub fn status(status: &v1::StatusResponse) -> Value {
         "members": status.members.iter().map(cluster_member).collect::<Vec<_>>(),
         "partition_groups": status.partition_groups.iter().map(partition_group).collect::<Vec<_>>(),
         "start_counter": text(status.start_counter),
+        "look_alike_names": status.look_alike_names.iter().map(look_alike_names).collect::<Vec<_>>(),
+        "default_partition_group": status.default_partition_group,
     })
+}
+
+fn look_alike_names(set: &v1::LookAlikeNames) -> Value {
+    let v1::LookAlikeNames { kind, partition_group, group, names, escaped } = set;
+    json!({ "kind": kind, "partition_group": partition_group, "group": group, "names": names, "escaped": escaped })
 }
 
 fn cluster_member(member: &v1::ClusterMember) -> Value {
@@ -544,7 +502,7 @@ mod tests {
     fn a_body_that_is_no_object_and_a_name_that_comes_twice_are_refused() {
         assert_eq!(refusal::<Join>(r#"[{"z":"1"},"zone","6000"]"#), "body: is not a JSON object, such as `{}`");
         let twice = refusal::<Join>(r#"{"metadata":{"a":"1","a":"2"}}"#);
-        assert!(twice.starts_with("body: `a` is given twice"), "{twice}");
+        assert!(twice.starts_with("body: metadata: `a` is given twice"), "{twice}");
         assert!(refusal::<SetMetadata>(r#"{"metadata":{"a":"1","a":"2"}}"#).contains("given twice"));
     }
 
@@ -553,8 +511,27 @@ mod tests {
         for body in [r#"{"ttl_ms":"9000"}"#, r#"{"ttl_ms":9000}"#] {
             assert_eq!(parse::<Join>(body.as_bytes()).unwrap().ttl_ms, 9_000);
         }
-        let message = refusal::<Join>(r#"{"ttl_ms":"soon"}"#);
-        assert!(message.contains("a decimal string"), "{message}");
+        let create: Create = parse(br#"{"config":{"max_members":"3"},"replication":{"backups":null}}"#).unwrap();
+        assert_eq!(create.config.unwrap().max_members, Some(3));
+    }
+
+    #[test]
+    fn a_refusal_names_the_field_and_the_fix() {
+        for (body, ending) in [
+            (r#"{"ttl_ms":"5s"}"#, r#"body: ttl_ms: is "5s"; give milliseconds without a unit: 5000"#),
+            (r#"{"metadata":{"port":80}}"#, r#"body: metadata.port: is 80; put it in quotes: "80""#),
+            (r#"{"candidate":"true"}"#, r#"body: candidate: is "true"; give true or false, without quotes"#),
+            ("{\"zone\":\u{a0}\"a\"}", "line 1 column 9; remove the character U+00A0 there"),
+            ("{“zone”: 1}", "use plain double quotes (\")"),
+            ("{\0}\0", "body: is UTF-16; send it as UTF-8"),
+        ] {
+            assert!(refusal::<Join>(body).ends_with(ending), "{}", refusal::<Join>(body));
+        }
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_ignored() {
+        assert_eq!(parse::<Join>("\u{feff}{\"ttl_ms\":1}".as_bytes()).unwrap().ttl_ms, 1);
     }
 
     #[test]

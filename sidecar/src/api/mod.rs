@@ -21,6 +21,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use coterie_env::Listener;
 
@@ -35,9 +36,11 @@ pub mod feed;
 pub mod grpc;
 pub mod http;
 pub mod json;
+mod look_alikes;
 pub mod map_feed;
 pub mod openapi;
 pub mod ops;
+mod origin;
 pub mod serve;
 pub mod sse;
 pub mod stream;
@@ -45,6 +48,7 @@ mod token;
 
 use counters::Counters;
 use ops::Ops;
+use origin::OriginPolicy;
 use token::Token;
 
 /// Serves the application API on bound listeners and, if there is a path, on a Unix socket, until the process stops. It
@@ -60,13 +64,17 @@ pub fn serve(
 ) -> io::Result<Counters> {
     let counters = Counters::default();
     let (env, ending) = (node.env().clone(), node.ending());
+    let (hosts, origins) = (node.config().api_allowed_hosts.clone(), node.config().api_allowed_origins.clone());
+    let policy = Arc::new(OriginPolicy { hosts, origins, counters: counters.clone() });
     let ops = Ops::new(node, counters.clone());
     let routes = grpc::add(http::router(ops.clone()), &ops).layer(axum::middleware::map_response(error::complete));
     let routes = match token {
         Some(token) => routes.layer(axum::middleware::from_fn_with_state(Token::new(token), token::check)),
         None => routes,
     };
-    serve::tcp(&env, listeners, &routes, &ending);
+    // Outside the token's check, because a CORS preflight carries no token. No browser reaches the Unix socket.
+    let guarded = routes.clone().layer(axum::middleware::from_fn_with_state(policy, origin::guard));
+    serve::tcp(&env, listeners, &guarded, &ending);
     if let Some(path) = socket {
         serve::socket(&env, &path, &routes, &ending)?;
     }

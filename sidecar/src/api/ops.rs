@@ -17,9 +17,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::call::{Call, Calling, invalid};
-use super::convert;
 use super::counters::Counters;
 use super::fan_out::FanOut;
+use super::{convert, look_alikes};
 use crate::deadline::Deadline;
 use crate::limits::{OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX, TRY_MS_MAX};
 use crate::node::Node;
@@ -27,6 +27,7 @@ use crate::router::Home;
 use crate::state::State;
 
 mod groups;
+mod listings;
 mod locks;
 pub(super) mod maps;
 mod messages;
@@ -156,7 +157,9 @@ impl Ops {
     /// The cluster as this sidecar sees it.
     pub fn status(&self) -> v1::StatusResponse {
         self.0.counters.count::<()>("status", &Ok(()));
-        self.node().status()
+        let node = self.node();
+        let found = node.directory().view().map(|view| look_alikes::find(&view.directory, node.partitions()));
+        v1::StatusResponse { look_alike_names: found.unwrap_or_default(), ..node.status() }
     }
 
     /// Gives up in good order what this sidecar holds; comes back when that is done. It goes on when the caller leaves.

@@ -10,17 +10,21 @@ use axum::http::{HeaderMap, HeaderName};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse as _, Response};
 use coterie_core::Rejection;
+use coterie_core::code::Retry;
 use coterie_proto::v1;
 use futures_util::stream::{BoxStream, StreamExt as _};
 use serde_json::Value;
 
 use super::call::invalid;
-use super::json;
+use super::{error, json};
 
 /// The media type.
 pub const EVENT_STREAM: &str = "text/event-stream";
 /// How often a comment is sent.
 pub const HEARTBEAT: Duration = Duration::from_secs(15);
+
+/// How long an `EventSource` waits before it connects again: about one election.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
@@ -95,6 +99,35 @@ where
 {
     let events = messages.map(|message| Ok::<_, Infallible>(Event::from(Framed::from(&message))));
     Sse::new(events).keep_alive(KeepAlive::new().interval(HEARTBEAT)).into_response()
+}
+
+/// Answers a GET with a stream, or with the reason why there is none.
+///
+/// An `EventSource` never reconnects after a status other than 200, but does after a stream that ends. So it gets a temporary
+/// failure as a stream of one event.
+pub fn respond_to_get<T>(headers: &HeaderMap, opened: Result<BoxStream<'static, T>, Rejection>) -> Response
+where
+    T: Send + 'static,
+    for<'a> Framed: From<&'a T>,
+{
+    match opened {
+        Ok(messages) => respond(messages),
+        Err(rejection) if rejection.code.retry() == Retry::Later && is_event_source(headers) => {
+            // Repeats the id, so that the event cannot reset the client's position.
+            let id = resume_after(headers, None).unwrap_or_default();
+            let event = Event::from(Framed { name: "unavailable", id, data: error::problem_json(&rejection) });
+            let events = futures_util::stream::iter([Ok::<_, Infallible>(event.retry(RECONNECT_DELAY))]);
+            let mut response = Sse::new(events).into_response();
+            error::annotate(response.headers_mut(), rejection.code);
+            response
+        }
+        Err(rejection) => error::problem(&rejection),
+    }
+}
+
+/// An `EventSource` fetches with the cache turned off. Other clients that accept events rely on the status code.
+fn is_event_source(headers: &HeaderMap) -> bool {
+    is_wanted(headers) && ["cache-control", "sec-fetch-mode"].into_iter().any(|name| headers.contains_key(name))
 }
 
 /// Where a watch goes on: `Last-Event-ID`, which a browser sends by itself, before `?after=`.

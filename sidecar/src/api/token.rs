@@ -32,9 +32,5 @@ pub(super) async fn check(State(token): State<Token>, request: Request, next: Ne
         return next.run(request).await;
     }
     let message = "this sidecar answers whoever shows its token: set COTERIE_TOKEN, which SDKs and `coterie` send, or send the header `authorization: Bearer TOKEN`";
-    let rejection = Rejection::new(ErrorCode::Forbidden, message);
-    match error::is_grpc(request.headers()) {
-        true => error::to_status(rejection).into_http(),
-        false => error::problem(&rejection),
-    }
+    error::refuse(request.headers(), Rejection::new(ErrorCode::Forbidden, message))
 }

@@ -43,7 +43,8 @@ impl Router {
         let declared = &self.0.declared;
         let resolved = routing::resolve(&view.directory, declared.default.as_ref(), asked.as_ref());
         let name = resolved.map_err(|rejection| {
-            let wanted = asked.as_ref().or(declared.default.as_ref()).or(declared.names.first());
+            let default = view.directory.default_group.as_ref().or(declared.default.as_ref());
+            let wanted = asked.as_ref().or(default).or(declared.names.first());
             match wanted.filter(|wanted| declared.names.contains(wanted)) {
                 Some(wanted) if !view.directory.partition_groups.contains_key(wanted) => Rejection::new(
                     ErrorCode::NoQuorum,
@@ -133,6 +134,7 @@ impl Router {
         if home.is_recorded && view.directory.primitives.get(&address).is_some_and(|record| record.wanted == wanted) {
             return Ok(home);
         }
+        self.check_name(&home, deadline).await?;
         let placed = placement::place_wanted(&view.directory, &address, wanted)?;
         let command = Command::Directory(DirectoryOp::RecordPrimitive { address: address.clone(), wanted, placed });
         let (revision, reply) = self.write(self.mint(), &PartitionId::system(), command, deadline).await?;

@@ -34,6 +34,7 @@ use crate::retry::Pauses;
 impl Router {
     /// Where to acquire a lock. [`Router::locate_granted_lock`] confirms the grant.
     pub async fn place_lock(&self, home: &Home, deadline: Deadline) -> Result<Home, Rejection> {
+        self.check_name(home, deadline).await?;
         self.retry_while_outdated(deadline, || async {
             let view = self.0.directory.view()?;
             let (home, group) = self.lock_in(&view, home)?;
@@ -69,6 +70,7 @@ impl Router {
     /// # Errors
     /// `exists_differently` if the lock was created, or is held, with another replication.
     pub async fn create_lock(&self, home: &Home, wanted: Wanted, deadline: Deadline) -> Result<Home, Rejection> {
+        self.check_name(home, deadline).await?;
         self.retry_while_outdated(deadline, || self.try_create_lock(home, wanted, deadline)).await
     }
 
@@ -120,29 +122,42 @@ impl Router {
     /// # Errors
     /// `not_empty` if a lock is held; `no_quorum` if a partition cannot tell.
     pub async fn reserve_all_locks(&self, name: &PartitionGroupName, deadline: Deadline) -> Result<(), Rejection> {
-        let read = self.read(&PartitionId::system(), Query::Directory, ReadKind::Linearizable, deadline).await?;
-        let Answer::Directory(directory) = read.answer else {
-            return Err(Rejection::new(ErrorCode::Internal, "reading the directory did not answer with it"));
-        };
-        let Some(group) = directory.partition_groups.get(name) else { return Ok(()) };
-        directory.check_empty(name)?;
-        if directory.members.values().any(|member| member.machine_version < version::SECOND && directory.counts(member))
-        {
-            // The cluster acts by version 1, where every lock in use has a record.
-            return Ok(());
-        }
-        let Some(set) = group.default_lock_set() else { return Ok(()) };
-        let id = |index| PartitionId { group: name.clone(), index: group.count() * set + index };
-        let partitions: Vec<PartitionId> = (1..=group.count()).map(id).collect();
         // Reading first keeps a refused deletion from leaving reservations, each of which would cost a record.
-        let reads = partitions.iter().map(|id| self.read(id, Query::LocksFree, ReadKind::Linearizable, deadline));
-        try_join_all(reads).await?;
+        let partitions = self.check_unused(name, deadline).await?;
         let reservations = partitions.iter().map(|id| {
             self.retry_while_outdated(deadline, move || {
                 self.change_lock(id, name.as_str(), LockOp::ReserveAll, deadline)
             })
         });
         try_join_all(reservations).await.map(drop)
+    }
+
+    /// Checks that a partition group holds no primitive and no lock. Gives the partitions where locks without a record live.
+    ///
+    /// # Errors
+    /// `not_empty`.
+    pub async fn check_unused(
+        &self,
+        name: &PartitionGroupName,
+        deadline: Deadline,
+    ) -> Result<Vec<PartitionId>, Rejection> {
+        let read = self.read(&PartitionId::system(), Query::Directory, ReadKind::Linearizable, deadline).await?;
+        let Answer::Directory(directory) = read.answer else {
+            return Err(Rejection::new(ErrorCode::Internal, "reading the directory did not answer with it"));
+        };
+        let Some(group) = directory.partition_groups.get(name) else { return Ok(Vec::new()) };
+        directory.check_empty(name)?;
+        if directory.members.values().any(|member| member.machine_version < version::SECOND && directory.counts(member))
+        {
+            // The cluster acts by version 1, where every lock in use has a record.
+            return Ok(Vec::new());
+        }
+        let Some(set) = group.default_lock_set() else { return Ok(Vec::new()) };
+        let id = |index| PartitionId { group: name.clone(), index: group.count() * set + index };
+        let partitions: Vec<PartitionId> = (1..=group.count()).map(id).collect();
+        let reads = partitions.iter().map(|id| self.read(id, Query::LocksFree, ReadKind::Linearizable, deadline));
+        try_join_all(reads).await?;
+        Ok(partitions)
     }
 
     /// Always asks the directory: the view may still show a record that version 2 has dropped.

@@ -138,10 +138,7 @@ pub(super) async fn watch_map(State(ops): State<Ops>, asked: Asked) -> Result<Re
             after,
         })
     })?;
-    match asked.ops(&ops).watch_map(&asked.headers, request).await {
-        Ok(events) => Ok(sse::respond(events)),
-        Err(rejection) => Err(error::problem(&rejection)),
-    }
+    Ok(sse::respond_to_get(&asked.headers, asked.ops(&ops).watch_map(&asked.headers, request).await))
 }
 
 pub(super) async fn drop_map(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {

@@ -6,7 +6,7 @@ use coterie_proto::v1;
 
 use super::super::json::messages as shape;
 use super::super::ops::Ops;
-use super::{Asked, PARTITION_GROUP, error, invalid, ok, read, sse};
+use super::{Asked, PARTITION_GROUP, invalid, ok, read, sse};
 
 /// Instead of the id of a member: whoever leads.
 const LEADER: &str = "leader";
@@ -33,10 +33,7 @@ pub(super) async fn receive(State(ops): State<Ops>, asked: Asked) -> Result<Resp
         let (group, partition_group, connection) = (asked.group(), asked.partition_group(), asked.named("connection"));
         Ok(v1::ReceiveRequest { group, partition_group, member: asked.member()?, connection })
     })?;
-    match asked.ops(&ops).receive(&asked.headers, request).await {
-        Ok(messages) => Ok(sse::respond(messages)),
-        Err(rejection) => Err(error::problem(&rejection)),
-    }
+    Ok(sse::respond_to_get(&asked.headers, asked.ops(&ops).receive(&asked.headers, request).await))
 }
 
 pub(super) async fn reply(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {

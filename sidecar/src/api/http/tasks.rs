@@ -8,7 +8,7 @@ use coterie_proto::v1;
 
 use super::super::json::tasks as shape;
 use super::super::ops::Ops;
-use super::{Asked, PARTITION_GROUP, answer, error, invalid, ok, read, sse};
+use super::{Asked, PARTITION_GROUP, answer, invalid, ok, read, sse};
 
 impl Asked {
     fn task(&self) -> Result<u64, Rejection> {
@@ -84,10 +84,7 @@ pub(super) async fn consume(State(ops): State<Ops>, asked: Asked) -> Result<Resp
         let (credit, member) = (asked.positive("credit")?, asked.positive("member")?);
         Ok(v1::ConsumeRequest { group, partition_group, queue, credit, member })
     })?;
-    match asked.ops(&ops).consume(&asked.headers, request).await {
-        Ok(tasks) => Ok(sse::respond(tasks)),
-        Err(rejection) => Err(error::problem(&rejection)),
-    }
+    Ok(sse::respond_to_get(&asked.headers, asked.ops(&ops).consume(&asked.headers, request).await))
 }
 
 pub(super) async fn ack(State(ops): State<Ops>, asked: Asked) -> Result<Response, Response> {

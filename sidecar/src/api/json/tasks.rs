@@ -5,7 +5,7 @@ use coterie_proto::v1;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{BASE64, session, text, u64_text_option, word};
+use super::{BASE64, optional_number, session, text, word};
 
 const STATUS: &str = "TASK_STATUS_";
 
@@ -23,7 +23,7 @@ pub struct Fail {
 #[serde(deny_unknown_fields)]
 pub struct Which {
     /// `None`: to all.
-    #[serde(default, deserialize_with = "u64_text_option")]
+    #[serde(default, deserialize_with = "optional_number")]
     pub task: Option<u64>,
 }
 

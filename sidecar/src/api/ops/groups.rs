@@ -3,13 +3,11 @@
 use coterie_core::command::{Answer, Command, GroupConfig, GroupOp, GroupView, Query, Reply};
 use coterie_core::limits::SESSION_TTL_MS_DEFAULT;
 use coterie_core::machine::validate;
-use coterie_core::{
-    ErrorCode, EventId, GroupName, MemberId, PartitionGroupName, PartitionId, Rejection, Revision, Term,
-};
+use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId, Rejection, Revision, Term};
 use coterie_proto::v1;
 use coterie_proto::v1::group_event::Kind as Change;
 use coterie_replication::ReadKind;
-use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Caller, Ops, When, admit, answered_otherwise, read_kind};
@@ -20,9 +18,6 @@ use crate::deadline::Deadline;
 use crate::presence::state::place_of;
 use crate::presence::{Join, Kind, Membership, Own};
 use crate::router::Home;
-
-/// Partitions that a listing asks at once.
-const LIST_CONCURRENCY: usize = 16;
 
 /// A group and where it lives.
 pub(super) struct Place {
@@ -61,24 +56,6 @@ impl Ops {
         let place = self.place(&request.group, &request.partition_group, caller.deadline).await?;
         let (view, freshness) = self.read(&place, kind, caller.deadline).await?;
         Ok(convert::group(&view, place.partition.group.as_str(), freshness))
-    }
-
-    /// Lists groups, by partition group and name; without a partition group, of all of them.
-    pub async fn list(
-        &self,
-        by: &impl Calling,
-        request: v1::ListGroupsRequest,
-    ) -> Result<v1::ListGroupsResponse, Rejection> {
-        self.run("list", by, When::Serving, async |caller| {
-            let partitions = self.partitions(&request.partition_group)?;
-            let read = |partition: PartitionId| async move { self.read_all(partition, caller.deadline).await };
-            let groups: Vec<Vec<v1::Group>> =
-                stream::iter(partitions).map(read).buffered(LIST_CONCURRENCY).try_collect().await?;
-            let mut groups: Vec<v1::Group> = groups.into_iter().flatten().collect();
-            groups.sort_by(|a, b| (&a.partition_group, &a.name).cmp(&(&b.partition_group, &b.name)));
-            Ok(v1::ListGroupsResponse { groups })
-        })
-        .await
     }
 
     /// Changes a group's configuration. Fields that are not given stay as they are; the change is then conditional on
@@ -380,20 +357,6 @@ impl Ops {
         Ok((group, home))
     }
 
-    fn partitions(&self, asked: &str) -> Result<Vec<PartitionId>, Rejection> {
-        validate::label("partition_group", asked)?;
-        let all = self.node().router().partition_groups()?;
-        if !asked.is_empty() && !all.iter().any(|(name, _)| name.as_str() == asked) {
-            let names: Vec<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
-            return Err(Rejection::new(
-                ErrorCode::PartitionGroupUnknown,
-                format!("partition_group: there is no `{asked}`; there is: {}", names.join(", ")),
-            ));
-        }
-        let wanted = all.into_iter().filter(|(name, _)| asked.is_empty() || name.as_str() == asked);
-        Ok(wanted.flat_map(|(group, count)| partitions_of(&group, count)).collect())
-    }
-
     fn joining(&self, caller: Caller, request: v1::JoinRequest, kind: Kind) -> Result<Join, Rejection> {
         let v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms: _, candidate, brief: is_brief } = request;
         let candidate = candidate.unwrap_or(true);
@@ -431,17 +394,6 @@ impl Ops {
         }
     }
 
-    async fn read_all(&self, partition: PartitionId, deadline: Deadline) -> Result<Vec<v1::Group>, Rejection> {
-        let read = self.node().router().read(&partition, Query::Groups, ReadKind::Linearizable, deadline).await?;
-        match read.answer {
-            Answer::Groups(views) => {
-                let group = |view| convert::group(view, partition.group.as_str(), Freshness::Linearizable);
-                Ok(views.iter().map(group).collect())
-            }
-            _ => Err(answered_otherwise()),
-        }
-    }
-
     async fn events(&self, place: &Place, after: Option<EventId>, order: Order) -> Result<Events, Rejection> {
         let watch = self.node().router().watch(&place.partition, &(&place.group).into(), after).await?;
         Ok(Events::new(
@@ -453,10 +405,6 @@ impl Ops {
             &self.0.fan_out,
         ))
     }
-}
-
-fn partitions_of(group: &PartitionGroupName, count: u32) -> Vec<PartitionId> {
-    (1..=count).map(|index| PartitionId { group: group.clone(), index }).collect()
 }
 
 /// A replica that does not know a group says nothing about it while no majority confirms that.

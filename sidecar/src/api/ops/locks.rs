@@ -1,6 +1,6 @@
 //! Operations on locks.
 
-use coterie_core::command::{Answer, LockView, Query};
+use coterie_core::command::{Answer, Query};
 use coterie_core::limits::{LOCK_WAIT_MS_MAX, SESSION_TTL_MS_DEFAULT};
 use coterie_core::machine::validate;
 use coterie_core::{ErrorCode, LockName, PrimitiveKind, Rejection, Token};
@@ -8,6 +8,7 @@ use coterie_proto::v1;
 
 use super::{Caller, Home, Ops, When, answered_otherwise, read_kind};
 use crate::api::call::{Calling, invalid};
+use crate::api::convert;
 use crate::locks::{Ask, Hold};
 use crate::presence::bind;
 
@@ -170,17 +171,8 @@ impl Ops {
             }
         }
         let Answer::Lock(view) = read.answer else { return Err(answered_otherwise()) };
-        let LockView { name, holder, waiting, revision: _ } = *view;
-        let (token, sidecar) = holder.map_or((0, String::new()), |holder| (holder.token.0, holder.sidecar.0));
-        Ok(v1::Lock {
-            name: name.0,
-            partition_group: home.partition.group.0.clone(),
-            token,
-            sidecar,
-            waiting: u32::try_from(waiting.len()).unwrap_or(u32::MAX),
-            revision: read.revision.0,
-            stale_ms: read.stale_ms,
-        })
+        let lock = convert::lock(*view, home.partition.group.0.clone());
+        Ok(v1::Lock { revision: read.revision.0, stale_ms: read.stale_ms, ..lock })
     }
 }
 

@@ -1,8 +1,8 @@
 //! Operations on task queues.
 
 use coterie_core::command::{
-    Addressee, Answer, Awaits, DeadLetter, DeadLetters, Delivery, MemberResult, Query, QueueOp, QueueStatus, Reply,
-    Settlement, Submission, TaskResult, TaskStatus, Times,
+    Addressee, Answer, Awaits, DeadLetter, DeadLetters, Delivery, MemberResult, Query, QueueOp, Reply, Settlement,
+    Submission, TaskResult, TaskStatus, Times,
 };
 use coterie_core::limits::{ATTEMPTS_DEFAULT, CREDIT_MAX};
 use coterie_core::machine::validate;
@@ -15,6 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Ops, When, answered_otherwise, groups, page_limit, read_kind, told_until_lost};
 use crate::api::call::{Calling, invalid};
+use crate::api::convert;
 use crate::deadline::Deadline;
 use crate::node::Node;
 use crate::sessions::RATE_MARGIN;
@@ -72,6 +73,7 @@ impl Ops {
     ) -> Result<Taken, Rejection> {
         self.run("submit_task", by, When::Serving, async |caller| {
             let place = self.queue(&request.group, &request.partition_group, &request.queue, caller.deadline).await?;
+            self.node().router().check_queue_name(&place.partition, &place.queue, caller.deadline).await?;
             let detached = request.detached;
             let submission = submission(request)?;
             let waits = !detached && submission.awaits != Awaits::Nothing;
@@ -134,6 +136,7 @@ impl Ops {
         let consumer = self.run("consume_tasks", by, When::Joining, async |caller| {
             let permit = self.watch_permit()?;
             let place = self.queue(&request.group, &request.partition_group, &request.queue, caller.deadline).await?;
+            self.node().router().check_queue_name(&place.partition, &place.queue, caller.deadline).await?;
             let credit = match request.credit {
                 0 => 1,
                 credit @ 1..=CREDIT_MAX => credit,
@@ -246,23 +249,8 @@ impl Ops {
             let (query, kind) = (Query::Queue(place.queue.clone()), read_kind(request.consistency)?);
             let read = self.node().router().read(&place.partition, query, kind, caller.deadline).await?;
             let Answer::Queue(status) = read.answer else { return Err(answered_otherwise()) };
-            let QueueStatus { delayed, ready, held, dead, consumers, oldest_ms } = status;
-            let (name, group) = (place.queue.queue.0, place.queue.group.0);
-            let partition_group = place.partition.group.0;
-            let (revision, stale_ms) = (read.revision.0, read.stale_ms);
-            Ok(v1::Queue {
-                name,
-                group,
-                partition_group,
-                ready,
-                held,
-                dead,
-                consumers,
-                oldest_ms,
-                revision,
-                stale_ms,
-                delayed,
-            })
+            let queue = convert::queue(place.queue, status, place.partition.group.0, read.revision);
+            Ok(v1::Queue { stale_ms: read.stale_ms, ..queue })
         })
         .await
     }

@@ -120,7 +120,7 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
     }
 
     async fn list(&self) -> Answer<Vec<v1::Group>> {
-        let message = v1::ListGroupsRequest { partition_group: self.partition_group.clone() };
+        let message = v1::ListGroupsRequest { partition_group: self.partition_group.clone(), ..Default::default() };
         Ok(self.groups().list(self.call(message)).await.map_err(failure)?.into_inner().groups)
     }
 

@@ -1,0 +1,90 @@
+//! The rule for new names, and stored names that break it.
+
+use coterie_core::command::{Addressee, Awaits, PrimitiveAddress, QueueOp, Submission, Times, Wanted};
+use coterie_core::{Primitive, PrimitiveKind, QueueId};
+use coterie_sidecar::Deadline;
+use coterie_sidecar::locks::Ask;
+use serde_json::json;
+
+use super::*;
+
+const DECOMPOSED: &str = "u\u{308}";
+
+fn partition_of(sidecar: &Sidecar, kind: PrimitiveKind, name: &str) -> PartitionId {
+    sidecar.node.router().locate(None, &Primitive { kind, name: name.into() }).unwrap().partition
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_request_that_creates_a_name_applies_the_rule() {
+    let sidecar = start().await;
+    succeed(&sidecar, "PUT", "/v1/groups/g").await;
+    for (method, path) in [
+        ("PUT", "groups/*"),
+        ("POST", "groups/*/members"),
+        ("PUT", "maps/*"),
+        ("PUT", "maps/*/entries/k"),
+        ("PUT", "locks/*"),
+        ("POST", "locks/*/acquire"),
+        ("POST", "groups/g/queues/*/tasks?detached=true"),
+        ("GET", "groups/g/queues/*/tasks"),
+    ] {
+        for name in ["u%CC%88", "%C3%BC%E2%80%8B"] {
+            let detail = refusal(&sidecar, method, &format!("/v1/{}", path.replace('*', name))).await;
+            assert!(detail.ends_with("use `\u{fc}`"), "{path}: {detail}");
+        }
+    }
+    let mut operations = Operations::open(&sidecar).await;
+    for request in [Request::Put(put(DECOMPOSED, "k", "v")), Request::Acquire(acquire(DECOMPOSED, 0, 0))] {
+        assert!(
+            matches!(operations.call(1, request).await, Response::Failure(failure) if failure.code == "invalid_argument")
+        );
+    }
+    succeed(&sidecar, "PUT", "/v1/maps/%C3%BC/entries/u%CC%88").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_names_stay_reachable_and_the_status_lists_them() {
+    let sidecar = start().await;
+    succeed(&sidecar, "PUT", "/v1/groups/%C3%BC").await;
+    // Stores the names as an older sidecar does.
+    let partition = partition_of(&sidecar, PrimitiveKind::Group, "\u{fc}");
+    for kind in ["group", "map"] {
+        let address =
+            PrimitiveAddress { partition_group: partition.group.clone(), kind: kind.into(), name: DECOMPOSED.into() };
+        change_directory(
+            &sidecar,
+            DirectoryOp::RecordPrimitive { address, wanted: Wanted::default(), placed: Vec::new() },
+        )
+        .await;
+    }
+    let (router, deadline) = (sidecar.node.router(), Deadline::after_ms(sidecar.node.env(), 20_000));
+    let task = Submission {
+        to: Addressee::Anyone,
+        value: "".into(),
+        priority: 0,
+        attempts_max: 1,
+        awaits: Awaits::Nothing,
+        times: Times::default(),
+        key: "".into(),
+    };
+    let id = QueueId { group: "\u{fc}".into(), queue: DECOMPOSED.into() };
+    router.write(router.mint(), &partition, Command::Queue { id, op: QueueOp::Submit(task) }, deadline).await.unwrap();
+    let partition = partition_of(&sidecar, PrimitiveKind::Lock, DECOMPOSED);
+    let ask = Ask { partition, lock: DECOMPOSED.into(), wait_ms: 0, request: router.mint(), deadline };
+    let _held = sidecar.node.locks().acquire(ask).await.unwrap();
+
+    for name in ["u%CC%88", "%C3%BC"] {
+        succeed(&sidecar, "POST", &format!("/v1/groups/{name}/members")).await;
+        succeed(&sidecar, "POST", &format!("/v1/groups/%C3%BC/queues/{name}/tasks?detached=true")).await;
+    }
+    succeed(&sidecar, "PUT", "/v1/maps/u%CC%88/entries/k").await;
+    assert!(refusal(&sidecar, "POST", "/v1/locks/u%CC%88/acquire").await.contains("held"));
+    let status = succeed(&sidecar, "GET", "/v1/status").await;
+    let sets = status["look_alike_names"].as_array().unwrap().iter().map(|set| json!([set["kind"], set["escaped"]]));
+    let (one, both) = (["u%CC%88"], ["u%CC%88", "%C3%BC"]);
+    assert_eq!(sets.collect::<Value>(), json!([["group", both], ["map", one], ["lock", one], ["queue", both]]));
+
+    assert!(refusal(&sidecar, "PUT", "/v1/maps/%C3%BC").await.contains("looks like the existing `u%CC%88`"));
+    succeed(&sidecar, "DELETE", "/v1/maps/u%CC%88").await;
+    succeed(&sidecar, "PUT", "/v1/maps/%C3%BC").await;
+}
