@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Self, TypeVar
 
-from coterie import GroupInfo, Watch, group_event
+from coterie import GroupInfo, Lock, Watch, group_event
 
 T = TypeVar("T")
 
@@ -20,6 +20,15 @@ async def until(ask: Callable[[], Awaitable[T | None]]) -> T:
     while not (answer := await ask()):
         await asyncio.sleep(0.01)  # waits for a condition
     return answer
+
+
+async def until_waiting(lock: Lock, count: int) -> None:
+    """Waits until the lock has so many waiters."""
+
+    async def reached() -> bool:
+        return (await lock.get()).waiting == count
+
+    await until(reached)
 
 
 async def next_elected(watch: Watch) -> group_event.Elected:
@@ -46,6 +55,9 @@ class Wire:
         self._open: set[asyncio.StreamWriter] = set()
         self._is_cut = False
         self.loses_answers = False
+        self.delivers_answers = asyncio.Event()
+        """While it is cleared, answers are held back."""
+        self.delivers_answers.set()
 
     async def __aenter__(self) -> Self:
         self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
@@ -93,6 +105,7 @@ class Wire:
 
     async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while data := await reader.read(65_536):
+            await self.delivers_answers.wait()
             if not self.loses_answers:
                 writer.write(data)
                 await writer.drain()

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support import Wire, until
+from support import Wire, until_waiting
 
-from coterie import Client, Error, Token
+from coterie import Client, Error, Fence, Token
 
 
 async def test_tokens_rise_from_holder_to_holder(clients: list[Client], name: str) -> None:
@@ -73,14 +73,51 @@ async def test_a_holder_hears_that_it_lost_the_lock_before_the_next_one_has_it(
 
 
 async def test_who_waits_and_goes_away_gives_up_the_place(clients: list[Client], name: str) -> None:
-    async def waiting(number: int) -> bool:
-        return (await clients[0].lock(name).get()).waiting == number
-
     async with clients[0].lock(name).acquire():
         waits = asyncio.create_task(first_token(clients[1], name))
-        await until(lambda: waiting(1))
+        await until_waiting(clients[0].lock(name), 1)
         waits.cancel()
-        await until(lambda: waiting(0))
+        await until_waiting(clients[0].lock(name), 0)
+
+
+async def test_tasks_share_one_handle_as_a_context(clients: list[Client], name: str) -> None:
+    lock = clients[0].lock(name)
+
+    async def hold() -> None:
+        async with lock as held:
+            assert (await lock.get()).token == held.token
+            assert held.fence() == Fence(lock=name, token=held.token)
+
+    await asyncio.gather(hold(), hold(), hold())
+    assert (await lock.get()).token is None
+
+
+async def test_a_waiter_asks_again_after_a_broken_connection(clients: list[Client], wire: Wire, name: str) -> None:
+    lock = clients[0].lock(name)
+    async with Client(wire.endpoint) as client:
+        async with lock as held:
+            waiter = asyncio.create_task(first_token(client, name))
+            await until_waiting(lock, 1)
+            wire.cut()
+            await until_waiting(lock, 0)
+            wire.mend()
+            await until_waiting(lock, 1)
+        assert await waiter > held.token
+
+
+async def test_a_waiter_keeps_its_place_for_longer_than_a_call_may_take(
+    clients: list[Client], name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("coterie._lock.TIMEOUT_MAX", 0.2)
+    lock = clients[0].lock(name)
+    async with lock:
+        first = asyncio.create_task(first_token(clients[1], name))
+        await until_waiting(lock, 1)
+        monkeypatch.undo()
+        second = asyncio.create_task(first_token(clients[2], name))
+        await until_waiting(lock, 2)
+        assert not (await asyncio.wait([first], timeout=0.5))[0]
+    assert await first < await second
 
 
 async def first_token(client: Client, name: str) -> Token:

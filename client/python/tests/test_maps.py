@@ -107,7 +107,10 @@ async def test_a_former_leader_changes_nothing_in_a_map_that_has_seen_the_next(c
         old = await first.elected()
         await plans[0].fenced(Fence(group=name, token=old)).put("next", b"old")
     async with clients[1].group(name).join() as second:
-        await plans[1].fenced(Fence(group=name, token=await second.elected())).put("next", b"new")
+        with pytest.raises(Error, match="not_leader"):
+            first.fence()
+        await second.elected()
+        await plans[1].fenced(second.fence()).put("next", b"new")
         with pytest.raises(Error, match="stale_term"):
             await plans[0].fenced(Fence(group=name, token=old)).delete("next")
         assert (entry := await plans[2].get("next")) and entry.value == b"new"

@@ -86,3 +86,31 @@ async def test_a_client_finds_its_sidecar_by_socket_and_by_endpoint(
     async with Client.from_env() as client:
         assert client.endpoint == endpoints[0]
         await asyncio.gather(*(client.groups() for _ in range(3)))
+
+
+def test_a_forked_child_works_or_fails_at_once_and_leaves_its_parent_alone(endpoints: list[str], name: str) -> None:
+    command = [sys.executable, str(HERE / "tests/forking.py"), endpoints[0], name]
+    ran = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (ran.returncode, ran.stdout.split()) == (0, ["works", "forked", "forked", "works"]), ran.stderr
+
+
+ORPHANING = """
+import asyncio, os, sys, coterie
+async def main():
+    async with coterie.Client(sys.argv[1]).group(sys.argv[2]).join():
+        if os.fork() == 0:
+            sys.stdin.read()
+        os._exit(0)
+asyncio.run(main())
+"""
+
+
+async def test_a_forked_child_does_not_keep_the_membership_of_its_dead_parent(
+    clients: list[Client], sockets: list[str], name: str
+) -> None:
+    for endpoint in (clients[0].endpoint, "unix:" + sockets[0].removeprefix("unix:")):
+        command = [sys.executable, "-c", ORPHANING, endpoint, name]
+        with subprocess.Popen(command, stdin=subprocess.PIPE) as parent:  # noqa: ASYNC220
+            assert parent.wait() == 0
+            async with clients[0].group(name).join() as member:
+                await member.elected()

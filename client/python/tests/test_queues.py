@@ -9,7 +9,7 @@ import pytest
 import pytest_asyncio
 from support import until
 
-from coterie import Client, DeadLetter, Error, Fence, Map, MemberEnd, Queue, Task
+from coterie import Client, DeadLetter, Error, Map, MemberEnd, Queue, Task
 
 
 @pytest_asyncio.fixture
@@ -173,7 +173,7 @@ async def test_a_task_is_submitted_once_under_a_key_and_is_another_s_when_it_is_
         results = clients[0].map(name)
 
         def show(task: Task) -> Map:
-            return results.fenced(Fence(group=name, task=task.id, token=task.attempt))
+            return results.fenced(task.fence())
 
         await show(held).put("result", b"half")
         async with queues[2].consume() as other:

@@ -22,6 +22,7 @@ consumers go on by themselves after a broken connection. Times are seconds.
 """
 
 from coterie import group_event, map_event
+from coterie._catalog import LockSummary, MapSummary, QueueSummary
 from coterie._client import Client
 from coterie._clock import Deadline
 from coterie._error import Error, Retry
@@ -62,7 +63,9 @@ __all__ = [
     "Lock",
     "LockGuard",
     "LockInfo",
+    "LockSummary",
     "Map",
+    "MapSummary",
     "MapWatch",
     "Member",
     "MemberEnd",
@@ -72,6 +75,7 @@ __all__ = [
     "Messages",
     "Queue",
     "QueueInfo",
+    "QueueSummary",
     "Receiver",
     "Replication",
     "RequestId",

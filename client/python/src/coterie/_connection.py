@@ -6,14 +6,18 @@ import asyncio
 import os
 import time
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar, cast
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 import grpc
 from google.protobuf.message import Message
 
+from coterie import _fork
 from coterie._error import Error, from_status
 from coterie._identity import Identities, RequestId
+from coterie._stream import Stream, detach
+from coterie.v1 import coterie_pb2 as v1
 
 A = TypeVar("A", bound=Message)
 T = TypeVar("T")
@@ -27,6 +31,9 @@ AGAIN = frozenset({"unreachable", "disconnected", "waiting_for_management_group"
 
 TIMEOUT_MAX = 60.0
 """Seconds. The sidecar answers every call within this time."""
+
+CLEANUP_GRACE = 0.25
+"""Seconds that a cancelled call waits for its cleanup, which then continues in the background."""
 
 CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
     # A listing of the largest group stays below this.
@@ -65,13 +72,39 @@ class Connection:
         self._identities = Identities()
         self._opened: grpc.aio.Channel | None = None
         self._closed = False
+        self._cleanups: set[asyncio.Future[Any]] = set()
 
     async def close(self) -> None:
-        """Ends all calls and streams, for good."""
-        self._closed = True
-        if self._opened is not None:
-            await self._opened.close()
-            self._opened = None
+        """Ends all calls and streams, for good. Cleanups get one time-out to finish."""
+        if _fork.is_broken():
+            return
+        try:
+            if self._cleanups:
+                await asyncio.wait(self._cleanups, timeout=self.timeout)
+        finally:
+            self._closed = True
+            if self._opened is not None:
+                await self._opened.close()
+                self._opened = None
+                _fork.channel_closed()
+
+    def shield(self, cleanup: Awaitable[T]) -> Awaitable[T]:
+        """Runs a cleanup to its end, even if the caller is cancelled."""
+        return asyncio.shield(self._track(cleanup))
+
+    async def undo(self, cleanup: Awaitable[object]) -> None:
+        """Runs the cleanup of a cancelled or failed call. Waits only briefly, and ignores its errors."""
+        await asyncio.wait((self._track(cleanup),), timeout=CLEANUP_GRACE)
+
+    def _track(self, cleanup: Awaitable[T]) -> asyncio.Future[T]:
+        running = detach(cleanup)
+        self._cleanups.add(running)
+        running.add_done_callback(self._cleanups.discard)
+        return running
+
+    def identity(self, request: RequestId | None) -> AbstractContextManager[RequestId]:
+        """The identity of one write: the caller's own, or a new one."""
+        return self._identities.mint() if request is None else nullcontext(request)
 
     async def read(self, method: str, message: Message, answer: type[A], *, within: float | None = None) -> A:
         """Asks `Service/Method`. Repeated until it is answered, within so many seconds (default: the client's
@@ -88,10 +121,8 @@ class Connection:
         within: float | None = None,
     ) -> A:
         """As `read`, for what changes something: all tries have one identity, so it is applied once."""
-        if request is not None:
-            return await self.persist(lambda left: self._call(method, message, answer, request, left), within)
-        with self._identities.mint() as minted:
-            return await self.persist(lambda left: self._call(method, message, answer, minted, left), within)
+        with self.identity(request) as identity:
+            return await self.persist(lambda left: self._call(method, message, answer, identity, left), within)
 
     async def once(self, method: str, message: Message, answer: type[A]) -> A:
         """As `read`, for what must not be done twice: sent again only while no sidecar can have got it."""
@@ -106,34 +137,45 @@ class Connection:
             await asyncio.sleep(pause)
             pause = min(pause * 2, PAUSE_MAX)
 
-    async def open(self, method: str, message: Message, answer: type[A], *, within: float | None = None) -> Stream[A]:
+    def open(self, method: str, message: Message, answer: type[A], *, within: float | None = None) -> Stream[A]:
         """Opens a stream, in one try. A join that is sent so gets its identity from the sidecar: it ends with its
         stream, so it is never repeated."""
         path = f"/coterie.v1.{method}"
         encode = type(message).SerializeToString
         call = self._channel().unary_stream(path, request_serializer=encode, response_deserializer=answer.FromString)
-        stream: Stream[A] = Stream(call(message, metadata=self._shown), self.endpoint)
-        try:
-            async with asyncio.timeout(self.timeout if within is None else within):
-                await stream.opened()
-        except TimeoutError:
-            stream.close()
-            raise Error("deadline_exceeded", "the stream was not opened in time", "later") from None
-        except BaseException:
-            stream.close()
-            raise
-        return stream
+        return Stream(call(message, metadata=self._shown), self.endpoint, self.timeout if within is None else within)
 
-    async def persist(self, attempt: Callable[[float], Awaitable[T]], within: float | None = None) -> T:
-        """Repeats what may be repeated, until the deadline. An attempt is told how many seconds are left."""
+    def operations(self) -> Stream[v1.ResultBatch]:
+        """Opens a stream of operations, in one try."""
+        call = self._channel().stream_stream(
+            "/coterie.v1.Operations/Stream",
+            request_serializer=v1.OperationBatch.SerializeToString,
+            response_deserializer=v1.ResultBatch.FromString,
+        )
+        return Stream(call(metadata=self._shown), self.endpoint, self.timeout)
+
+    async def persist(
+        self,
+        attempt: Callable[[float], Awaitable[T]],
+        within: float | None = None,
+        *,
+        after_wait: Callable[[], float] | None = None,
+    ) -> T:
+        """Repeats what may be repeated, until the deadline. An attempt is told how many seconds are left.
+
+        For attempts that wait in a queue, `after_wait` gives the seconds that are left after a long one has failed.
+        """
         deadline = time.monotonic() + (self.timeout if within is None else within)
         pause = PAUSE_MIN
         unknown: Error | None = None
         while True:
+            began = time.monotonic()
             try:
-                return await attempt(max(deadline - time.monotonic(), 0.001))
+                return await attempt(max(deadline - began, 0.001))
             except Error as error:
                 last = error
+            if after_wait is not None and time.monotonic() - began > self.timeout:
+                deadline = time.monotonic() + after_wait()
             if last.code == "unknown":
                 unknown = last
             elif unknown is not None and last.code == "expired":
@@ -162,6 +204,7 @@ class Connection:
         return answered
 
     def _channel(self) -> grpc.aio.Channel:
+        _fork.check()
         if self._closed:
             raise Error("closed", "this client was closed")
         # Not before: a channel belongs to the event loop in which it is made.
@@ -170,50 +213,9 @@ class Connection:
             if self._target.startswith("unix:"):
                 # Else gRPC names the path, which is no authority: sidecars refuse the request.
                 options = [*options, ("grpc.default_authority", "localhost")]
-            self._opened = grpc.aio.insecure_channel(self._target, options=options)
+            with _fork.opening_channel(self._target):
+                self._opened = grpc.aio.insecure_channel(self._target, options=options)
         return self._opened
-
-
-class Stream(Generic[A]):
-    """What the sidecar says, one by one. Waiting for the next may be cancelled: nothing is lost."""
-
-    def __init__(self, call: grpc.aio.UnaryStreamCall[Message, A], endpoint: str) -> None:
-        self._call = call
-        self._endpoint = endpoint
-        self._reading: asyncio.Future[object] | None = None
-        self.is_open = False
-        """Whether the sidecar has taken it."""
-
-    async def opened(self) -> None:
-        """Waits until the sidecar has taken or refused it; a refusal is told by `next`."""
-        # Every answer has a date; a refusal has only trailers.
-        self.is_open = bool(await self._call.initial_metadata())
-
-    async def next(self) -> A | None:
-        """The next one; `None` at the end."""
-        if self._reading is None:
-            # A read that is cancelled would end the stream.
-            self._reading = asyncio.ensure_future(self._call.read())
-        try:
-            said = await asyncio.shield(self._reading)
-        except grpc.aio.AioRpcError as status:
-            raise from_status(status, self._endpoint) from None
-        except asyncio.CancelledError:
-            waiting = asyncio.current_task()
-            if self._reading.cancelled() and not (waiting and waiting.cancelling()):
-                # Not who waits was cancelled, but the stream was closed.
-                raise Error("disconnected", "the stream was closed", "later") from None
-            raise
-        self._reading = None
-        return None if said is grpc.aio.EOF else cast(A, said)
-
-    def close(self) -> None:
-        """Ends it."""
-        if not self._call.done():
-            self._call.cancel()
-
-    def __del__(self) -> None:
-        self.close()
 
 
 def _target(endpoint: str) -> str:

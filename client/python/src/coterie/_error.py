@@ -23,6 +23,8 @@ class Error(Exception):
     | `disconnected` | the connection broke during a read |
     | `deadline_exceeded` | a read was not answered in time |
     | `closed` | the client was closed |
+    | `forked` | this process was forked while its parent used gRPC: start it with `spawn` or `forkserver` |
+    | `not_leader` | `Member.fence` was called on a member that does not lead |
     | `task_failed` | the task that was submitted is a dead letter; the message says why |
 
     `retry` says whether the same call can succeed later.
@@ -45,8 +47,10 @@ def from_status(status: grpc.aio.AioRpcError, endpoint: str, request: RequestId 
     said = {key: value for key, value in status.trailing_metadata() or () if isinstance(value, str)}
     message = status.details() or status.code().name
     code = said.get("coterie-code")
+    if status.code() is grpc.StatusCode.UNIMPLEMENTED and not status.details():
+        return Error("not_in_this_version", f"the sidecar at {endpoint} does not know this call: upgrade it")
     if code is not None:
-        return Error(code, message, _retry(said.get("coterie-retry")), request if code == "unknown" else None)
+        return Error(code, message, retry_from_wire(said.get("coterie-retry")), request if code == "unknown" else None)
     # gRPC's words for a call that never left this process. If they change, a write is called unknown, which is safe.
     if message.startswith("failed to connect to all addresses"):
         return Error("unreachable", f"no connection to the sidecar at {endpoint}: {message}", "later")
@@ -56,7 +60,7 @@ def from_status(status: grpc.aio.AioRpcError, endpoint: str, request: RequestId 
     return Error("deadline_exceeded" if timed_out else "disconnected", message, "later")
 
 
-def _retry(word: str | None) -> Retry:
+def retry_from_wire(word: str | None) -> Retry:
     match word:
         case "now" | "later":
             return word

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from coterie._connection import Stream
 from coterie._handle import Handle
 from coterie._member import Member
 from coterie._message import Messages
 from coterie._queue import Queue
 from coterie._resume import Changes
+from coterie._stream import Stream
 from coterie._types import (
     Consistency,
     GroupConfig,
@@ -99,7 +99,8 @@ class Group(Handle):
     ) -> AsyncIterator[Member]:
         """Is a member as long as this context, or until its session is lost. Makes the group if there is none.
 
-        When this process ends, however it ends, its membership ends within milliseconds.
+        When this process ends, however it ends, its membership ends within milliseconds. A cancelled join leaves no
+        member behind.
 
         `metadata` is free for the application, at most 16 KiB; every member and watcher sees it. `zone` is the failure
         domain; empty: the sidecar's. `candidate`: whether it may be elected.
@@ -147,10 +148,10 @@ class Watch(Changes[v1.GroupEvent, Event]):
         super().__init__(group.connection, after)
         self._group = group
 
-    async def _open(self) -> Stream[v1.GroupEvent]:
+    def _open(self) -> Stream[v1.GroupEvent]:
         group = self._group
         message = v1.WatchRequest(group=group.name, partition_group=group.partition_group, after=self._after)
-        return await self._connection.open("Groups/Watch", message, v1.GroupEvent)
+        return self._connection.open("Groups/Watch", message, v1.GroupEvent)
 
     def _take(self, said: v1.GroupEvent) -> Iterable[Event]:
         event = from_wire(said)

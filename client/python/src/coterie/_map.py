@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator, Awaitable, Iterable
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from coterie._connection import Stream
 from coterie._error import Error
 from coterie._handle import Handle
 from coterie._resume import Changes
+from coterie._stream import Stream
 from coterie._types import (
     Consistency,
     Replication,
@@ -18,6 +18,7 @@ from coterie._types import (
     replication_from_wire,
     session_state,
 )
+from coterie._value import Value, to_bytes
 from coterie.map_event import Connection as ConnectionIs
 from coterie.map_event import Deleted, Dropped, Entry, Event, Kind, Part, Put, Resync, Snapshot
 from coterie.v1 import coterie_pb2 as v1
@@ -49,7 +50,7 @@ class Fence:
 class Map(Handle):
     """Keys with values of bytes, each with the revision that last changed it. The first put makes the map.
 
-    Keys have 1 to 1,024 bytes, values up to 1 MiB.
+    Keys have 1 to 1,024 bytes, values up to 1 MiB. Text is stored as UTF-8.
     """
 
     fence: Fence | None = None
@@ -58,6 +59,8 @@ class Map(Handle):
         """A handle whose writes show a fence. Once the map has seen a newer one of the same group or lock, they
         fail with `stale_term`: so a former leader changes nothing, whatever it still believes. Others who write without
         a fence are not asked for one."""
+        if not isinstance(fence, Fence):
+            raise TypeError(f"fence: must be a Fence, not {type(fence).__name__}; pass member.fence() or guard.fence()")
         return replace(self, fence=fence)
 
     async def create(self, replication: Replication = Replication()) -> Replication:
@@ -77,16 +80,17 @@ class Map(Handle):
         found = await self.connection.read("Maps/Get", message, v1.GetEntryResponse)
         return _entry(found.entry) if found.HasField("entry") else None
 
-    async def put(self, key: str, value: bytes) -> Revision:
+    async def put(self, key: str, value: Value) -> Revision:
         """Sets a key, whatever it was. Gives the revision of the entry."""
         return await self._put(key, value)
 
-    async def put_if(self, key: str, value: bytes, revision: Revision) -> Revision | None:
+    async def put_if(self, key: str, value: Value, revision: Revision) -> Revision | None:
         """Sets a key if it was last changed at this revision (`Entry.revision`); `None` if it was changed or removed
         since, and then nothing changed. Revision 0 means that the key must not exist."""
+        _check_revision(revision)
         return await _met(self._put(key, value, if_revision=revision, if_absent=revision == 0))
 
-    async def put_if_absent(self, key: str, value: bytes) -> Revision | None:
+    async def put_if_absent(self, key: str, value: Value) -> Revision | None:
         """Sets a key that is not there; `None` if it is, and then nothing changed."""
         return await _met(self._put(key, value, if_absent=True))
 
@@ -97,6 +101,7 @@ class Map(Handle):
     async def delete_if(self, key: str, revision: Revision) -> bool:
         """Removes a key if it was last changed at this revision; false if it was changed or removed since, and then
         nothing changed. No entry has revision 0, so that removes nothing."""
+        _check_revision(revision)
         if revision == 0:
             return False
         return await _met(self._delete(key, revision)) or False
@@ -138,12 +143,12 @@ class Map(Handle):
             token=fence.token,
         )
 
-    async def _put(self, key: str, value: bytes, *, if_revision: int = 0, if_absent: bool = False) -> Revision:
+    async def _put(self, key: str, value: Value, *, if_revision: int = 0, if_absent: bool = False) -> Revision:
         message = v1.PutRequest(
             map=self.name,
             partition_group=self.partition_group,
             key=key,
-            value=value,
+            value=to_bytes(value),
             if_revision=if_revision,
             if_absent=if_absent,
             fence=self._fence(),
@@ -172,12 +177,12 @@ class MapWatch(Changes[v1.MapEvent, Event]):
         self._prefix = prefix
         self._first = True
 
-    async def _open(self) -> Stream[v1.MapEvent]:
+    def _open(self) -> Stream[v1.MapEvent]:
         self._first = True
         message = v1.WatchMapRequest(
             map=self._map.name, partition_group=self._map.partition_group, prefix=self._prefix, after=self._after
         )
-        return await self._connection.open("Maps/Watch", message, v1.MapEvent)
+        return self._connection.open("Maps/Watch", message, v1.MapEvent)
 
     def _take(self, said: v1.MapEvent) -> Iterable[Event]:
         if said.WhichOneof("kind") == "connection":
@@ -210,6 +215,12 @@ class MapWatch(Changes[v1.MapEvent, Event]):
 
     def _connection_is(self, state: SessionState) -> Event:
         return Event("", Revision(0), ConnectionIs(state))
+
+
+def _check_revision(revision: Revision | None) -> None:
+    """Protobuf would take `None` for a write without a condition."""
+    if revision is None:
+        raise TypeError("revision: must be an int, not None; pass Entry.revision, or 0 for a key that must not exist")
 
 
 def _entry(entry: v1.Entry) -> Entry:

@@ -12,13 +12,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
+from coterie import _fork
 from coterie._clock import now
-from coterie._connection import Connection, Stream
+from coterie._connection import Connection
 from coterie._error import Error
+from coterie._map import Fence
+from coterie._stream import Stream
 from coterie._types import MemberId, MemberInfo, SessionState, Term, member_from_wire, session_state
 from coterie.v1 import coterie_pb2 as v1
 
@@ -73,13 +76,16 @@ class Member:
 
         async def attempt(left: float) -> tuple[Stream[v1.JoinStreamResponse], v1.JoinResponse]:
             # Whatever became of a join whose stream is closed: it ends with the stream, so another may be sent.
-            stream = await connection.open("Groups/JoinStream", message, v1.JoinStreamResponse, within=left)
+            stream = connection.open("Groups/JoinStream", message, v1.JoinStreamResponse, within=left)
             try:
                 async with asyncio.timeout(left):
                     first = await stream.next()
             except TimeoutError:
                 stream.close()
                 raise Error("deadline_exceeded", "the join was not answered in time", "later") from None
+            except BaseException:
+                stream.close()
+                raise
             if first is None:
                 raise Error("disconnected", "the stream ended before the join", "later")
             return stream, first.joined
@@ -113,11 +119,22 @@ class Member:
         process that is paused *after* it asked is protected only by the term itself: hand it to whatever is written
         to.
         """
+        if _fork.is_broken():
+            return None
         held = self._leadership
         return held.term if held.leads and held.term > self._released and now() < held.valid_until else None
 
+    def fence(self) -> Fence:
+        """The fence of this member's term, for `Map.fenced`. Fails with `not_leader` unless it leads right now."""
+        term = self.guard()
+        if term is None:
+            message = f"this member does not lead {self._group!r}: call fence() inside lead() or after elected()"
+            raise Error("not_leader", message, "later")
+        return Fence(group=self._group, partition_group=self._partition_group, token=term)
+
     async def elected(self) -> Term:
         """Waits until it leads. Fails with `member_unknown` when the membership has ended."""
+        _fork.check()
         while True:
             if self._session is SessionState.LOST:
                 raise Error("member_unknown", "the membership has ended; join again")
@@ -141,17 +158,20 @@ class Member:
             ending = asyncio.create_task(self._leads_no_more(term))
             try:
                 await asyncio.wait((working, ending), return_when=asyncio.FIRST_COMPLETED)
-                returned = working.done()
+                returned = working.done() and not (_found_no_fence(working) and self.guard() != term)
             finally:
                 ending.cancel()
                 working.cancel()
-                await asyncio.wait((working,))
-                if self._session is not SessionState.LOST:
-                    # If nobody hears it now, it is said again, until the membership ends.
-                    with suppress(Error):
-                        await self.release(term)
+                await self._connection.shield(self._release_after(working, term))
             if returned:
                 return working.result()
+
+    async def _release_after(self, working: asyncio.Task[T], term: Term) -> None:
+        await asyncio.wait((working,))
+        if self._session is not SessionState.LOST:
+            # After an error `_answered` repeats it, until the membership ends.
+            with suppress(Error):
+                await self.release(term)
 
     async def release(self, term: Term) -> None:
         """Gives the leadership of `term` back; from here on `guard` says no for it. The member stays, at the end of the
@@ -163,6 +183,7 @@ class Member:
 
     async def ended(self) -> None:
         """Waits until the membership has ended."""
+        _fork.check()
         while self._session is not SessionState.LOST:
             await self._news.wait()
 
@@ -170,14 +191,13 @@ class Member:
         """Leaves. The end of `Group.join`'s context does."""
         lost = self._session is SessionState.LOST
         self._end()
-        for task in self._tasks:
-            task.cancel()
-        if not lost:
-            message = v1.LeaveRequest(group=self._group, partition_group=self._partition_group, member=self.id)
-            # If nobody hears it, the membership ends with the stream.
-            with suppress(Error):
+        while self._tasks:
+            self._tasks.pop().cancel()
+        # If the call fails or is cancelled, the membership ends with the stream.
+        with closing(self._stream), suppress(Error):
+            if not lost:
+                message = v1.LeaveRequest(group=self._group, partition_group=self._partition_group, member=self.id)
                 await self._connection.write("Groups/Leave", message, v1.LeaveResponse, within=PATIENCE)
-        self._stream.close()
 
     async def _leads_no_more(self, term: Term) -> None:
         while self._leadership.leads and self._leadership.term == term and not self._leadership.releasing:
@@ -281,3 +301,9 @@ class Member:
         """Wakes all that wait for news."""
         self._news.set()
         self._news = asyncio.Event()
+
+
+def _found_no_fence(working: asyncio.Task[T]) -> bool:
+    """Whether the work noticed the end of its leadership before it could be cancelled."""
+    error = None if working.cancelled() else working.exception()
+    return isinstance(error, Error) and error.code == "not_leader"

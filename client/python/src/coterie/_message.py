@@ -6,11 +6,13 @@ import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from coterie._connection import Connection, Stream
+from coterie._connection import Connection
 from coterie._error import Error
 from coterie._handle import Handle
 from coterie._resume import Resumed
+from coterie._stream import Stream
 from coterie._types import MemberId
+from coterie._value import Value, to_bytes
 from coterie.v1 import coterie_pb2 as v1
 
 
@@ -22,7 +24,7 @@ class Messages(Handle):
 
     group: str
 
-    async def send(self, member: MemberId, value: bytes) -> bytes | None:
+    async def send(self, member: MemberId, value: Value) -> bytes | None:
         """Gives a message of up to 1 MiB to a member, and waits for its answer; `None`: it said no more than that it
         has it.
 
@@ -31,15 +33,16 @@ class Messages(Handle):
         """
         if not member:
             raise ValueError("member: 0 is nobody")
-        return await self._send(member, value)
+        return await self._send(member, to_bytes(value))
 
-    async def send_to_leader(self, value: bytes) -> bytes | None:
+    async def send_to_leader(self, value: Value) -> bytes | None:
         """The same to whoever leads; waits until somebody does."""
-        return await self._send(0, value)
+        return await self._send(0, to_bytes(value))
 
-    async def send_to_all(self, value: bytes) -> dict[MemberId, bytes | None | Error]:
+    async def send_to_all(self, value: Value) -> dict[MemberId, bytes | None | Error]:
         """The same to all members, up to 256 at once: what each of them answered, or why it did not, in the order of
         joining."""
+        encoded = to_bytes(value)
         message = v1.GetGroupRequest(group=self.group, partition_group=self.partition_group)
         group = await self.connection.read("Groups/Get", message, v1.Group)
 
@@ -48,7 +51,7 @@ class Messages(Handle):
         async def answer(member: int) -> bytes | None | Error:
             try:
                 async with places:
-                    return await self._send(member, value)
+                    return await self._send(member, encoded)
             except Error as error:
                 return error
 
@@ -78,9 +81,9 @@ class Message:
     _id: int = field(repr=False)
     _connection: Connection = field(repr=False)
 
-    async def reply(self, value: bytes) -> None:
-        """Answers it, now or later."""
-        await self._answer(v1.ReplyRequest(message=self._id, value=value))
+    async def reply(self, value: Value | None) -> None:
+        """Answers it, now or later. `None` is the same as `ack`."""
+        await self._answer(v1.ReplyRequest(message=self._id, value=None if value is None else to_bytes(value)))
 
     async def ack(self) -> None:
         """Says no more than that it was received."""
@@ -104,7 +107,7 @@ class Receiver(Resumed[v1.ReceiveResponse, Message]):
         self._messages = messages
         self._member = member
 
-    async def _open(self) -> Stream[v1.ReceiveResponse]:
+    def _open(self) -> Stream[v1.ReceiveResponse]:
         messages = self._messages
         message = v1.ReceiveRequest(
             group=messages.group,
@@ -112,7 +115,7 @@ class Receiver(Resumed[v1.ReceiveResponse, Message]):
             member=self._member,
             connection=messages.name,
         )
-        return await self._connection.open("Messages/Receive", message, v1.ReceiveResponse)
+        return self._connection.open("Messages/Receive", message, v1.ReceiveResponse)
 
     def _take(self, said: v1.ReceiveResponse) -> Iterable[Message]:
         if said.WhichOneof("kind") == "message":

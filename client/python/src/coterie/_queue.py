@@ -11,11 +11,13 @@ from typing import Literal
 from google.protobuf.message import Message
 
 from coterie._clock import Deadline, now
-from coterie._connection import Stream
 from coterie._error import Error
 from coterie._handle import Handle
+from coterie._map import Fence
 from coterie._resume import PAUSE_MAX, PAUSE_MIN, Resumed
+from coterie._stream import Stream
 from coterie._types import MemberId
+from coterie._value import Value, to_bytes
 from coterie.v1 import coterie_pb2 as v1
 
 CompleteWhen = Literal["accepted", "acknowledged", "replied"]
@@ -96,7 +98,7 @@ class Queue(Handle):
 
     async def submit(  # noqa: PLR0913
         self,
-        value: bytes,
+        value: Value,
         *,
         key: str = "",
         max_attempts: int | None = None,
@@ -135,7 +137,7 @@ class Queue(Handle):
             group=self.group,
             partition_group=self.partition_group,
             queue=self.name,
-            value=value,
+            value=to_bytes(value),
             complete_when=f"COMPLETE_WHEN_{complete_when.upper()}",
             max_attempts=max_attempts or 0,
             priority=priority,
@@ -167,9 +169,7 @@ class Queue(Handle):
     async def get(self) -> QueueInfo:
         """How it stands."""
         message = v1.GetQueueRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
-        found = await self.connection.read("Tasks/Get", message, v1.Queue)
-        oldest = found.oldest_ms / 1_000 if found.oldest_ms else None
-        return QueueInfo(found.ready, found.delayed, found.held, found.dead, found.consumers, oldest)
+        return queue_from_wire(await self.connection.read("Tasks/Get", message, v1.Queue))
 
     async def waiting_tasks(self) -> AsyncIterator[WaitingTask]:
         """The ready and delayed tasks, in the order of their submission. They are read page by page: what changes
@@ -291,6 +291,11 @@ class Submitted:
                 return state
 
 
+def queue_from_wire(queue: v1.Queue) -> QueueInfo:
+    oldest = queue.oldest_ms / 1_000 if queue.oldest_ms else None
+    return QueueInfo(queue.ready, queue.delayed, queue.held, queue.dead, queue.consumers, oldest)
+
+
 def _has_ended(state: v1.TaskState) -> bool:
     return state.status in {v1.TASK_STATUS_DONE, v1.TASK_STATUS_FAILED}
 
@@ -319,13 +324,18 @@ class Task:
     """What is to be done."""
     _queue: Queue = field(repr=False)
 
+    def fence(self) -> Fence:
+        """The fence of this attempt, for `Map.fenced`."""
+        queue = self._queue
+        return Fence(group=queue.group, partition_group=queue.partition_group, task=self.id, token=self.attempt)
+
     async def ack(self) -> None:
         """It is done. Returns once that is on the disks of a majority."""
         await self._settle("Ack", v1.AckRequest)
 
-    async def reply(self, reply: bytes) -> None:
-        """It is done, with a reply for its producer."""
-        await self._settle("Ack", v1.AckRequest, reply=reply)
+    async def reply(self, reply: Value | None) -> None:
+        """It is done, with a reply for its producer. `None` is the same as `ack`."""
+        await self._settle("Ack", v1.AckRequest, reply=None if reply is None else to_bytes(reply, "reply"))
 
     async def fail(self, reason: str) -> None:
         """It failed for good, and becomes a dead letter. Up to 253 bytes say why."""
@@ -378,7 +388,7 @@ class Consumer(Resumed[v1.ConsumeResponse, Task]):
         self._credit = credit
         self._member = member
 
-    async def _open(self) -> Stream[v1.ConsumeResponse]:
+    def _open(self) -> Stream[v1.ConsumeResponse]:
         queue = self._queue
         message = v1.ConsumeRequest(
             group=queue.group,
@@ -387,7 +397,7 @@ class Consumer(Resumed[v1.ConsumeResponse, Task]):
             credit=self._credit,
             member=self._member,
         )
-        return await self._connection.open("Tasks/Consume", message, v1.ConsumeResponse)
+        return self._connection.open("Tasks/Consume", message, v1.ConsumeResponse)
 
     def _take(self, said: v1.ConsumeResponse) -> Iterable[Task]:
         # All else it can say is that the session is lost; then the stream ends.

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import traceback
+import weakref
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterable
+from contextlib import suppress
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import Any, Generic, Self, TypeVar
 
 from google.protobuf.message import Message
 
-from coterie._connection import Connection, Stream
+from coterie import _fork
+from coterie._connection import Connection
 from coterie._error import Error
+from coterie._stream import Stream
 from coterie._types import SessionState
 
 A = TypeVar("A", bound=Message)
@@ -27,7 +32,8 @@ class Resumed(ABC, Generic[A, T]):
     """An async iterator over what a stream says. It opens the stream when it is first asked, and again after it broke.
 
     Waiting for the next may be cancelled: nothing is lost. `aclose`, or the end of `async with`, ends the stream at
-    once; else it ends when this object is forgotten.
+    once; else it ends when this object is forgotten, or when the task that made it is cancelled or fails and no other
+    task reads it.
     """
 
     ends: frozenset[str] = frozenset()
@@ -40,19 +46,37 @@ class Resumed(ABC, Generic[A, T]):
         self._pause = PAUSE_MIN
         self._was_open = False
         self._over = False
+        self._turn = asyncio.Lock()
+        self._reader: weakref.ref[asyncio.Task[Any]] | None = None
+        # There is no task outside an event loop.
+        with suppress(RuntimeError):
+            if (owner := asyncio.current_task()) is not None:
+                _close_with(owner, self)
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> T:
+        _fork.check()
+        task = asyncio.current_task()
+        self._reader = None if task is None else weakref.ref(task)
+        try:
+            async with self._turn:
+                return await self._next()
+        except asyncio.CancelledError as cancelled:
+            # Whoever keeps the exception or the task must not keep this object, and with it the stream.
+            traceback.clear_frames(cancelled.__traceback__)
+            del self, task
+            raise
+
+    async def _next(self) -> T:
         while not self._ready:
             if self._over:
                 raise StopAsyncIteration
             try:
-                if self._stream is None:
-                    self._stream = await self._open()
-                    self._was_open |= self._stream.is_open
-                said = await self._stream.next()
+                stream = self._stream = self._stream or self._open()
+                self._was_open |= await stream.opened()
+                said = await stream.next()
             except Error as error:
                 if error.retry == "never":
                     await self.aclose()
@@ -93,7 +117,7 @@ class Resumed(ABC, Generic[A, T]):
             self._stream = None
 
     @abstractmethod
-    async def _open(self) -> Stream[A]:
+    def _open(self) -> Stream[A]:
         """Asks for what has not been said yet."""
 
     @abstractmethod
@@ -103,6 +127,25 @@ class Resumed(ABC, Generic[A, T]):
     def _interrupted(self) -> Iterable[T]:
         """What to tell the reader when the stream broke."""
         return ()
+
+
+def _close_with(owner: asyncio.Task[Any], resumed: Resumed[A, T]) -> None:
+    """A cancelled or failed task keeps its variables, so a consumer among them would go on taking tasks."""
+    weak, weak_owner = weakref.ref(resumed), weakref.ref(owner)
+
+    def close(ended: asyncio.Task[Any]) -> None:
+        # `Task.exception` would keep asyncio from logging a failure. Of ended tasks only failed ones have a stack.
+        if (left := weak()) is not None and (ended.cancelled() or ended.get_stack(limit=1)):
+            reader = None if left._reader is None else left._reader()
+            if reader is None or reader.done():
+                left._close()
+
+    def forget() -> None:
+        if (task := weak_owner()) is not None:
+            task.remove_done_callback(close)
+
+    owner.add_done_callback(close)
+    weakref.finalize(resumed, forget)
 
 
 class Changes(Resumed[A, T]):

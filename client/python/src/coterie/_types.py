@@ -114,6 +114,8 @@ class GroupInfo:
     """Of the partition, when this was read."""
     stale_for: float
     """For stale answers: seconds since the replica last heard from its leader; else 0."""
+    partition_group: str = ""
+    """The partition group that stores it."""
 
 
 def session_state(state: v1.SessionState) -> SessionState:
@@ -147,6 +149,7 @@ def group_from_wire(group: v1.Group) -> GroupInfo:
         config=config_from_wire(group.config),
         revision=Revision(group.revision),
         stale_for=group.stale_ms / 1_000,
+        partition_group=group.partition_group,
     )
 
 

@@ -163,16 +163,26 @@ class GetGroupRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
-    __slots__ = ("partition_group",)
+    __slots__ = ("partition_group", "prefix", "after", "limit")
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
     partition_group: str
-    def __init__(self, partition_group: _Optional[str] = ...) -> None: ...
+    prefix: str
+    after: str
+    limit: int
+    def __init__(self, partition_group: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class ListGroupsResponse(_message.Message):
-    __slots__ = ("groups",)
+    __slots__ = ("groups", "more", "next_after")
     GROUPS_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
     groups: _containers.RepeatedCompositeFieldContainer[Group]
-    def __init__(self, groups: _Optional[_Iterable[_Union[Group, _Mapping]]] = ...) -> None: ...
+    more: bool
+    next_after: str
+    def __init__(self, groups: _Optional[_Iterable[_Union[Group, _Mapping]]] = ..., more: bool = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class ConfigureGroupRequest(_message.Message):
     __slots__ = ("group", "partition_group", "config", "if_config_revision", "if_term")
@@ -515,7 +525,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("member", "cluster", "cluster_id", "state", "reason", "version", "members", "partition_groups", "start_counter")
+    __slots__ = ("member", "cluster", "cluster_id", "state", "reason", "version", "members", "partition_groups", "start_counter", "look_alike_names", "default_partition_group")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -525,6 +535,8 @@ class StatusResponse(_message.Message):
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUPS_FIELD_NUMBER: _ClassVar[int]
     START_COUNTER_FIELD_NUMBER: _ClassVar[int]
+    LOOK_ALIKE_NAMES_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     member: str
     cluster: str
     cluster_id: str
@@ -534,7 +546,23 @@ class StatusResponse(_message.Message):
     members: _containers.RepeatedCompositeFieldContainer[ClusterMember]
     partition_groups: _containers.RepeatedCompositeFieldContainer[PartitionGroupStatus]
     start_counter: int
-    def __init__(self, member: _Optional[str] = ..., cluster: _Optional[str] = ..., cluster_id: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., version: _Optional[str] = ..., members: _Optional[_Iterable[_Union[ClusterMember, _Mapping]]] = ..., partition_groups: _Optional[_Iterable[_Union[PartitionGroupStatus, _Mapping]]] = ..., start_counter: _Optional[int] = ...) -> None: ...
+    look_alike_names: _containers.RepeatedCompositeFieldContainer[LookAlikeNames]
+    default_partition_group: str
+    def __init__(self, member: _Optional[str] = ..., cluster: _Optional[str] = ..., cluster_id: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., version: _Optional[str] = ..., members: _Optional[_Iterable[_Union[ClusterMember, _Mapping]]] = ..., partition_groups: _Optional[_Iterable[_Union[PartitionGroupStatus, _Mapping]]] = ..., start_counter: _Optional[int] = ..., look_alike_names: _Optional[_Iterable[_Union[LookAlikeNames, _Mapping]]] = ..., default_partition_group: _Optional[str] = ...) -> None: ...
+
+class LookAlikeNames(_message.Message):
+    __slots__ = ("kind", "partition_group", "group", "names", "escaped")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    ESCAPED_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    partition_group: str
+    group: str
+    names: _containers.RepeatedScalarFieldContainer[str]
+    escaped: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, kind: _Optional[str] = ..., partition_group: _Optional[str] = ..., group: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., escaped: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ClusterMember(_message.Message):
     __slots__ = ("name", "type", "address", "zone", "voter", "reachable", "version", "refused", "retired")
@@ -802,6 +830,38 @@ class DropMapResponse(_message.Message):
     revision: int
     def __init__(self, revision: _Optional[int] = ...) -> None: ...
 
+class ListMapsRequest(_message.Message):
+    __slots__ = ("partition_group", "prefix", "after", "limit")
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    partition_group: str
+    prefix: str
+    after: str
+    limit: int
+    def __init__(self, partition_group: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ListMapsResponse(_message.Message):
+    __slots__ = ("maps", "more", "next_after")
+    MAPS_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
+    maps: _containers.RepeatedCompositeFieldContainer[MapSummary]
+    more: bool
+    next_after: str
+    def __init__(self, maps: _Optional[_Iterable[_Union[MapSummary, _Mapping]]] = ..., more: bool = ..., next_after: _Optional[str] = ...) -> None: ...
+
+class MapSummary(_message.Message):
+    __slots__ = ("name", "partition_group", "entries")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    partition_group: str
+    entries: int
+    def __init__(self, name: _Optional[str] = ..., partition_group: _Optional[str] = ..., entries: _Optional[int] = ...) -> None: ...
+
 class CreateLockRequest(_message.Message):
     __slots__ = ("lock", "partition_group", "replication")
     LOCK_FIELD_NUMBER: _ClassVar[int]
@@ -883,6 +943,28 @@ class GetLockRequest(_message.Message):
     partition_group: str
     consistency: Consistency
     def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
+
+class ListLocksRequest(_message.Message):
+    __slots__ = ("partition_group", "prefix", "after", "limit")
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    partition_group: str
+    prefix: str
+    after: str
+    limit: int
+    def __init__(self, partition_group: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ListLocksResponse(_message.Message):
+    __slots__ = ("locks", "more", "next_after")
+    LOCKS_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
+    locks: _containers.RepeatedCompositeFieldContainer[Lock]
+    more: bool
+    next_after: str
+    def __init__(self, locks: _Optional[_Iterable[_Union[Lock, _Mapping]]] = ..., more: bool = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class Lock(_message.Message):
     __slots__ = ("name", "partition_group", "token", "sidecar", "waiting", "revision", "stale_ms")
@@ -1088,6 +1170,30 @@ class GetQueueRequest(_message.Message):
     consistency: Consistency
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
 
+class ListQueuesRequest(_message.Message):
+    __slots__ = ("partition_group", "prefix", "after", "limit", "group")
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    partition_group: str
+    prefix: str
+    after: str
+    limit: int
+    group: str
+    def __init__(self, partition_group: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., group: _Optional[str] = ...) -> None: ...
+
+class ListQueuesResponse(_message.Message):
+    __slots__ = ("queues", "more", "next_after")
+    QUEUES_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
+    queues: _containers.RepeatedCompositeFieldContainer[Queue]
+    more: bool
+    next_after: str
+    def __init__(self, queues: _Optional[_Iterable[_Union[Queue, _Mapping]]] = ..., more: bool = ..., next_after: _Optional[str] = ...) -> None: ...
+
 class Queue(_message.Message):
     __slots__ = ("name", "group", "partition_group", "ready", "held", "dead", "consumers", "oldest_ms", "revision", "stale_ms", "delayed")
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -1243,7 +1349,7 @@ class OperationBatch(_message.Message):
     def __init__(self, operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ...) -> None: ...
 
 class Operation(_message.Message):
-    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting")
+    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -1293,6 +1399,9 @@ class Operation(_message.Message):
     LIST_WAITING_FIELD_NUMBER: _ClassVar[int]
     CANCEL_TASK_FIELD_NUMBER: _ClassVar[int]
     PURGE_WAITING_FIELD_NUMBER: _ClassVar[int]
+    LIST_MAPS_FIELD_NUMBER: _ClassVar[int]
+    LIST_LOCKS_FIELD_NUMBER: _ClassVar[int]
+    LIST_QUEUES_FIELD_NUMBER: _ClassVar[int]
     id: int
     timeout_ms: int
     client_id: bytes
@@ -1342,7 +1451,10 @@ class Operation(_message.Message):
     list_waiting: ListWaitingRequest
     cancel_task: CancelTaskRequest
     purge_waiting: PurgeWaitingRequest
-    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ...) -> None: ...
+    list_maps: ListMapsRequest
+    list_locks: ListLocksRequest
+    list_queues: ListQueuesRequest
+    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ...) -> None: ...
 
 class Cancel(_message.Message):
     __slots__ = ()
@@ -1355,7 +1467,7 @@ class ResultBatch(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting")
+    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues")
     ID_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     PUT_FIELD_NUMBER: _ClassVar[int]
@@ -1404,6 +1516,9 @@ class Result(_message.Message):
     LIST_WAITING_FIELD_NUMBER: _ClassVar[int]
     CANCEL_TASK_FIELD_NUMBER: _ClassVar[int]
     PURGE_WAITING_FIELD_NUMBER: _ClassVar[int]
+    LIST_MAPS_FIELD_NUMBER: _ClassVar[int]
+    LIST_LOCKS_FIELD_NUMBER: _ClassVar[int]
+    LIST_QUEUES_FIELD_NUMBER: _ClassVar[int]
     id: int
     failure: Failure
     put: PutResponse
@@ -1452,7 +1567,10 @@ class Result(_message.Message):
     list_waiting: ListWaitingResponse
     cancel_task: CancelTasksResponse
     purge_waiting: CancelTasksResponse
-    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ...) -> None: ...
+    list_maps: ListMapsResponse
+    list_locks: ListLocksResponse
+    list_queues: ListQueuesResponse
+    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ...) -> None: ...
 
 class Begun(_message.Message):
     __slots__ = ()

@@ -1,0 +1,14 @@
+"""The values of entries, tasks, messages and replies."""
+
+Value = bytes | bytearray | memoryview | str
+"""Text is sent as UTF-8. Values are read back as bytes."""
+
+
+def to_bytes(value: Value, field: str = "value") -> bytes:
+    """Protobuf would take `None` for an empty value."""
+    if isinstance(value, str):
+        return value.encode()
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value)
+    fix = 'pass b"" for an empty value' if value is None else "serialize it first, for example with json.dumps"
+    raise TypeError(f"{field}: must be bytes or str, not {type(value).__name__}; {fix}")
