@@ -3,7 +3,6 @@ package coterie
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,6 +16,8 @@ const (
 	// pauseMin is the first pause before something is tried again; it is doubled up to pauseMax.
 	pauseMin = 10 * time.Millisecond
 	pauseMax = 250 * time.Millisecond
+	// cleanUpGrace is how long a call waits for its cleanup after its context has ended.
+	cleanUpGrace = 250 * time.Millisecond
 )
 
 // method is one of the generated clients'.
@@ -26,7 +27,7 @@ type method[Q, A any] func(context.Context, *Q, ...grpc.CallOption) (*A, error)
 func read[Q, A any](ctx context.Context, client *Client, method method[Q, A], request *Q) (*A, error) {
 	ctx, cancel := withTimeout(ctx)
 	defer cancel()
-	return repeat(ctx, client, method, request, nil, timeout)
+	return repeat(ctx, client, nil, func() (*A, bool, *Error) { return try(ctx, method, request, nil, timeout) })
 }
 
 // write changes something, once: it is sent again under the same id while its fate is not known, until the context ends.
@@ -35,7 +36,7 @@ func write[Q, A any](ctx context.Context, client *Client, method method[Q, A], r
 	defer cancel()
 	known, done := client.identities.mint()
 	defer done()
-	return repeat(ctx, client, method, request, &known, timeout)
+	return repeat(ctx, client, &known, func() (*A, bool, *Error) { return try(ctx, method, request, &known, timeout) })
 }
 
 // withTimeout gives a context a deadline if it has none.
@@ -46,14 +47,47 @@ func withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, timeout)
 }
 
-// repeat tries until there is an answer that settles it, or the context ends. Each try is given up after limit.
-func repeat[Q, A any](
-	ctx context.Context, client *Client, method method[Q, A], request *Q, known *identity, limit time.Duration,
-) (*A, error) {
+// cleanUp runs a release whether or not ctx ends. Once ctx has ended the release gets one more time-out, most of it in the
+// background.
+func cleanUp(ctx context.Context, release func(context.Context) error) error {
+	limit := timeout
+	if deadline, ok := ctx.Deadline(); ok {
+		limit += max(time.Until(deadline), 0)
+	}
+	detached, cancel := context.WithTimeout(context.Background(), limit)
+	result := make(chan error, 1)
+	go func() {
+		defer cancel()
+		result <- release(detached)
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		time.AfterFunc(timeout, cancel)
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(cleanUpGrace):
+		return &Error{Code: ErrUnknown, Message: "the release continues in the background", Retry: RetryLater, cause: ctx.Err()}
+	}
+}
+
+// limited shortens a time limit to the context's deadline.
+func limited(ctx context.Context, limit time.Duration) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(limit, time.Until(deadline))
+	}
+	return limit
+}
+
+// repeat makes attempts until an answer settles the call, or the context ends. An attempt reports whether it was sent.
+func repeat[A any](ctx context.Context, client *Client, known *identity, attempt func() (*A, bool, *Error)) (*A, error) {
 	var uncertain, last *Error // why it may have been applied; what the last try said
 	pause := newPause()
 	for ctx.Err() == nil {
-		answer, sent, err := try(ctx, method, request, known, limit)
+		answer, sent, err := attempt()
 		if err == nil {
 			return answer, nil
 		}
@@ -100,14 +134,12 @@ func gaveUp(ctx context.Context, client *Client, known *identity, uncertain, las
 func try[Q, A any](
 	ctx context.Context, method method[Q, A], request *Q, known *identity, limit time.Duration,
 ) (*A, bool, *Error) {
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline))
-	}
+	limit = limited(ctx, limit)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var trailer metadata.MD
 	var sidecar peer.Peer // set once the request was on a connection
-	ctx = outgoing(ctx, known, "coterie-timeout-ms", patienceOfSidecar(limit))
+	ctx = outgoing(ctx, known, "coterie-timeout-ms", fmt.Sprint(sidecarTimeoutMs(limit)))
 	answer, err := method(ctx, request, grpc.Trailer(&trailer), grpc.Peer(&sidecar))
 	if err != nil {
 		return nil, sidecar.Addr != nil, fromStatus(err, trailer)
@@ -115,10 +147,10 @@ func try[Q, A any](
 	return answer, true, nil
 }
 
-// patienceOfSidecar is a little less than the caller's, in milliseconds, so that the sidecar's answer (which says more than no
+// sidecarTimeoutMs is a little less than the caller's, in milliseconds, so that the sidecar's answer (which says more than no
 // answer) can still arrive.
-func patienceOfSidecar(limit time.Duration) string {
-	return strconv.FormatInt(max(1, (limit-min(limit/10, pauseMax)).Milliseconds()), 10)
+func sidecarTimeoutMs(limit time.Duration) uint64 {
+	return uint64(max(1, (limit - min(limit/10, pauseMax)).Milliseconds()))
 }
 
 // outgoing says these pairs of metadata, and what a write is known by. What the context has for other calls is not for the

@@ -42,6 +42,7 @@ type Client struct {
 	messages   wire.MessagesClient
 	maps       wire.MapsClient
 	locks      wire.LocksClient
+	operations wire.OperationsClient
 }
 
 // FromEnv gives a client of this pod's sidecar: at COTERIE_SOCKET (a path) if that is set, else at COTERIE_ENDPOINT, else at
@@ -98,6 +99,7 @@ func Dial(endpoint string) (*Client, error) {
 		messages:   wire.NewMessagesClient(connection),
 		maps:       wire.NewMapsClient(connection),
 		locks:      wire.NewLocksClient(connection),
+		operations: wire.NewOperationsClient(connection),
 	}, nil
 }
 
@@ -112,7 +114,8 @@ func (t token) GetRequestMetadata(context.Context, ...string) (map[string]string
 // RequireTransportSecurity says no: the sidecar is in the same pod.
 func (token) RequireTransportSecurity() bool { return false }
 
-// Close ends the connection, and with it the memberships that it holds.
+// Close ends the connection, and with it the memberships that it holds. Waiters for locks, consumers, receivers and watches
+// end with [ErrUnreachable].
 func (c *Client) Close() error { return c.connection.Close() }
 
 // Endpoint is where this client looks for its sidecar.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
@@ -134,6 +136,9 @@ func ended(ctx context.Context, message string) *Error {
 // fromStatus is the sidecar's word in what gRPC gave; else the connection broke.
 func fromStatus(err error, trailer metadata.MD) *Error {
 	said := status.Convert(err)
+	if said.Code() == codes.Unimplemented && said.Message() == "" {
+		return &Error{Code: "not_in_this_version", Message: "the sidecar does not know this call: upgrade it", Retry: RetryNever}
+	}
 	if code := trailer.Get("coterie-code"); len(code) > 0 {
 		retry := RetryNever
 		if word := trailer.Get("coterie-retry"); len(word) > 0 {
@@ -142,6 +147,14 @@ func fromStatus(err error, trailer metadata.MD) *Error {
 		return &Error{Code: Code(code[0]), Message: said.Message(), Retry: retry}
 	}
 	return &Error{Code: ErrDisconnected, Message: said.Message(), Retry: RetryLater}
+}
+
+// fromOpening is the error of a stream that could not be opened.
+func fromOpening(err error) *Error {
+	if errors.Is(err, grpc.ErrClientConnClosing) { // its code alone is that of a cancelled context too
+		return &Error{Code: ErrUnreachable, Message: "the client was closed", Retry: RetryNever}
+	}
+	return fromStatus(err, nil)
 }
 
 // missing is the error of an answer that lacks what the protocol promises.

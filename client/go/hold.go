@@ -125,6 +125,10 @@ func (m *Member) answered(answer answer) (time.Duration, bool) {
 	leads := state.Leads && !validUntil.isPast()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if state.Leads && Term(state.Term) == m.released {
+		// The release was cancelled or failed, and nobody else leads until one arrives.
+		m.tasks.Go(func() { _ = m.Release(m.life, Term(state.Term)) })
+	}
 	m.set(Leadership{Leads: leads, Term: Term(state.Term), Releasing: state.Releasing, Session: session}, validUntil)
 	if leads {
 		return min(max(granted/3, askAgain), askLeading), false

@@ -12,8 +12,8 @@ import (
 const (
 	// lease is how long a lock stays held by a process that is gone.
 	lease = 5 * time.Second
-	// waitMax is the longest that a sidecar lets one call wait; who waits longer asks again, at the end of the queue.
-	waitMax = time.Minute
+	// waitMax is the longest that a sidecar lets one request wait. An older one answers after an hour, and is asked again.
+	waitMax = 366 * 24 * time.Hour
 	// renewMin is the shortest pause between two renewals.
 	renewMin = 20 * time.Millisecond
 )
@@ -41,9 +41,8 @@ func (l *Lock) Create(ctx context.Context, as Replication) (Replication, error) 
 	return replication(made.GetReplication()), err
 }
 
-// Acquire waits for the lock as long as the context allows; who waits for more than a minute goes to the end of the queue. It
-// fails with [ErrLockHeld] if the lock was not granted by then. A grant that came at the very end, and was not heard of, ends
-// with its lease, after 5 s.
+// Acquire waits for the lock, in the order of asking, until the context ends. Then it leaves the queue, releases a lock that was
+// granted meanwhile, and fails with [ErrLockHeld]. After a broken connection it asks again, at the end of the queue.
 func (l *Lock) Acquire(ctx context.Context) (*LockGuard, error) {
 	waited, pause := false, newPause()
 	for {
@@ -79,11 +78,9 @@ func (l *Lock) acquire(ctx context.Context, wait time.Duration) (*LockGuard, err
 	known, done := l.client.identities.mint()
 	defer done()
 	at := now()
-	granted, err := repeat(ctx, l.client, l.client.locks.Acquire, &wire.AcquireRequest{
-		Lock: l.name, PartitionGroup: l.partition,
-		WaitMs: uint64(wait.Milliseconds()),
-		TtlMs:  uint64(lease.Milliseconds()),
-	}, &known, max(wait, timeout))
+	granted, err := repeat(ctx, l.client, &known, func() (*wire.AcquireResponse, bool, *Error) {
+		return l.attempt(ctx, known, wait)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -92,10 +89,10 @@ func (l *Lock) acquire(ctx context.Context, wait time.Duration) (*LockGuard, err
 	guard.until = at.after(milliseconds(granted.TtlMs))
 	// It may have been granted long after it was asked for: then that says little, and it is asked about.
 	if guard.until.remaining() < lease/2 {
-		renewing, cancel := context.WithTimeout(ctx, patience)
+		renewing, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		if err := guard.renew(renewing); err != nil {
-			end()
+			_ = guard.Release(renewing) // if this fails too, the lease runs out
 			return nil, err
 		}
 	}
@@ -119,7 +116,11 @@ func (l *Lock) Get(ctx context.Context) (LockInfo, error) {
 	if err != nil {
 		return LockInfo{}, err
 	}
-	return LockInfo{Token: Token(found.Token), Sidecar: found.Sidecar, Waiting: int(found.Waiting)}, nil
+	return lockInfo(found), nil
+}
+
+func lockInfo(found *wire.Lock) LockInfo {
+	return LockInfo{Token: Token(found.Token), Sidecar: found.Sidecar, Waiting: int(found.Waiting)}
 }
 
 // LockGuard is a lock that is held, by a lease that is renewed until [LockGuard.Release]. When this process ends, the lease
@@ -139,6 +140,11 @@ type LockGuard struct {
 
 // Token is the fencing token. Hand it to whatever the lock protects.
 func (g *LockGuard) Token() Token { return g.token }
+
+// Fence returns the fence of this holder for [Map.Fenced].
+func (g *LockGuard) Fence() Fence {
+	return Fence{Lock: g.lock.name, PartitionGroup: g.lock.partition, Token: uint64(g.token)}
+}
 
 // IsHeld says whether the lock is surely held right now. Ask at the moment of acting: nobody else is granted it while this says
 // yes, given that clocks run at about the same rate. A process that is paused after it asked is protected only by the token.
@@ -165,12 +171,13 @@ func (g *LockGuard) Err() error {
 
 // Release gives the lock back; the next one in the queue is granted it. From the moment of calling [LockGuard.IsHeld] says no.
 // It fails with [ErrTokenUnknown] if the lock was lost before: what was done under it may have overlapped with what the next
-// one did. After any other error the lease runs out by itself.
+// one did. After any other error the lease runs out by itself. It also releases under a context that has ended, so it can be
+// deferred.
 func (g *LockGuard) Release(ctx context.Context) error {
 	g.give(&Error{Code: ErrTokenUnknown, Message: "the lock was released", Retry: RetryNever})
 	g.end()
 	g.tasks.Wait()
-	return g.giveBack(ctx)
+	return cleanUp(ctx, g.giveBack)
 }
 
 // give records why the lock is held no more; it says whether that is news.

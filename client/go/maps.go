@@ -59,8 +59,8 @@ func (m *Map) InPartitionGroup(name string) *Map {
 // fail with [ErrStaleTerm]: so a former leader changes nothing, whatever it still believes. Others who write without a fence
 // are not asked for one.
 //
-//	if term, ok := member.Guard(); ok {
-//		_, err := plans.Fenced(coterie.Fence{Group: "workers", Token: uint64(term)}).Put(ctx, "next", plan)
+//	if fence, ok := member.Fence(); ok {
+//		_, err := plans.Fenced(fence).Put(ctx, "next", plan)
 //	}
 func (m *Map) Fenced(fence Fence) *Map {
 	return &Map{client: m.client, name: m.name, partition: m.partition, fence: &fence}

@@ -157,7 +157,13 @@ func TestAFormerLeaderChangesNothingInAMapThatHasSeenTheNext(t *testing.T) {
 	_, err := fenced(old).Put(within(t), "next", []byte("old"))
 	must(t, err)
 	must(t, first.Leave(within(t)))
-	_, err = fenced(leads(t, second)).Put(within(t), "next", []byte("new"))
+	leads(t, second)
+	fence, ok := second.Fence()
+	none, formerOK := first.Fence()
+	if _, err := plans.Fenced(none).Put(within(t), "next", nil); !ok || formerOK || err == nil {
+		t.Errorf("the leader has a fence: %v; the former one: %v, and its write returned %v", ok, formerOK, err)
+	}
+	_, err = plans.Fenced(fence).Put(within(t), "next", []byte("new"))
 	must(t, err)
 	if err := fenced(old).Delete(within(t), "next"); !errors.Is(err, ErrStaleTerm) {
 		t.Errorf("it was told %v", err)

@@ -2,6 +2,7 @@ package coterie
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"sync"
 	"time"
@@ -85,7 +86,7 @@ func (g *Group) join(ctx context.Context, options JoinOptions) (*Member, *Error)
 		request.Candidate = new(bool)
 	}
 	deadline, _ := ctx.Deadline() // Join sets one
-	asking := outgoing(life, &known, "coterie-timeout-ms", patienceOfSidecar(time.Until(deadline)))
+	asking := outgoing(life, &known, "coterie-timeout-ms", fmt.Sprint(sidecarTimeoutMs(time.Until(deadline))))
 	stream, err := g.client.groups.JoinStream(asking, request)
 	if err != nil {
 		end()
@@ -159,6 +160,12 @@ func (m *Member) Guard() (Term, bool) {
 	return m.now.Term, true
 }
 
+// Fence returns the fence of this member's term for [Map.Fenced], if it leads right now.
+func (m *Member) Fence() (Fence, bool) {
+	term, leads := m.Guard()
+	return Fence{Group: m.group.name, PartitionGroup: m.group.partition, Token: uint64(term)}, leads
+}
+
 // Leadership gives how the member stands, and a channel that is closed when that changes.
 func (m *Member) Leadership() (Leadership, <-chan struct{}) {
 	m.mu.Lock()
@@ -167,7 +174,7 @@ func (m *Member) Leadership() (Leadership, <-chan struct{}) {
 }
 
 // Release gives the leadership of this term back; from here on [Member.Guard] says no for it. The member stays, at the end of
-// the queue.
+// the queue. After an error the release is repeated in the background.
 func (m *Member) Release(ctx context.Context, term Term) error {
 	m.giveUp(term)
 	group := m.group

@@ -133,13 +133,17 @@ func (q *Queue) Get(ctx context.Context) (QueueInfo, error) {
 	if err != nil {
 		return QueueInfo{}, err
 	}
+	return queueInfo(found), nil
+}
+
+func queueInfo(found *wire.Queue) QueueInfo {
 	info := QueueInfo{
 		Ready: found.Ready, Delayed: found.Delayed, Held: found.Held, Dead: found.Dead, Consumers: found.Consumers,
 	}
 	if found.OldestMs != 0 {
 		info.Oldest = time.UnixMilli(int64(found.OldestMs))
 	}
-	return info, nil
+	return info
 }
 
 // Submitted is a task that was taken.
@@ -209,7 +213,9 @@ func (s *Submitted) settled(ctx context.Context) (*wire.TaskState, error) {
 		Group: group.name, PartitionGroup: group.partition, Queue: s.queue.name, Task: s.id,
 	}
 	for ctx.Err() == nil {
-		state, err := repeat(ctx, group.client, group.client.tasks.Wait, request, nil, timeout)
+		state, err := repeat(ctx, group.client, nil, func() (*wire.TaskState, bool, *Error) {
+			return try(ctx, group.client.tasks.Wait, request, nil, timeout)
+		})
 		switch {
 		case err != nil && isFinal(err):
 			return nil, err
@@ -272,6 +278,12 @@ func (t *Task) ID() uint64 { return t.task.Task }
 
 // Attempt says the how many-th consumer this is, from 1 on. Above 1 somebody may have done a part of it.
 func (t *Task) Attempt() int { return int(t.task.Attempt) }
+
+// Fence returns the fence of this attempt for [Map.Fenced].
+func (t *Task) Fence() Fence {
+	group := t.queue.group
+	return Fence{Group: group.name, PartitionGroup: group.partition, Task: t.task.Task, Token: uint64(t.task.Attempt)}
+}
 
 // Ack says that it is done; it returns once that is on the disks of a majority. It fails with [ErrTaskUnknown] if the task is
 // another's by now; so do the other three. Without a deadline in the context they are repeated for 20 seconds; if one fails

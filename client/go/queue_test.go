@@ -281,7 +281,7 @@ func TestATaskIsSubmittedOnceUnderAKeyAndIsAnothersWhenItIsHeldForTooLong(t *tes
 	}
 	results := dial(t, 1).Map(name(t))
 	show := func(task *Task) *Map {
-		return results.Fenced(Fence{Group: name(t), Task: task.ID(), Token: uint64(task.Attempt())})
+		return results.Fenced(task.Fence())
 	}
 	_, err = show(held).Put(within(t), "result", []byte("half"))
 	must(t, err)

@@ -56,7 +56,7 @@ func readOnce[R any](
 	defer cancel()
 	stream, err := open(outgoing(ctx, nil))
 	if err != nil {
-		return false, fromStatus(err, nil)
+		return false, fromOpening(err)
 	}
 	header, _ := stream.Header() // a refusal has none; Recv says it
 	for {

@@ -188,6 +188,8 @@ type GroupInfo struct {
 	Revision Revision
 	// StaleFor is, for stale answers, how long ago the replica last heard from its leader; else 0.
 	StaleFor time.Duration
+	// PartitionGroup is the one that stores it.
+	PartitionGroup string
 }
 
 // Member gives the member with this id, if it is there.
@@ -206,13 +208,14 @@ func groupInfo(group *wire.Group) GroupInfo {
 		members = append(members, memberInfo(member))
 	}
 	return GroupInfo{
-		Name:      group.GetName(),
-		Term:      Term(group.GetTerm()),
-		Leader:    MemberID(group.GetLeader()),
-		Releasing: group.GetReleasing(),
-		Members:   members,
-		Config:    groupConfig(group.GetConfig()),
-		Revision:  Revision(group.GetRevision()),
-		StaleFor:  milliseconds(group.GetStaleMs()),
+		Name:           group.GetName(),
+		Term:           Term(group.GetTerm()),
+		Leader:         MemberID(group.GetLeader()),
+		Releasing:      group.GetReleasing(),
+		Members:        members,
+		Config:         groupConfig(group.GetConfig()),
+		Revision:       Revision(group.GetRevision()),
+		StaleFor:       milliseconds(group.GetStaleMs()),
+		PartitionGroup: group.GetPartitionGroup(),
 	}
 }

@@ -78,7 +78,7 @@ func stretch[W, E any](
 	defer cancel()
 	stream, err := source.open(outgoing(ctx, nil), after)
 	if err != nil {
-		return fromStatus(err, nil)
+		return fromOpening(err)
 	}
 	for {
 		received, err := stream.Recv()

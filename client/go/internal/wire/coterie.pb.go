@@ -769,7 +769,10 @@ func (x *GetGroupRequest) GetConsistency() Consistency {
 
 type ListGroupsRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	PartitionGroup string                 `protobuf:"bytes,1,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	PartitionGroup string                 `protobuf:"bytes,1,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // empty: all
+	Prefix         string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`                                       // only names that begin with it
+	After          string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`                                         // `next_after` of the previous page
+	Limit          uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`                                        // 1 to 1,000; 0: all groups in one answer
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -811,9 +814,32 @@ func (x *ListGroupsRequest) GetPartitionGroup() string {
 	return ""
 }
 
+func (x *ListGroupsRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListGroupsRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListGroupsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type ListGroupsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Groups        []*Group               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	NextAfter     string                 `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -853,6 +879,20 @@ func (x *ListGroupsResponse) GetGroups() []*Group {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *ListGroupsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ListGroupsResponse) GetNextAfter() string {
+	if x != nil {
+		return x.NextAfter
+	}
+	return ""
 }
 
 type ConfigureGroupRequest struct {
@@ -2936,18 +2976,20 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 }
 
 type StatusResponse struct {
-	state           protoimpl.MessageState  `protogen:"open.v1"`
-	Member          string                  `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	Cluster         string                  `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`                      // the cluster's name
-	ClusterId       string                  `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty until formed or found
-	State           string                  `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`                          // starting, waiting_for_members, waiting_for_management_group, refused, running, draining
-	Reason          string                  `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`                        // a sentence, when not running
-	Version         string                  `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	Members         []*ClusterMember        `protobuf:"bytes,7,rep,name=members,proto3" json:"members,omitempty"`
-	PartitionGroups []*PartitionGroupStatus `protobuf:"bytes,8,rep,name=partition_groups,json=partitionGroups,proto3" json:"partition_groups,omitempty"` // the management group first
-	StartCounter    uint64                  `protobuf:"varint,9,opt,name=start_counter,json=startCounter,proto3" json:"start_counter,omitempty"`         // how often it was started on its data directory; counted on from 2^32 in one that took the place of a lost one
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state                 protoimpl.MessageState  `protogen:"open.v1"`
+	Member                string                  `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Cluster               string                  `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`                      // the cluster's name
+	ClusterId             string                  `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty until formed or found
+	State                 string                  `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`                          // starting, waiting_for_members, waiting_for_management_group, refused, running, draining
+	Reason                string                  `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`                        // a sentence, when not running
+	Version               string                  `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
+	Members               []*ClusterMember        `protobuf:"bytes,7,rep,name=members,proto3" json:"members,omitempty"`
+	PartitionGroups       []*PartitionGroupStatus `protobuf:"bytes,8,rep,name=partition_groups,json=partitionGroups,proto3" json:"partition_groups,omitempty"`                      // the management group first
+	StartCounter          uint64                  `protobuf:"varint,9,opt,name=start_counter,json=startCounter,proto3" json:"start_counter,omitempty"`                              // how often it was started on its data directory; counted on from 2^32 in one that took the place of a lost one
+	LookAlikeNames        []*LookAlikeNames       `protobuf:"bytes,10,rep,name=look_alike_names,json=lookAlikeNames,proto3" json:"look_alike_names,omitempty"`                      // at most 100
+	DefaultPartitionGroup string                  `protobuf:"bytes,11,opt,name=default_partition_group,json=defaultPartitionGroup,proto3" json:"default_partition_group,omitempty"` // where requests go that name none; empty: there is no default
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -3043,6 +3085,97 @@ func (x *StatusResponse) GetStartCounter() uint64 {
 	return 0
 }
 
+func (x *StatusResponse) GetLookAlikeNames() []*LookAlikeNames {
+	if x != nil {
+		return x.LookAlikeNames
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetDefaultPartitionGroup() string {
+	if x != nil {
+		return x.DefaultPartitionGroup
+	}
+	return ""
+}
+
+// Stored names that look the same and differ in their bytes. A single name differs from the one that a person would type.
+type LookAlikeNames struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Kind           string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // group, map, lock or queue
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Group          string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`     // of a queue
+	Names          []string               `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`     // as stored
+	Escaped        []string               `protobuf:"bytes,5,rep,name=escaped,proto3" json:"escaped,omitempty"` // the same names, percent-encoded as in a URL
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *LookAlikeNames) Reset() {
+	*x = LookAlikeNames{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LookAlikeNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LookAlikeNames) ProtoMessage() {}
+
+func (x *LookAlikeNames) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LookAlikeNames.ProtoReflect.Descriptor instead.
+func (*LookAlikeNames) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *LookAlikeNames) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *LookAlikeNames) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *LookAlikeNames) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *LookAlikeNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *LookAlikeNames) GetEscaped() []string {
+	if x != nil {
+		return x.Escaped
+	}
+	return nil
+}
+
 type ClusterMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3060,7 +3193,7 @@ type ClusterMember struct {
 
 func (x *ClusterMember) Reset() {
 	*x = ClusterMember{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[38]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3205,7 @@ func (x *ClusterMember) String() string {
 func (*ClusterMember) ProtoMessage() {}
 
 func (x *ClusterMember) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[38]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3218,7 @@ func (x *ClusterMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMember.ProtoReflect.Descriptor instead.
 func (*ClusterMember) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{38}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClusterMember) GetName() string {
@@ -3163,7 +3296,7 @@ type PartitionGroupStatus struct {
 
 func (x *PartitionGroupStatus) Reset() {
 	*x = PartitionGroupStatus{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[39]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3175,7 +3308,7 @@ func (x *PartitionGroupStatus) String() string {
 func (*PartitionGroupStatus) ProtoMessage() {}
 
 func (x *PartitionGroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[39]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3188,7 +3321,7 @@ func (x *PartitionGroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionGroupStatus.ProtoReflect.Descriptor instead.
 func (*PartitionGroupStatus) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{39}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PartitionGroupStatus) GetName() string {
@@ -3238,7 +3371,7 @@ type PartitionStatus struct {
 
 func (x *PartitionStatus) Reset() {
 	*x = PartitionStatus{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[40]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3383,7 @@ func (x *PartitionStatus) String() string {
 func (*PartitionStatus) ProtoMessage() {}
 
 func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[40]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3396,7 @@ func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStatus.ProtoReflect.Descriptor instead.
 func (*PartitionStatus) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{40}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PartitionStatus) GetPartition() uint32 {
@@ -3354,7 +3487,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[41]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3366,7 +3499,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[41]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3379,7 +3512,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{41}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Entry) GetKey() string {
@@ -3420,7 +3553,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[42]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3565,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[42]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3578,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{42}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Fence) GetGroup() string {
@@ -3495,7 +3628,7 @@ type Replication struct {
 
 func (x *Replication) Reset() {
 	*x = Replication{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[43]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3640,7 @@ func (x *Replication) String() string {
 func (*Replication) ProtoMessage() {}
 
 func (x *Replication) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[43]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3653,7 @@ func (x *Replication) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replication.ProtoReflect.Descriptor instead.
 func (*Replication) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{43}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Replication) GetBackups() uint32 {
@@ -3548,7 +3681,7 @@ type CreateMapRequest struct {
 
 func (x *CreateMapRequest) Reset() {
 	*x = CreateMapRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[44]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3560,7 +3693,7 @@ func (x *CreateMapRequest) String() string {
 func (*CreateMapRequest) ProtoMessage() {}
 
 func (x *CreateMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[44]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3573,7 +3706,7 @@ func (x *CreateMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMapRequest.ProtoReflect.Descriptor instead.
 func (*CreateMapRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{44}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CreateMapRequest) GetMap() string {
@@ -3607,7 +3740,7 @@ type CreateMapResponse struct {
 
 func (x *CreateMapResponse) Reset() {
 	*x = CreateMapResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[45]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3619,7 +3752,7 @@ func (x *CreateMapResponse) String() string {
 func (*CreateMapResponse) ProtoMessage() {}
 
 func (x *CreateMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[45]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3632,7 +3765,7 @@ func (x *CreateMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMapResponse.ProtoReflect.Descriptor instead.
 func (*CreateMapResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{45}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CreateMapResponse) GetPartitionGroup() string {
@@ -3664,7 +3797,7 @@ type PutRequest struct {
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[46]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3676,7 +3809,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[46]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3689,7 +3822,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{46}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PutRequest) GetMap() string {
@@ -3751,7 +3884,7 @@ type PutResponse struct {
 
 func (x *PutResponse) Reset() {
 	*x = PutResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[47]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3896,7 @@ func (x *PutResponse) String() string {
 func (*PutResponse) ProtoMessage() {}
 
 func (x *PutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[47]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +3909,7 @@ func (x *PutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResponse.ProtoReflect.Descriptor instead.
 func (*PutResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{47}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PutResponse) GetRevision() uint64 {
@@ -3805,7 +3938,7 @@ type GetEntryRequest struct {
 
 func (x *GetEntryRequest) Reset() {
 	*x = GetEntryRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[48]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3817,7 +3950,7 @@ func (x *GetEntryRequest) String() string {
 func (*GetEntryRequest) ProtoMessage() {}
 
 func (x *GetEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[48]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3830,7 +3963,7 @@ func (x *GetEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEntryRequest.ProtoReflect.Descriptor instead.
 func (*GetEntryRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{48}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetEntryRequest) GetMap() string {
@@ -3872,7 +4005,7 @@ type GetEntryResponse struct {
 
 func (x *GetEntryResponse) Reset() {
 	*x = GetEntryResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[49]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +4017,7 @@ func (x *GetEntryResponse) String() string {
 func (*GetEntryResponse) ProtoMessage() {}
 
 func (x *GetEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[49]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +4030,7 @@ func (x *GetEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEntryResponse.ProtoReflect.Descriptor instead.
 func (*GetEntryResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{49}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetEntryResponse) GetEntry() *Entry {
@@ -3935,7 +4068,7 @@ type DeleteEntryRequest struct {
 
 func (x *DeleteEntryRequest) Reset() {
 	*x = DeleteEntryRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[50]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +4080,7 @@ func (x *DeleteEntryRequest) String() string {
 func (*DeleteEntryRequest) ProtoMessage() {}
 
 func (x *DeleteEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[50]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +4093,7 @@ func (x *DeleteEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEntryRequest.ProtoReflect.Descriptor instead.
 func (*DeleteEntryRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{50}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DeleteEntryRequest) GetMap() string {
@@ -4015,7 +4148,7 @@ type DeleteEntryResponse struct {
 
 func (x *DeleteEntryResponse) Reset() {
 	*x = DeleteEntryResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[51]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4160,7 @@ func (x *DeleteEntryResponse) String() string {
 func (*DeleteEntryResponse) ProtoMessage() {}
 
 func (x *DeleteEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[51]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4173,7 @@ func (x *DeleteEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteEntryResponse.ProtoReflect.Descriptor instead.
 func (*DeleteEntryResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{51}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DeleteEntryResponse) GetRevision() uint64 {
@@ -4071,7 +4204,7 @@ type ListEntriesRequest struct {
 
 func (x *ListEntriesRequest) Reset() {
 	*x = ListEntriesRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[52]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4083,7 +4216,7 @@ func (x *ListEntriesRequest) String() string {
 func (*ListEntriesRequest) ProtoMessage() {}
 
 func (x *ListEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[52]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4096,7 +4229,7 @@ func (x *ListEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEntriesRequest.ProtoReflect.Descriptor instead.
 func (*ListEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{52}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListEntriesRequest) GetMap() string {
@@ -4153,7 +4286,7 @@ type ListEntriesResponse struct {
 
 func (x *ListEntriesResponse) Reset() {
 	*x = ListEntriesResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[53]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +4298,7 @@ func (x *ListEntriesResponse) String() string {
 func (*ListEntriesResponse) ProtoMessage() {}
 
 func (x *ListEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[53]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +4311,7 @@ func (x *ListEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEntriesResponse.ProtoReflect.Descriptor instead.
 func (*ListEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{53}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListEntriesResponse) GetEntries() []*Entry {
@@ -4221,7 +4354,7 @@ type WatchMapRequest struct {
 
 func (x *WatchMapRequest) Reset() {
 	*x = WatchMapRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[54]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4233,7 +4366,7 @@ func (x *WatchMapRequest) String() string {
 func (*WatchMapRequest) ProtoMessage() {}
 
 func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[54]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4246,7 +4379,7 @@ func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMapRequest.ProtoReflect.Descriptor instead.
 func (*WatchMapRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{54}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *WatchMapRequest) GetMap() string {
@@ -4296,7 +4429,7 @@ type MapEvent struct {
 
 func (x *MapEvent) Reset() {
 	*x = MapEvent{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[55]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4308,7 +4441,7 @@ func (x *MapEvent) String() string {
 func (*MapEvent) ProtoMessage() {}
 
 func (x *MapEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[55]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4321,7 +4454,7 @@ func (x *MapEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEvent.ProtoReflect.Descriptor instead.
 func (*MapEvent) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{55}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MapEvent) GetId() string {
@@ -4449,7 +4582,7 @@ type Entries struct {
 
 func (x *Entries) Reset() {
 	*x = Entries{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[56]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4461,7 +4594,7 @@ func (x *Entries) String() string {
 func (*Entries) ProtoMessage() {}
 
 func (x *Entries) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[56]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4474,7 +4607,7 @@ func (x *Entries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entries.ProtoReflect.Descriptor instead.
 func (*Entries) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{56}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Entries) GetEntries() []*Entry {
@@ -4502,7 +4635,7 @@ type DropMapRequest struct {
 
 func (x *DropMapRequest) Reset() {
 	*x = DropMapRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[57]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4514,7 +4647,7 @@ func (x *DropMapRequest) String() string {
 func (*DropMapRequest) ProtoMessage() {}
 
 func (x *DropMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[57]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4527,7 +4660,7 @@ func (x *DropMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropMapRequest.ProtoReflect.Descriptor instead.
 func (*DropMapRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{57}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DropMapRequest) GetMap() string {
@@ -4560,7 +4693,7 @@ type DropMapResponse struct {
 
 func (x *DropMapResponse) Reset() {
 	*x = DropMapResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[58]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4572,7 +4705,7 @@ func (x *DropMapResponse) String() string {
 func (*DropMapResponse) ProtoMessage() {}
 
 func (x *DropMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[58]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4585,12 +4718,201 @@ func (x *DropMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropMapResponse.ProtoReflect.Descriptor instead.
 func (*DropMapResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{58}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DropMapResponse) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+// The fields are those of ListGroupsRequest; the default `limit` is 100.
+type ListMapsRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	PartitionGroup string                 `protobuf:"bytes,1,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Prefix         string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	After          string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	Limit          uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListMapsRequest) Reset() {
+	*x = ListMapsRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListMapsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListMapsRequest) ProtoMessage() {}
+
+func (x *ListMapsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListMapsRequest.ProtoReflect.Descriptor instead.
+func (*ListMapsRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *ListMapsRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *ListMapsRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListMapsRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListMapsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type ListMapsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Maps          []*MapSummary          `protobuf:"bytes,1,rep,name=maps,proto3" json:"maps,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	NextAfter     string                 `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListMapsResponse) Reset() {
+	*x = ListMapsResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListMapsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListMapsResponse) ProtoMessage() {}
+
+func (x *ListMapsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListMapsResponse.ProtoReflect.Descriptor instead.
+func (*ListMapsResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *ListMapsResponse) GetMaps() []*MapSummary {
+	if x != nil {
+		return x.Maps
+	}
+	return nil
+}
+
+func (x *ListMapsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ListMapsResponse) GetNextAfter() string {
+	if x != nil {
+		return x.NextAfter
+	}
+	return ""
+}
+
+type MapSummary struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Entries        uint64                 `protobuf:"varint,3,opt,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *MapSummary) Reset() {
+	*x = MapSummary{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MapSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MapSummary) ProtoMessage() {}
+
+func (x *MapSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MapSummary.ProtoReflect.Descriptor instead.
+func (*MapSummary) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *MapSummary) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MapSummary) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *MapSummary) GetEntries() uint64 {
+	if x != nil {
+		return x.Entries
 	}
 	return 0
 }
@@ -4606,7 +4928,7 @@ type CreateLockRequest struct {
 
 func (x *CreateLockRequest) Reset() {
 	*x = CreateLockRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[59]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4940,7 @@ func (x *CreateLockRequest) String() string {
 func (*CreateLockRequest) ProtoMessage() {}
 
 func (x *CreateLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[59]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4953,7 @@ func (x *CreateLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLockRequest.ProtoReflect.Descriptor instead.
 func (*CreateLockRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{59}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CreateLockRequest) GetLock() string {
@@ -4665,7 +4987,7 @@ type CreateLockResponse struct {
 
 func (x *CreateLockResponse) Reset() {
 	*x = CreateLockResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[60]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4677,7 +4999,7 @@ func (x *CreateLockResponse) String() string {
 func (*CreateLockResponse) ProtoMessage() {}
 
 func (x *CreateLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[60]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4690,7 +5012,7 @@ func (x *CreateLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLockResponse.ProtoReflect.Descriptor instead.
 func (*CreateLockResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{60}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CreateLockResponse) GetPartitionGroup() string {
@@ -4711,7 +5033,7 @@ type AcquireRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Lock           string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
 	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
-	// 0: do not wait. A call waits no longer than its deadline; over the stream of operations, up to 3,600,000.
+	// 0: do not wait. A call waits no longer than its deadline; over the stream of operations, up to 366 days.
 	WaitMs uint64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Lease of the holder, 1,000 to 3,600,000; default 5,000. Over the stream of operations 0 means: as long as the stream.
 	TtlMs         uint64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
@@ -4721,7 +5043,7 @@ type AcquireRequest struct {
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[61]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4733,7 +5055,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[61]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4746,7 +5068,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{61}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AcquireRequest) GetLock() string {
@@ -4790,7 +5112,7 @@ type AcquireResponse struct {
 
 func (x *AcquireResponse) Reset() {
 	*x = AcquireResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[62]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4802,7 +5124,7 @@ func (x *AcquireResponse) String() string {
 func (*AcquireResponse) ProtoMessage() {}
 
 func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[62]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4815,7 +5137,7 @@ func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireResponse.ProtoReflect.Descriptor instead.
 func (*AcquireResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{62}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AcquireResponse) GetToken() uint64 {
@@ -4850,7 +5172,7 @@ type RenewLockRequest struct {
 
 func (x *RenewLockRequest) Reset() {
 	*x = RenewLockRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[63]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4862,7 +5184,7 @@ func (x *RenewLockRequest) String() string {
 func (*RenewLockRequest) ProtoMessage() {}
 
 func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[63]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4875,7 +5197,7 @@ func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockRequest.ProtoReflect.Descriptor instead.
 func (*RenewLockRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{63}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RenewLockRequest) GetLock() string {
@@ -4908,7 +5230,7 @@ type RenewLockResponse struct {
 
 func (x *RenewLockResponse) Reset() {
 	*x = RenewLockResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[64]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4920,7 +5242,7 @@ func (x *RenewLockResponse) String() string {
 func (*RenewLockResponse) ProtoMessage() {}
 
 func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[64]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4933,7 +5255,7 @@ func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockResponse.ProtoReflect.Descriptor instead.
 func (*RenewLockResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{64}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RenewLockResponse) GetTtlMs() uint64 {
@@ -4954,7 +5276,7 @@ type ReleaseLockRequest struct {
 
 func (x *ReleaseLockRequest) Reset() {
 	*x = ReleaseLockRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[65]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4966,7 +5288,7 @@ func (x *ReleaseLockRequest) String() string {
 func (*ReleaseLockRequest) ProtoMessage() {}
 
 func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[65]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,7 +5301,7 @@ func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLockRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{65}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReleaseLockRequest) GetLock() string {
@@ -5012,7 +5334,7 @@ type ReleaseLockResponse struct {
 
 func (x *ReleaseLockResponse) Reset() {
 	*x = ReleaseLockResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[66]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5024,7 +5346,7 @@ func (x *ReleaseLockResponse) String() string {
 func (*ReleaseLockResponse) ProtoMessage() {}
 
 func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[66]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5037,7 +5359,7 @@ func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{66}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReleaseLockResponse) GetRevision() uint64 {
@@ -5058,7 +5380,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[67]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5070,7 +5392,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[67]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5083,7 +5405,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{67}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetLockRequest) GetLock() string {
@@ -5107,6 +5429,135 @@ func (x *GetLockRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+// The fields are those of ListGroupsRequest; the default `limit` is 100.
+type ListLocksRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	PartitionGroup string                 `protobuf:"bytes,1,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Prefix         string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	After          string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	Limit          uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListLocksRequest) Reset() {
+	*x = ListLocksRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLocksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLocksRequest) ProtoMessage() {}
+
+func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
+func (*ListLocksRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *ListLocksRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *ListLocksRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListLocksRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListLocksRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type ListLocksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Locks         []*Lock                `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	NextAfter     string                 `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLocksResponse) Reset() {
+	*x = ListLocksResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLocksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLocksResponse) ProtoMessage() {}
+
+func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
+func (*ListLocksResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *ListLocksResponse) GetLocks() []*Lock {
+	if x != nil {
+		return x.Locks
+	}
+	return nil
+}
+
+func (x *ListLocksResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ListLocksResponse) GetNextAfter() string {
+	if x != nil {
+		return x.NextAfter
+	}
+	return ""
+}
+
 type Lock struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5122,7 +5573,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[68]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5134,7 +5585,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[68]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5147,7 +5598,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{68}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Lock) GetName() string {
@@ -5227,7 +5678,7 @@ type SubmitRequest struct {
 
 func (x *SubmitRequest) Reset() {
 	*x = SubmitRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[69]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5239,7 +5690,7 @@ func (x *SubmitRequest) String() string {
 func (*SubmitRequest) ProtoMessage() {}
 
 func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[69]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5252,7 +5703,7 @@ func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitRequest.ProtoReflect.Descriptor instead.
 func (*SubmitRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{69}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SubmitRequest) GetGroup() string {
@@ -5366,7 +5817,7 @@ type TaskState struct {
 
 func (x *TaskState) Reset() {
 	*x = TaskState{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[70]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5378,7 +5829,7 @@ func (x *TaskState) String() string {
 func (*TaskState) ProtoMessage() {}
 
 func (x *TaskState) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[70]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5391,7 +5842,7 @@ func (x *TaskState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskState.ProtoReflect.Descriptor instead.
 func (*TaskState) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{70}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TaskState) GetTask() uint64 {
@@ -5441,7 +5892,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[71]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5453,7 +5904,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[71]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5466,7 +5917,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{71}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *MemberState) GetMember() uint64 {
@@ -5509,7 +5960,7 @@ type WaitTaskRequest struct {
 
 func (x *WaitTaskRequest) Reset() {
 	*x = WaitTaskRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[72]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5521,7 +5972,7 @@ func (x *WaitTaskRequest) String() string {
 func (*WaitTaskRequest) ProtoMessage() {}
 
 func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[72]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5534,7 +5985,7 @@ func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskRequest.ProtoReflect.Descriptor instead.
 func (*WaitTaskRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{72}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *WaitTaskRequest) GetGroup() string {
@@ -5578,7 +6029,7 @@ type ConsumeRequest struct {
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[73]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +6041,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[73]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +6054,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{73}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ConsumeRequest) GetGroup() string {
@@ -5654,7 +6105,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[74]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5666,7 +6117,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[74]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5679,7 +6130,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{74}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ConsumeResponse) GetKind() isConsumeResponse_Kind {
@@ -5735,7 +6186,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[75]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5747,7 +6198,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[75]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5760,7 +6211,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{75}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Task) GetTask() uint64 {
@@ -5798,7 +6249,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[76]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5810,7 +6261,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[76]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5823,7 +6274,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{76}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AckRequest) GetGroup() string {
@@ -5882,7 +6333,7 @@ type FailRequest struct {
 
 func (x *FailRequest) Reset() {
 	*x = FailRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[77]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5894,7 +6345,7 @@ func (x *FailRequest) String() string {
 func (*FailRequest) ProtoMessage() {}
 
 func (x *FailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[77]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5907,7 +6358,7 @@ func (x *FailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailRequest.ProtoReflect.Descriptor instead.
 func (*FailRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{77}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FailRequest) GetGroup() string {
@@ -5967,7 +6418,7 @@ type RequeueRequest struct {
 
 func (x *RequeueRequest) Reset() {
 	*x = RequeueRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[78]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5979,7 +6430,7 @@ func (x *RequeueRequest) String() string {
 func (*RequeueRequest) ProtoMessage() {}
 
 func (x *RequeueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[78]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5992,7 +6443,7 @@ func (x *RequeueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueRequest.ProtoReflect.Descriptor instead.
 func (*RequeueRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{78}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RequeueRequest) GetGroup() string {
@@ -6051,7 +6502,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[79]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6063,7 +6514,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[79]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6076,7 +6527,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{79}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ExtendRequest) GetGroup() string {
@@ -6133,7 +6584,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[80]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6145,7 +6596,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[80]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6158,7 +6609,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{80}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SettleResponse) GetRevision() uint64 {
@@ -6187,7 +6638,7 @@ type GetQueueRequest struct {
 
 func (x *GetQueueRequest) Reset() {
 	*x = GetQueueRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[81]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6199,7 +6650,7 @@ func (x *GetQueueRequest) String() string {
 func (*GetQueueRequest) ProtoMessage() {}
 
 func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[81]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6212,7 +6663,7 @@ func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{81}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetQueueRequest) GetGroup() string {
@@ -6243,6 +6694,143 @@ func (x *GetQueueRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+// The first four fields are those of ListGroupsRequest; the default `limit` is 100.
+type ListQueuesRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	PartitionGroup string                 `protobuf:"bytes,1,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"`
+	Prefix         string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	After          string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	Limit          uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Group          string                 `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"` // empty: the queues of all groups
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListQueuesRequest) Reset() {
+	*x = ListQueuesRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListQueuesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListQueuesRequest) ProtoMessage() {}
+
+func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
+func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *ListQueuesRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *ListQueuesRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListQueuesRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListQueuesRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListQueuesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type ListQueuesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queues        []*Queue               `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	NextAfter     string                 `protobuf:"bytes,3,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListQueuesResponse) Reset() {
+	*x = ListQueuesResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListQueuesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListQueuesResponse) ProtoMessage() {}
+
+func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
+func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *ListQueuesResponse) GetQueues() []*Queue {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+func (x *ListQueuesResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ListQueuesResponse) GetNextAfter() string {
+	if x != nil {
+		return x.NextAfter
+	}
+	return ""
+}
+
 type Queue struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -6262,7 +6850,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[82]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6274,7 +6862,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[82]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6287,7 +6875,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{82}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Queue) GetName() string {
@@ -6380,7 +6968,7 @@ type ListDeadRequest struct {
 
 func (x *ListDeadRequest) Reset() {
 	*x = ListDeadRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[83]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6392,7 +6980,7 @@ func (x *ListDeadRequest) String() string {
 func (*ListDeadRequest) ProtoMessage() {}
 
 func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[83]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6405,7 +6993,7 @@ func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{83}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListDeadRequest) GetGroup() string {
@@ -6453,7 +7041,7 @@ type ListDeadResponse struct {
 
 func (x *ListDeadResponse) Reset() {
 	*x = ListDeadResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[84]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6465,7 +7053,7 @@ func (x *ListDeadResponse) String() string {
 func (*ListDeadResponse) ProtoMessage() {}
 
 func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[84]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6478,7 +7066,7 @@ func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{84}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListDeadResponse) GetLetters() []*DeadLetter {
@@ -6508,7 +7096,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[85]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6520,7 +7108,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[85]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6533,7 +7121,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{85}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeadLetter) GetTask() uint64 {
@@ -6583,7 +7171,7 @@ type DeadRequest struct {
 
 func (x *DeadRequest) Reset() {
 	*x = DeadRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[86]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6595,7 +7183,7 @@ func (x *DeadRequest) String() string {
 func (*DeadRequest) ProtoMessage() {}
 
 func (x *DeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[86]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6608,7 +7196,7 @@ func (x *DeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRequest.ProtoReflect.Descriptor instead.
 func (*DeadRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{86}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeadRequest) GetGroup() string {
@@ -6648,7 +7236,7 @@ type DeadResponse struct {
 
 func (x *DeadResponse) Reset() {
 	*x = DeadResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[87]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6660,7 +7248,7 @@ func (x *DeadResponse) String() string {
 func (*DeadResponse) ProtoMessage() {}
 
 func (x *DeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[87]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6673,7 +7261,7 @@ func (x *DeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadResponse.ProtoReflect.Descriptor instead.
 func (*DeadResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{87}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DeadResponse) GetCount() uint64 {
@@ -6696,7 +7284,7 @@ type ListWaitingRequest struct {
 
 func (x *ListWaitingRequest) Reset() {
 	*x = ListWaitingRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6708,7 +7296,7 @@ func (x *ListWaitingRequest) String() string {
 func (*ListWaitingRequest) ProtoMessage() {}
 
 func (x *ListWaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6721,7 +7309,7 @@ func (x *ListWaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWaitingRequest.ProtoReflect.Descriptor instead.
 func (*ListWaitingRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{88}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListWaitingRequest) GetGroup() string {
@@ -6769,7 +7357,7 @@ type ListWaitingResponse struct {
 
 func (x *ListWaitingResponse) Reset() {
 	*x = ListWaitingResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6781,7 +7369,7 @@ func (x *ListWaitingResponse) String() string {
 func (*ListWaitingResponse) ProtoMessage() {}
 
 func (x *ListWaitingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6794,7 +7382,7 @@ func (x *ListWaitingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWaitingResponse.ProtoReflect.Descriptor instead.
 func (*ListWaitingResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{89}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListWaitingResponse) GetTasks() []*WaitingTask {
@@ -6826,7 +7414,7 @@ type WaitingTask struct {
 
 func (x *WaitingTask) Reset() {
 	*x = WaitingTask{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6838,7 +7426,7 @@ func (x *WaitingTask) String() string {
 func (*WaitingTask) ProtoMessage() {}
 
 func (x *WaitingTask) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6851,7 +7439,7 @@ func (x *WaitingTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingTask.ProtoReflect.Descriptor instead.
 func (*WaitingTask) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{90}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *WaitingTask) GetTask() uint64 {
@@ -6915,7 +7503,7 @@ type CancelTaskRequest struct {
 
 func (x *CancelTaskRequest) Reset() {
 	*x = CancelTaskRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6927,7 +7515,7 @@ func (x *CancelTaskRequest) String() string {
 func (*CancelTaskRequest) ProtoMessage() {}
 
 func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6940,7 +7528,7 @@ func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskRequest.ProtoReflect.Descriptor instead.
 func (*CancelTaskRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{91}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CancelTaskRequest) GetGroup() string {
@@ -6982,7 +7570,7 @@ type PurgeWaitingRequest struct {
 
 func (x *PurgeWaitingRequest) Reset() {
 	*x = PurgeWaitingRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6994,7 +7582,7 @@ func (x *PurgeWaitingRequest) String() string {
 func (*PurgeWaitingRequest) ProtoMessage() {}
 
 func (x *PurgeWaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7007,7 +7595,7 @@ func (x *PurgeWaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeWaitingRequest.ProtoReflect.Descriptor instead.
 func (*PurgeWaitingRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{92}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PurgeWaitingRequest) GetGroup() string {
@@ -7040,7 +7628,7 @@ type CancelTasksResponse struct {
 
 func (x *CancelTasksResponse) Reset() {
 	*x = CancelTasksResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7052,7 +7640,7 @@ func (x *CancelTasksResponse) String() string {
 func (*CancelTasksResponse) ProtoMessage() {}
 
 func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7065,7 +7653,7 @@ func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
 func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{93}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *CancelTasksResponse) GetCount() uint64 {
@@ -7085,7 +7673,7 @@ type OperationBatch struct {
 
 func (x *OperationBatch) Reset() {
 	*x = OperationBatch{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7097,7 +7685,7 @@ func (x *OperationBatch) String() string {
 func (*OperationBatch) ProtoMessage() {}
 
 func (x *OperationBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7110,7 +7698,7 @@ func (x *OperationBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationBatch.ProtoReflect.Descriptor instead.
 func (*OperationBatch) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{94}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *OperationBatch) GetOperations() []*Operation {
@@ -7173,6 +7761,9 @@ type Operation struct {
 	//	*Operation_ListWaiting
 	//	*Operation_CancelTask
 	//	*Operation_PurgeWaiting
+	//	*Operation_ListMaps
+	//	*Operation_ListLocks
+	//	*Operation_ListQueues
 	Request       isOperation_Request `protobuf_oneof:"request"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7180,7 +7771,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7192,7 +7783,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7205,7 +7796,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{95}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -7648,6 +8239,33 @@ func (x *Operation) GetPurgeWaiting() *PurgeWaitingRequest {
 	return nil
 }
 
+func (x *Operation) GetListMaps() *ListMapsRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_ListMaps); ok {
+			return x.ListMaps
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetListLocks() *ListLocksRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_ListLocks); ok {
+			return x.ListLocks
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetListQueues() *ListQueuesRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_ListQueues); ok {
+			return x.ListQueues
+		}
+	}
+	return nil
+}
+
 type isOperation_Request interface {
 	isOperation_Request()
 }
@@ -7832,6 +8450,18 @@ type Operation_PurgeWaiting struct {
 	PurgeWaiting *PurgeWaitingRequest `protobuf:"bytes,53,opt,name=purge_waiting,json=purgeWaiting,proto3,oneof"`
 }
 
+type Operation_ListMaps struct {
+	ListMaps *ListMapsRequest `protobuf:"bytes,54,opt,name=list_maps,json=listMaps,proto3,oneof"`
+}
+
+type Operation_ListLocks struct {
+	ListLocks *ListLocksRequest `protobuf:"bytes,55,opt,name=list_locks,json=listLocks,proto3,oneof"`
+}
+
+type Operation_ListQueues struct {
+	ListQueues *ListQueuesRequest `protobuf:"bytes,56,opt,name=list_queues,json=listQueues,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Request() {}
 
 func (*Operation_Get) isOperation_Request() {}
@@ -7922,6 +8552,12 @@ func (*Operation_CancelTask) isOperation_Request() {}
 
 func (*Operation_PurgeWaiting) isOperation_Request() {}
 
+func (*Operation_ListMaps) isOperation_Request() {}
+
+func (*Operation_ListLocks) isOperation_Request() {}
+
+func (*Operation_ListQueues) isOperation_Request() {}
+
 type Cancel struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -7930,7 +8566,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7942,7 +8578,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7955,7 +8591,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{96}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{104}
 }
 
 type ResultBatch struct {
@@ -7967,7 +8603,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7979,7 +8615,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7992,7 +8628,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{97}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ResultBatch) GetResults() []*Result {
@@ -8054,6 +8690,9 @@ type Result struct {
 	//	*Result_ListWaiting
 	//	*Result_CancelTask
 	//	*Result_PurgeWaiting
+	//	*Result_ListMaps
+	//	*Result_ListLocks
+	//	*Result_ListQueues
 	Response      isResult_Response `protobuf_oneof:"response"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8061,7 +8700,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8073,7 +8712,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8086,7 +8725,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{98}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Result) GetId() uint64 {
@@ -8526,6 +9165,33 @@ func (x *Result) GetPurgeWaiting() *CancelTasksResponse {
 	return nil
 }
 
+func (x *Result) GetListMaps() *ListMapsResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_ListMaps); ok {
+			return x.ListMaps
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetListLocks() *ListLocksResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_ListLocks); ok {
+			return x.ListLocks
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetListQueues() *ListQueuesResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_ListQueues); ok {
+			return x.ListQueues
+		}
+	}
+	return nil
+}
+
 type isResult_Response interface {
 	isResult_Response()
 }
@@ -8718,6 +9384,18 @@ type Result_PurgeWaiting struct {
 	PurgeWaiting *CancelTasksResponse `protobuf:"bytes,53,opt,name=purge_waiting,json=purgeWaiting,proto3,oneof"`
 }
 
+type Result_ListMaps struct {
+	ListMaps *ListMapsResponse `protobuf:"bytes,54,opt,name=list_maps,json=listMaps,proto3,oneof"`
+}
+
+type Result_ListLocks struct {
+	ListLocks *ListLocksResponse `protobuf:"bytes,55,opt,name=list_locks,json=listLocks,proto3,oneof"`
+}
+
+type Result_ListQueues struct {
+	ListQueues *ListQueuesResponse `protobuf:"bytes,56,opt,name=list_queues,json=listQueues,proto3,oneof"`
+}
+
 func (*Result_Failure) isResult_Response() {}
 
 func (*Result_Put) isResult_Response() {}
@@ -8812,6 +9490,12 @@ func (*Result_CancelTask) isResult_Response() {}
 
 func (*Result_PurgeWaiting) isResult_Response() {}
 
+func (*Result_ListMaps) isResult_Response() {}
+
+func (*Result_ListLocks) isResult_Response() {}
+
+func (*Result_ListQueues) isResult_Response() {}
+
 type Begun struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -8820,7 +9504,7 @@ type Begun struct {
 
 func (x *Begun) Reset() {
 	*x = Begun{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8832,7 +9516,7 @@ func (x *Begun) String() string {
 func (*Begun) ProtoMessage() {}
 
 func (x *Begun) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8845,7 +9529,7 @@ func (x *Begun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Begun.ProtoReflect.Descriptor instead.
 func (*Begun) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{99}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{107}
 }
 
 type Ended struct {
@@ -8856,7 +9540,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8868,7 +9552,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8881,7 +9565,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{100}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{108}
 }
 
 // As the metadata of a failed unary call.
@@ -8896,7 +9580,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8908,7 +9592,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8921,7 +9605,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{101}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Failure) GetCode() string {
@@ -8958,7 +9642,7 @@ type SendRequest struct {
 
 func (x *SendRequest) Reset() {
 	*x = SendRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8970,7 +9654,7 @@ func (x *SendRequest) String() string {
 func (*SendRequest) ProtoMessage() {}
 
 func (x *SendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8983,7 +9667,7 @@ func (x *SendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendRequest.ProtoReflect.Descriptor instead.
 func (*SendRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{102}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SendRequest) GetGroup() string {
@@ -9031,7 +9715,7 @@ type SendResponse struct {
 
 func (x *SendResponse) Reset() {
 	*x = SendResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9043,7 +9727,7 @@ func (x *SendResponse) String() string {
 func (*SendResponse) ProtoMessage() {}
 
 func (x *SendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9056,7 +9740,7 @@ func (x *SendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendResponse.ProtoReflect.Descriptor instead.
 func (*SendResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{103}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SendResponse) GetMember() uint64 {
@@ -9085,7 +9769,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9097,7 +9781,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9110,7 +9794,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{104}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ReceiveRequest) GetGroup() string {
@@ -9154,7 +9838,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9166,7 +9850,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9179,7 +9863,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{105}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ReceiveResponse) GetKind() isReceiveResponse_Kind {
@@ -9233,7 +9917,7 @@ type DirectMessage struct {
 
 func (x *DirectMessage) Reset() {
 	*x = DirectMessage{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9245,7 +9929,7 @@ func (x *DirectMessage) String() string {
 func (*DirectMessage) ProtoMessage() {}
 
 func (x *DirectMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9258,7 +9942,7 @@ func (x *DirectMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectMessage.ProtoReflect.Descriptor instead.
 func (*DirectMessage) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{106}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *DirectMessage) GetMessage() uint64 {
@@ -9285,7 +9969,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9297,7 +9981,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9310,7 +9994,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{107}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ReplyRequest) GetMessage() uint64 {
@@ -9335,7 +10019,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9347,7 +10031,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9360,7 +10044,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{108}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{116}
 }
 
 var File_coterie_v1_coterie_proto protoreflect.FileDescriptor
@@ -9409,11 +10093,17 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x0fGetGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x129\n" +
-	"\vconsistency\x18\x03 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"<\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"\x80\x01\n" +
 	"\x11ListGroupsRequest\x12'\n" +
-	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\"?\n" +
+	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\"r\n" +
 	"\x12ListGroupsResponse\x12)\n" +
-	"\x06groups\x18\x01 \x03(\v2\x11.coterie.v1.GroupR\x06groups\"\xce\x01\n" +
+	"\x06groups\x18\x01 \x03(\v2\x11.coterie.v1.GroupR\x06groups\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1d\n" +
+	"\n" +
+	"next_after\x18\x03 \x01(\tR\tnextAfter\"\xce\x01\n" +
 	"\x15ConfigureGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12/\n" +
@@ -9564,7 +10254,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\bvalid_ms\x18\x04 \x01(\x04R\avalidMs\x122\n" +
 	"\asession\x18\x05 \x01(\x0e2\x18.coterie.v1.SessionStateR\asession\x12\x1c\n" +
 	"\treleasing\x18\x06 \x01(\bR\treleasing\"\x0f\n" +
-	"\rStatusRequest\"\xd0\x02\n" +
+	"\rStatusRequest\"\xce\x03\n" +
 	"\x0eStatusResponse\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x1d\n" +
@@ -9575,7 +10265,16 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x123\n" +
 	"\amembers\x18\a \x03(\v2\x19.coterie.v1.ClusterMemberR\amembers\x12K\n" +
 	"\x10partition_groups\x18\b \x03(\v2 .coterie.v1.PartitionGroupStatusR\x0fpartitionGroups\x12#\n" +
-	"\rstart_counter\x18\t \x01(\x04R\fstartCounter\"\xe7\x01\n" +
+	"\rstart_counter\x18\t \x01(\x04R\fstartCounter\x12D\n" +
+	"\x10look_alike_names\x18\n" +
+	" \x03(\v2\x1a.coterie.v1.LookAlikeNamesR\x0elookAlikeNames\x126\n" +
+	"\x17default_partition_group\x18\v \x01(\tR\x15defaultPartitionGroup\"\x93\x01\n" +
+	"\x0eLookAlikeNames\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x14\n" +
+	"\x05names\x18\x04 \x03(\tR\x05names\x12\x18\n" +
+	"\aescaped\x18\x05 \x03(\tR\aescaped\"\xe7\x01\n" +
 	"\rClusterMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -9700,7 +10399,22 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12'\n" +
 	"\x05fence\x18\x03 \x01(\v2\x11.coterie.v1.FenceR\x05fence\"-\n" +
 	"\x0fDropMapResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\x8b\x01\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"~\n" +
+	"\x0fListMapsRequest\x12'\n" +
+	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\"q\n" +
+	"\x10ListMapsResponse\x12*\n" +
+	"\x04maps\x18\x01 \x03(\v2\x16.coterie.v1.MapSummaryR\x04maps\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1d\n" +
+	"\n" +
+	"next_after\x18\x03 \x01(\tR\tnextAfter\"c\n" +
+	"\n" +
+	"MapSummary\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x18\n" +
+	"\aentries\x18\x03 \x01(\x04R\aentries\"\x8b\x01\n" +
 	"\x11CreateLockRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x129\n" +
@@ -9732,7 +10446,17 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x0eGetLockRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x129\n" +
-	"\vconsistency\x18\x03 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"\xc4\x01\n" +
+	"\vconsistency\x18\x03 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"\x7f\n" +
+	"\x10ListLocksRequest\x12'\n" +
+	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\"n\n" +
+	"\x11ListLocksResponse\x12&\n" +
+	"\x05locks\x18\x01 \x03(\v2\x10.coterie.v1.LockR\x05locks\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1d\n" +
+	"\n" +
+	"next_after\x18\x03 \x01(\tR\tnextAfter\"\xc4\x01\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
@@ -9827,7 +10551,18 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x129\n" +
-	"\vconsistency\x18\x04 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"\xa4\x02\n" +
+	"\vconsistency\x18\x04 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"\x96\x01\n" +
+	"\x11ListQueuesRequest\x12'\n" +
+	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x14\n" +
+	"\x05group\x18\x05 \x01(\tR\x05group\"r\n" +
+	"\x12ListQueuesResponse\x12)\n" +
+	"\x06queues\x18\x01 \x03(\v2\x11.coterie.v1.QueueR\x06queues\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1d\n" +
+	"\n" +
+	"next_after\x18\x03 \x01(\tR\tnextAfter\"\xa4\x02\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12'\n" +
@@ -9895,7 +10630,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x0eOperationBatch\x125\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x15.coterie.v1.OperationR\n" +
-	"operations\"\x9b\x15\n" +
+	"operations\"\xd8\x16\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -9954,11 +10689,16 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\flist_waiting\x183 \x01(\v2\x1e.coterie.v1.ListWaitingRequestH\x00R\vlistWaiting\x12@\n" +
 	"\vcancel_task\x184 \x01(\v2\x1d.coterie.v1.CancelTaskRequestH\x00R\n" +
 	"cancelTask\x12F\n" +
-	"\rpurge_waiting\x185 \x01(\v2\x1f.coterie.v1.PurgeWaitingRequestH\x00R\fpurgeWaitingB\t\n" +
+	"\rpurge_waiting\x185 \x01(\v2\x1f.coterie.v1.PurgeWaitingRequestH\x00R\fpurgeWaiting\x12:\n" +
+	"\tlist_maps\x186 \x01(\v2\x1b.coterie.v1.ListMapsRequestH\x00R\blistMaps\x12=\n" +
+	"\n" +
+	"list_locks\x187 \x01(\v2\x1c.coterie.v1.ListLocksRequestH\x00R\tlistLocks\x12@\n" +
+	"\vlist_queues\x188 \x01(\v2\x1d.coterie.v1.ListQueuesRequestH\x00R\n" +
+	"listQueuesB\t\n" +
 	"\arequest\"\b\n" +
 	"\x06Cancel\";\n" +
 	"\vResultBatch\x12,\n" +
-	"\aresults\x18\x01 \x03(\v2\x12.coterie.v1.ResultR\aresults\"\xb4\x14\n" +
+	"\aresults\x18\x01 \x03(\v2\x12.coterie.v1.ResultR\aresults\"\xf4\x15\n" +
 	"\x06Result\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\afailure\x18\a \x01(\v2\x13.coterie.v1.FailureH\x00R\afailure\x12+\n" +
@@ -10014,7 +10754,12 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\flist_waiting\x183 \x01(\v2\x1f.coterie.v1.ListWaitingResponseH\x00R\vlistWaiting\x12B\n" +
 	"\vcancel_task\x184 \x01(\v2\x1f.coterie.v1.CancelTasksResponseH\x00R\n" +
 	"cancelTask\x12F\n" +
-	"\rpurge_waiting\x185 \x01(\v2\x1f.coterie.v1.CancelTasksResponseH\x00R\fpurgeWaitingB\n" +
+	"\rpurge_waiting\x185 \x01(\v2\x1f.coterie.v1.CancelTasksResponseH\x00R\fpurgeWaiting\x12;\n" +
+	"\tlist_maps\x186 \x01(\v2\x1c.coterie.v1.ListMapsResponseH\x00R\blistMaps\x12>\n" +
+	"\n" +
+	"list_locks\x187 \x01(\v2\x1d.coterie.v1.ListLocksResponseH\x00R\tlistLocks\x12A\n" +
+	"\vlist_queues\x188 \x01(\v2\x1e.coterie.v1.ListQueuesResponseH\x00R\n" +
+	"listQueuesB\n" +
 	"\n" +
 	"\bresponse\"\a\n" +
 	"\x05Begun\"\a\n" +
@@ -10105,7 +10850,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05Evict\x12\x18.coterie.v1.EvictRequest\x1a\x11.coterie.v1.Group\x12C\n" +
 	"\fSetCandidate\x12\x1f.coterie.v1.SetCandidateRequest\x1a\x12.coterie.v1.Member\x12;\n" +
 	"\x05Watch\x12\x18.coterie.v1.WatchRequest\x1a\x16.coterie.v1.GroupEvent0\x01\x129\n" +
-	"\x04Self\x12\x17.coterie.v1.SelfRequest\x1a\x18.coterie.v1.SelfResponse2\xda\x03\n" +
+	"\x04Self\x12\x17.coterie.v1.SelfRequest\x1a\x18.coterie.v1.SelfResponse2\xa1\x04\n" +
 	"\x04Maps\x12E\n" +
 	"\x06Create\x12\x1c.coterie.v1.CreateMapRequest\x1a\x1d.coterie.v1.CreateMapResponse\x126\n" +
 	"\x03Put\x12\x16.coterie.v1.PutRequest\x1a\x17.coterie.v1.PutResponse\x12@\n" +
@@ -10113,13 +10858,15 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x06Delete\x12\x1e.coterie.v1.DeleteEntryRequest\x1a\x1f.coterie.v1.DeleteEntryResponse\x12G\n" +
 	"\x04List\x12\x1e.coterie.v1.ListEntriesRequest\x1a\x1f.coterie.v1.ListEntriesResponse\x12<\n" +
 	"\x05Watch\x12\x1b.coterie.v1.WatchMapRequest\x1a\x14.coterie.v1.MapEvent0\x01\x12?\n" +
-	"\x04Drop\x12\x1a.coterie.v1.DropMapRequest\x1a\x1b.coterie.v1.DropMapResponse2\xdb\x02\n" +
+	"\x04Drop\x12\x1a.coterie.v1.DropMapRequest\x1a\x1b.coterie.v1.DropMapResponse\x12E\n" +
+	"\bListMaps\x12\x1b.coterie.v1.ListMapsRequest\x1a\x1c.coterie.v1.ListMapsResponse2\xa5\x03\n" +
 	"\x05Locks\x12G\n" +
 	"\x06Create\x12\x1d.coterie.v1.CreateLockRequest\x1a\x1e.coterie.v1.CreateLockResponse\x12B\n" +
 	"\aAcquire\x12\x1a.coterie.v1.AcquireRequest\x1a\x1b.coterie.v1.AcquireResponse\x12D\n" +
 	"\x05Renew\x12\x1c.coterie.v1.RenewLockRequest\x1a\x1d.coterie.v1.RenewLockResponse\x12J\n" +
 	"\aRelease\x12\x1e.coterie.v1.ReleaseLockRequest\x1a\x1f.coterie.v1.ReleaseLockResponse\x123\n" +
-	"\x03Get\x12\x1a.coterie.v1.GetLockRequest\x1a\x10.coterie.v1.Lock2\xa9\a\n" +
+	"\x03Get\x12\x1a.coterie.v1.GetLockRequest\x1a\x10.coterie.v1.Lock\x12H\n" +
+	"\tListLocks\x12\x1c.coterie.v1.ListLocksRequest\x1a\x1d.coterie.v1.ListLocksResponse2\xf6\a\n" +
 	"\x05Tasks\x12:\n" +
 	"\x06Submit\x12\x19.coterie.v1.SubmitRequest\x1a\x15.coterie.v1.TaskState\x12:\n" +
 	"\x04Wait\x12\x1b.coterie.v1.WaitTaskRequest\x1a\x15.coterie.v1.TaskState\x12D\n" +
@@ -10128,7 +10875,9 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x04Fail\x12\x17.coterie.v1.FailRequest\x1a\x1a.coterie.v1.SettleResponse\x12A\n" +
 	"\aRequeue\x12\x1a.coterie.v1.RequeueRequest\x1a\x1a.coterie.v1.SettleResponse\x12?\n" +
 	"\x06Extend\x12\x19.coterie.v1.ExtendRequest\x1a\x1a.coterie.v1.SettleResponse\x125\n" +
-	"\x03Get\x12\x1b.coterie.v1.GetQueueRequest\x1a\x11.coterie.v1.Queue\x12E\n" +
+	"\x03Get\x12\x1b.coterie.v1.GetQueueRequest\x1a\x11.coterie.v1.Queue\x12K\n" +
+	"\n" +
+	"ListQueues\x12\x1d.coterie.v1.ListQueuesRequest\x1a\x1e.coterie.v1.ListQueuesResponse\x12E\n" +
 	"\bListDead\x12\x1b.coterie.v1.ListDeadRequest\x1a\x1c.coterie.v1.ListDeadResponse\x12<\n" +
 	"\aRedrive\x12\x17.coterie.v1.DeadRequest\x1a\x18.coterie.v1.DeadResponse\x12:\n" +
 	"\x05Purge\x12\x17.coterie.v1.DeadRequest\x1a\x18.coterie.v1.DeadResponse\x12N\n" +
@@ -10159,7 +10908,7 @@ func file_coterie_v1_coterie_proto_rawDescGZIP() []byte {
 }
 
 var file_coterie_v1_coterie_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_coterie_v1_coterie_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_coterie_v1_coterie_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
 var file_coterie_v1_coterie_proto_goTypes = []any{
 	(Consistency)(0),              // 0: coterie.v1.Consistency
 	(Presence)(0),                 // 1: coterie.v1.Presence
@@ -10205,93 +10954,101 @@ var file_coterie_v1_coterie_proto_goTypes = []any{
 	(*SelfState)(nil),             // 41: coterie.v1.SelfState
 	(*StatusRequest)(nil),         // 42: coterie.v1.StatusRequest
 	(*StatusResponse)(nil),        // 43: coterie.v1.StatusResponse
-	(*ClusterMember)(nil),         // 44: coterie.v1.ClusterMember
-	(*PartitionGroupStatus)(nil),  // 45: coterie.v1.PartitionGroupStatus
-	(*PartitionStatus)(nil),       // 46: coterie.v1.PartitionStatus
-	(*Entry)(nil),                 // 47: coterie.v1.Entry
-	(*Fence)(nil),                 // 48: coterie.v1.Fence
-	(*Replication)(nil),           // 49: coterie.v1.Replication
-	(*CreateMapRequest)(nil),      // 50: coterie.v1.CreateMapRequest
-	(*CreateMapResponse)(nil),     // 51: coterie.v1.CreateMapResponse
-	(*PutRequest)(nil),            // 52: coterie.v1.PutRequest
-	(*PutResponse)(nil),           // 53: coterie.v1.PutResponse
-	(*GetEntryRequest)(nil),       // 54: coterie.v1.GetEntryRequest
-	(*GetEntryResponse)(nil),      // 55: coterie.v1.GetEntryResponse
-	(*DeleteEntryRequest)(nil),    // 56: coterie.v1.DeleteEntryRequest
-	(*DeleteEntryResponse)(nil),   // 57: coterie.v1.DeleteEntryResponse
-	(*ListEntriesRequest)(nil),    // 58: coterie.v1.ListEntriesRequest
-	(*ListEntriesResponse)(nil),   // 59: coterie.v1.ListEntriesResponse
-	(*WatchMapRequest)(nil),       // 60: coterie.v1.WatchMapRequest
-	(*MapEvent)(nil),              // 61: coterie.v1.MapEvent
-	(*Entries)(nil),               // 62: coterie.v1.Entries
-	(*DropMapRequest)(nil),        // 63: coterie.v1.DropMapRequest
-	(*DropMapResponse)(nil),       // 64: coterie.v1.DropMapResponse
-	(*CreateLockRequest)(nil),     // 65: coterie.v1.CreateLockRequest
-	(*CreateLockResponse)(nil),    // 66: coterie.v1.CreateLockResponse
-	(*AcquireRequest)(nil),        // 67: coterie.v1.AcquireRequest
-	(*AcquireResponse)(nil),       // 68: coterie.v1.AcquireResponse
-	(*RenewLockRequest)(nil),      // 69: coterie.v1.RenewLockRequest
-	(*RenewLockResponse)(nil),     // 70: coterie.v1.RenewLockResponse
-	(*ReleaseLockRequest)(nil),    // 71: coterie.v1.ReleaseLockRequest
-	(*ReleaseLockResponse)(nil),   // 72: coterie.v1.ReleaseLockResponse
-	(*GetLockRequest)(nil),        // 73: coterie.v1.GetLockRequest
-	(*Lock)(nil),                  // 74: coterie.v1.Lock
-	(*SubmitRequest)(nil),         // 75: coterie.v1.SubmitRequest
-	(*TaskState)(nil),             // 76: coterie.v1.TaskState
-	(*MemberState)(nil),           // 77: coterie.v1.MemberState
-	(*WaitTaskRequest)(nil),       // 78: coterie.v1.WaitTaskRequest
-	(*ConsumeRequest)(nil),        // 79: coterie.v1.ConsumeRequest
-	(*ConsumeResponse)(nil),       // 80: coterie.v1.ConsumeResponse
-	(*Task)(nil),                  // 81: coterie.v1.Task
-	(*AckRequest)(nil),            // 82: coterie.v1.AckRequest
-	(*FailRequest)(nil),           // 83: coterie.v1.FailRequest
-	(*RequeueRequest)(nil),        // 84: coterie.v1.RequeueRequest
-	(*ExtendRequest)(nil),         // 85: coterie.v1.ExtendRequest
-	(*SettleResponse)(nil),        // 86: coterie.v1.SettleResponse
-	(*GetQueueRequest)(nil),       // 87: coterie.v1.GetQueueRequest
-	(*Queue)(nil),                 // 88: coterie.v1.Queue
-	(*ListDeadRequest)(nil),       // 89: coterie.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),      // 90: coterie.v1.ListDeadResponse
-	(*DeadLetter)(nil),            // 91: coterie.v1.DeadLetter
-	(*DeadRequest)(nil),           // 92: coterie.v1.DeadRequest
-	(*DeadResponse)(nil),          // 93: coterie.v1.DeadResponse
-	(*ListWaitingRequest)(nil),    // 94: coterie.v1.ListWaitingRequest
-	(*ListWaitingResponse)(nil),   // 95: coterie.v1.ListWaitingResponse
-	(*WaitingTask)(nil),           // 96: coterie.v1.WaitingTask
-	(*CancelTaskRequest)(nil),     // 97: coterie.v1.CancelTaskRequest
-	(*PurgeWaitingRequest)(nil),   // 98: coterie.v1.PurgeWaitingRequest
-	(*CancelTasksResponse)(nil),   // 99: coterie.v1.CancelTasksResponse
-	(*OperationBatch)(nil),        // 100: coterie.v1.OperationBatch
-	(*Operation)(nil),             // 101: coterie.v1.Operation
-	(*Cancel)(nil),                // 102: coterie.v1.Cancel
-	(*ResultBatch)(nil),           // 103: coterie.v1.ResultBatch
-	(*Result)(nil),                // 104: coterie.v1.Result
-	(*Begun)(nil),                 // 105: coterie.v1.Begun
-	(*Ended)(nil),                 // 106: coterie.v1.Ended
-	(*Failure)(nil),               // 107: coterie.v1.Failure
-	(*SendRequest)(nil),           // 108: coterie.v1.SendRequest
-	(*SendResponse)(nil),          // 109: coterie.v1.SendResponse
-	(*ReceiveRequest)(nil),        // 110: coterie.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),       // 111: coterie.v1.ReceiveResponse
-	(*DirectMessage)(nil),         // 112: coterie.v1.DirectMessage
-	(*ReplyRequest)(nil),          // 113: coterie.v1.ReplyRequest
-	(*ReplyResponse)(nil),         // 114: coterie.v1.ReplyResponse
-	nil,                           // 115: coterie.v1.Member.MetadataEntry
-	nil,                           // 116: coterie.v1.JoinRequest.MetadataEntry
-	nil,                           // 117: coterie.v1.SetMetadataRequest.MetadataEntry
+	(*LookAlikeNames)(nil),        // 44: coterie.v1.LookAlikeNames
+	(*ClusterMember)(nil),         // 45: coterie.v1.ClusterMember
+	(*PartitionGroupStatus)(nil),  // 46: coterie.v1.PartitionGroupStatus
+	(*PartitionStatus)(nil),       // 47: coterie.v1.PartitionStatus
+	(*Entry)(nil),                 // 48: coterie.v1.Entry
+	(*Fence)(nil),                 // 49: coterie.v1.Fence
+	(*Replication)(nil),           // 50: coterie.v1.Replication
+	(*CreateMapRequest)(nil),      // 51: coterie.v1.CreateMapRequest
+	(*CreateMapResponse)(nil),     // 52: coterie.v1.CreateMapResponse
+	(*PutRequest)(nil),            // 53: coterie.v1.PutRequest
+	(*PutResponse)(nil),           // 54: coterie.v1.PutResponse
+	(*GetEntryRequest)(nil),       // 55: coterie.v1.GetEntryRequest
+	(*GetEntryResponse)(nil),      // 56: coterie.v1.GetEntryResponse
+	(*DeleteEntryRequest)(nil),    // 57: coterie.v1.DeleteEntryRequest
+	(*DeleteEntryResponse)(nil),   // 58: coterie.v1.DeleteEntryResponse
+	(*ListEntriesRequest)(nil),    // 59: coterie.v1.ListEntriesRequest
+	(*ListEntriesResponse)(nil),   // 60: coterie.v1.ListEntriesResponse
+	(*WatchMapRequest)(nil),       // 61: coterie.v1.WatchMapRequest
+	(*MapEvent)(nil),              // 62: coterie.v1.MapEvent
+	(*Entries)(nil),               // 63: coterie.v1.Entries
+	(*DropMapRequest)(nil),        // 64: coterie.v1.DropMapRequest
+	(*DropMapResponse)(nil),       // 65: coterie.v1.DropMapResponse
+	(*ListMapsRequest)(nil),       // 66: coterie.v1.ListMapsRequest
+	(*ListMapsResponse)(nil),      // 67: coterie.v1.ListMapsResponse
+	(*MapSummary)(nil),            // 68: coterie.v1.MapSummary
+	(*CreateLockRequest)(nil),     // 69: coterie.v1.CreateLockRequest
+	(*CreateLockResponse)(nil),    // 70: coterie.v1.CreateLockResponse
+	(*AcquireRequest)(nil),        // 71: coterie.v1.AcquireRequest
+	(*AcquireResponse)(nil),       // 72: coterie.v1.AcquireResponse
+	(*RenewLockRequest)(nil),      // 73: coterie.v1.RenewLockRequest
+	(*RenewLockResponse)(nil),     // 74: coterie.v1.RenewLockResponse
+	(*ReleaseLockRequest)(nil),    // 75: coterie.v1.ReleaseLockRequest
+	(*ReleaseLockResponse)(nil),   // 76: coterie.v1.ReleaseLockResponse
+	(*GetLockRequest)(nil),        // 77: coterie.v1.GetLockRequest
+	(*ListLocksRequest)(nil),      // 78: coterie.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),     // 79: coterie.v1.ListLocksResponse
+	(*Lock)(nil),                  // 80: coterie.v1.Lock
+	(*SubmitRequest)(nil),         // 81: coterie.v1.SubmitRequest
+	(*TaskState)(nil),             // 82: coterie.v1.TaskState
+	(*MemberState)(nil),           // 83: coterie.v1.MemberState
+	(*WaitTaskRequest)(nil),       // 84: coterie.v1.WaitTaskRequest
+	(*ConsumeRequest)(nil),        // 85: coterie.v1.ConsumeRequest
+	(*ConsumeResponse)(nil),       // 86: coterie.v1.ConsumeResponse
+	(*Task)(nil),                  // 87: coterie.v1.Task
+	(*AckRequest)(nil),            // 88: coterie.v1.AckRequest
+	(*FailRequest)(nil),           // 89: coterie.v1.FailRequest
+	(*RequeueRequest)(nil),        // 90: coterie.v1.RequeueRequest
+	(*ExtendRequest)(nil),         // 91: coterie.v1.ExtendRequest
+	(*SettleResponse)(nil),        // 92: coterie.v1.SettleResponse
+	(*GetQueueRequest)(nil),       // 93: coterie.v1.GetQueueRequest
+	(*ListQueuesRequest)(nil),     // 94: coterie.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),    // 95: coterie.v1.ListQueuesResponse
+	(*Queue)(nil),                 // 96: coterie.v1.Queue
+	(*ListDeadRequest)(nil),       // 97: coterie.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),      // 98: coterie.v1.ListDeadResponse
+	(*DeadLetter)(nil),            // 99: coterie.v1.DeadLetter
+	(*DeadRequest)(nil),           // 100: coterie.v1.DeadRequest
+	(*DeadResponse)(nil),          // 101: coterie.v1.DeadResponse
+	(*ListWaitingRequest)(nil),    // 102: coterie.v1.ListWaitingRequest
+	(*ListWaitingResponse)(nil),   // 103: coterie.v1.ListWaitingResponse
+	(*WaitingTask)(nil),           // 104: coterie.v1.WaitingTask
+	(*CancelTaskRequest)(nil),     // 105: coterie.v1.CancelTaskRequest
+	(*PurgeWaitingRequest)(nil),   // 106: coterie.v1.PurgeWaitingRequest
+	(*CancelTasksResponse)(nil),   // 107: coterie.v1.CancelTasksResponse
+	(*OperationBatch)(nil),        // 108: coterie.v1.OperationBatch
+	(*Operation)(nil),             // 109: coterie.v1.Operation
+	(*Cancel)(nil),                // 110: coterie.v1.Cancel
+	(*ResultBatch)(nil),           // 111: coterie.v1.ResultBatch
+	(*Result)(nil),                // 112: coterie.v1.Result
+	(*Begun)(nil),                 // 113: coterie.v1.Begun
+	(*Ended)(nil),                 // 114: coterie.v1.Ended
+	(*Failure)(nil),               // 115: coterie.v1.Failure
+	(*SendRequest)(nil),           // 116: coterie.v1.SendRequest
+	(*SendResponse)(nil),          // 117: coterie.v1.SendResponse
+	(*ReceiveRequest)(nil),        // 118: coterie.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),       // 119: coterie.v1.ReceiveResponse
+	(*DirectMessage)(nil),         // 120: coterie.v1.DirectMessage
+	(*ReplyRequest)(nil),          // 121: coterie.v1.ReplyRequest
+	(*ReplyResponse)(nil),         // 122: coterie.v1.ReplyResponse
+	nil,                           // 123: coterie.v1.Member.MetadataEntry
+	nil,                           // 124: coterie.v1.JoinRequest.MetadataEntry
+	nil,                           // 125: coterie.v1.SetMetadataRequest.MetadataEntry
 }
 var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	8,   // 0: coterie.v1.Group.members:type_name -> coterie.v1.Member
 	7,   // 1: coterie.v1.Group.config:type_name -> coterie.v1.GroupConfig
 	0,   // 2: coterie.v1.Group.consistency:type_name -> coterie.v1.Consistency
-	115, // 3: coterie.v1.Member.metadata:type_name -> coterie.v1.Member.MetadataEntry
+	123, // 3: coterie.v1.Member.metadata:type_name -> coterie.v1.Member.MetadataEntry
 	1,   // 4: coterie.v1.Member.presence:type_name -> coterie.v1.Presence
 	7,   // 5: coterie.v1.CreateGroupRequest.config:type_name -> coterie.v1.GroupConfig
-	49,  // 6: coterie.v1.CreateGroupRequest.replication:type_name -> coterie.v1.Replication
+	50,  // 6: coterie.v1.CreateGroupRequest.replication:type_name -> coterie.v1.Replication
 	0,   // 7: coterie.v1.GetGroupRequest.consistency:type_name -> coterie.v1.Consistency
 	6,   // 8: coterie.v1.ListGroupsResponse.groups:type_name -> coterie.v1.Group
 	7,   // 9: coterie.v1.ConfigureGroupRequest.config:type_name -> coterie.v1.GroupConfig
-	116, // 10: coterie.v1.JoinRequest.metadata:type_name -> coterie.v1.JoinRequest.MetadataEntry
+	124, // 10: coterie.v1.JoinRequest.metadata:type_name -> coterie.v1.JoinRequest.MetadataEntry
 	8,   // 11: coterie.v1.JoinResponse.member:type_name -> coterie.v1.Member
 	6,   // 12: coterie.v1.JoinResponse.group:type_name -> coterie.v1.Group
 	17,  // 13: coterie.v1.JoinStreamResponse.joined:type_name -> coterie.v1.JoinResponse
@@ -10299,7 +11056,7 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	2,   // 15: coterie.v1.JoinStreamResponse.session:type_name -> coterie.v1.SessionState
 	41,  // 16: coterie.v1.JoinStreamResponse.self:type_name -> coterie.v1.SelfState
 	2,   // 17: coterie.v1.RenewResponse.session:type_name -> coterie.v1.SessionState
-	117, // 18: coterie.v1.SetMetadataRequest.metadata:type_name -> coterie.v1.SetMetadataRequest.MetadataEntry
+	125, // 18: coterie.v1.SetMetadataRequest.metadata:type_name -> coterie.v1.SetMetadataRequest.MetadataEntry
 	6,   // 19: coterie.v1.GroupEvent.snapshot:type_name -> coterie.v1.Group
 	6,   // 20: coterie.v1.GroupEvent.resync:type_name -> coterie.v1.Group
 	8,   // 21: coterie.v1.GroupEvent.joined:type_name -> coterie.v1.Member
@@ -10317,235 +11074,251 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	2,   // 33: coterie.v1.Connection.state:type_name -> coterie.v1.SessionState
 	41,  // 34: coterie.v1.SelfResponse.members:type_name -> coterie.v1.SelfState
 	2,   // 35: coterie.v1.SelfState.session:type_name -> coterie.v1.SessionState
-	44,  // 36: coterie.v1.StatusResponse.members:type_name -> coterie.v1.ClusterMember
-	45,  // 37: coterie.v1.StatusResponse.partition_groups:type_name -> coterie.v1.PartitionGroupStatus
-	46,  // 38: coterie.v1.PartitionGroupStatus.partitions:type_name -> coterie.v1.PartitionStatus
-	3,   // 39: coterie.v1.Replication.mode:type_name -> coterie.v1.ReplicationMode
-	49,  // 40: coterie.v1.CreateMapRequest.replication:type_name -> coterie.v1.Replication
-	49,  // 41: coterie.v1.CreateMapResponse.replication:type_name -> coterie.v1.Replication
-	48,  // 42: coterie.v1.PutRequest.fence:type_name -> coterie.v1.Fence
-	0,   // 43: coterie.v1.GetEntryRequest.consistency:type_name -> coterie.v1.Consistency
-	47,  // 44: coterie.v1.GetEntryResponse.entry:type_name -> coterie.v1.Entry
-	48,  // 45: coterie.v1.DeleteEntryRequest.fence:type_name -> coterie.v1.Fence
-	0,   // 46: coterie.v1.ListEntriesRequest.consistency:type_name -> coterie.v1.Consistency
-	47,  // 47: coterie.v1.ListEntriesResponse.entries:type_name -> coterie.v1.Entry
-	62,  // 48: coterie.v1.MapEvent.snapshot:type_name -> coterie.v1.Entries
-	62,  // 49: coterie.v1.MapEvent.resync:type_name -> coterie.v1.Entries
-	47,  // 50: coterie.v1.MapEvent.put:type_name -> coterie.v1.Entry
-	37,  // 51: coterie.v1.MapEvent.dropped:type_name -> coterie.v1.Deleted
-	38,  // 52: coterie.v1.MapEvent.connection:type_name -> coterie.v1.Connection
-	47,  // 53: coterie.v1.Entries.entries:type_name -> coterie.v1.Entry
-	48,  // 54: coterie.v1.DropMapRequest.fence:type_name -> coterie.v1.Fence
-	49,  // 55: coterie.v1.CreateLockRequest.replication:type_name -> coterie.v1.Replication
-	49,  // 56: coterie.v1.CreateLockResponse.replication:type_name -> coterie.v1.Replication
-	0,   // 57: coterie.v1.GetLockRequest.consistency:type_name -> coterie.v1.Consistency
-	4,   // 58: coterie.v1.SubmitRequest.complete_when:type_name -> coterie.v1.CompleteWhen
-	5,   // 59: coterie.v1.TaskState.status:type_name -> coterie.v1.TaskStatus
-	77,  // 60: coterie.v1.TaskState.members:type_name -> coterie.v1.MemberState
-	5,   // 61: coterie.v1.MemberState.status:type_name -> coterie.v1.TaskStatus
-	81,  // 62: coterie.v1.ConsumeResponse.task:type_name -> coterie.v1.Task
-	2,   // 63: coterie.v1.ConsumeResponse.session:type_name -> coterie.v1.SessionState
-	0,   // 64: coterie.v1.GetQueueRequest.consistency:type_name -> coterie.v1.Consistency
-	91,  // 65: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
-	96,  // 66: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
-	5,   // 67: coterie.v1.WaitingTask.status:type_name -> coterie.v1.TaskStatus
-	101, // 68: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
-	52,  // 69: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
-	54,  // 70: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
-	56,  // 71: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
-	58,  // 72: coterie.v1.Operation.list:type_name -> coterie.v1.ListEntriesRequest
-	60,  // 73: coterie.v1.Operation.watch:type_name -> coterie.v1.WatchMapRequest
-	67,  // 74: coterie.v1.Operation.acquire:type_name -> coterie.v1.AcquireRequest
-	69,  // 75: coterie.v1.Operation.renew_lock:type_name -> coterie.v1.RenewLockRequest
-	71,  // 76: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
-	73,  // 77: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
-	10,  // 78: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
-	102, // 79: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
-	63,  // 80: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
-	75,  // 81: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
-	78,  // 82: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
-	79,  // 83: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
-	82,  // 84: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
-	83,  // 85: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
-	84,  // 86: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
-	85,  // 87: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
-	87,  // 88: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
-	89,  // 89: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
-	92,  // 90: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
-	92,  // 91: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
-	108, // 92: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
-	110, // 93: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
-	113, // 94: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
-	9,   // 95: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
-	11,  // 96: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
-	13,  // 97: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
-	14,  // 98: coterie.v1.Operation.delete_group:type_name -> coterie.v1.DeleteGroupRequest
-	16,  // 99: coterie.v1.Operation.join_lease:type_name -> coterie.v1.JoinRequest
-	16,  // 100: coterie.v1.Operation.join:type_name -> coterie.v1.JoinRequest
-	19,  // 101: coterie.v1.Operation.renew:type_name -> coterie.v1.RenewRequest
-	21,  // 102: coterie.v1.Operation.leave:type_name -> coterie.v1.LeaveRequest
-	23,  // 103: coterie.v1.Operation.set_metadata:type_name -> coterie.v1.SetMetadataRequest
-	24,  // 104: coterie.v1.Operation.step_down:type_name -> coterie.v1.StepDownRequest
-	25,  // 105: coterie.v1.Operation.release:type_name -> coterie.v1.ReleaseRequest
-	26,  // 106: coterie.v1.Operation.promote:type_name -> coterie.v1.PromoteRequest
-	27,  // 107: coterie.v1.Operation.evict:type_name -> coterie.v1.EvictRequest
-	28,  // 108: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
-	29,  // 109: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
-	39,  // 110: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
-	94,  // 111: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
-	97,  // 112: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
-	98,  // 113: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
-	104, // 114: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
-	107, // 115: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
-	53,  // 116: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
-	55,  // 117: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
-	57,  // 118: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
-	59,  // 119: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
-	61,  // 120: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
-	68,  // 121: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
-	70,  // 122: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
-	72,  // 123: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
-	74,  // 124: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
-	6,   // 125: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
-	106, // 126: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
-	64,  // 127: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
-	76,  // 128: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
-	76,  // 129: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
-	80,  // 130: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
-	86,  // 131: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
-	86,  // 132: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
-	86,  // 133: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
-	86,  // 134: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
-	88,  // 135: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
-	90,  // 136: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
-	93,  // 137: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
-	93,  // 138: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
-	109, // 139: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
-	111, // 140: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
-	114, // 141: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
-	6,   // 142: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
-	12,  // 143: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
-	6,   // 144: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
-	15,  // 145: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
-	17,  // 146: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
-	18,  // 147: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
-	20,  // 148: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
-	22,  // 149: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
-	8,   // 150: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
-	6,   // 151: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
-	6,   // 152: coterie.v1.Result.release:type_name -> coterie.v1.Group
-	6,   // 153: coterie.v1.Result.promote:type_name -> coterie.v1.Group
-	6,   // 154: coterie.v1.Result.evict:type_name -> coterie.v1.Group
-	8,   // 155: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
-	30,  // 156: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
-	40,  // 157: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
-	105, // 158: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
-	95,  // 159: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
-	99,  // 160: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
-	99,  // 161: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
-	112, // 162: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
-	2,   // 163: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
-	9,   // 164: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
-	10,  // 165: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
-	11,  // 166: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
-	13,  // 167: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
-	14,  // 168: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
-	16,  // 169: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
-	16,  // 170: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
-	19,  // 171: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
-	21,  // 172: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
-	23,  // 173: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
-	24,  // 174: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
-	25,  // 175: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
-	26,  // 176: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
-	27,  // 177: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
-	28,  // 178: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
-	29,  // 179: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
-	39,  // 180: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
-	50,  // 181: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
-	52,  // 182: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
-	54,  // 183: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
-	56,  // 184: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
-	58,  // 185: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
-	60,  // 186: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
-	63,  // 187: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
-	65,  // 188: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
-	67,  // 189: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
-	69,  // 190: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
-	71,  // 191: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
-	73,  // 192: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
-	75,  // 193: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
-	78,  // 194: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
-	79,  // 195: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
-	82,  // 196: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
-	83,  // 197: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
-	84,  // 198: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
-	85,  // 199: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
-	87,  // 200: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
-	89,  // 201: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
-	92,  // 202: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
-	92,  // 203: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
-	94,  // 204: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
-	97,  // 205: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
-	98,  // 206: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
-	108, // 207: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
-	110, // 208: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
-	113, // 209: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
-	100, // 210: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
-	42,  // 211: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
-	6,   // 212: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
-	6,   // 213: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
-	12,  // 214: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
-	6,   // 215: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
-	15,  // 216: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
-	17,  // 217: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
-	18,  // 218: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
-	20,  // 219: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
-	22,  // 220: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
-	8,   // 221: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
-	6,   // 222: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
-	6,   // 223: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
-	6,   // 224: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
-	6,   // 225: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
-	8,   // 226: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
-	30,  // 227: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
-	40,  // 228: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
-	51,  // 229: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
-	53,  // 230: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
-	55,  // 231: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
-	57,  // 232: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
-	59,  // 233: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
-	61,  // 234: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
-	64,  // 235: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
-	66,  // 236: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
-	68,  // 237: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
-	70,  // 238: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
-	72,  // 239: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
-	74,  // 240: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
-	76,  // 241: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
-	76,  // 242: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
-	80,  // 243: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
-	86,  // 244: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
-	86,  // 245: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
-	86,  // 246: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
-	86,  // 247: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
-	88,  // 248: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
-	90,  // 249: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
-	93,  // 250: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
-	93,  // 251: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
-	95,  // 252: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
-	99,  // 253: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
-	99,  // 254: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
-	109, // 255: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
-	111, // 256: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
-	114, // 257: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
-	103, // 258: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
-	43,  // 259: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
-	212, // [212:260] is the sub-list for method output_type
-	164, // [164:212] is the sub-list for method input_type
-	164, // [164:164] is the sub-list for extension type_name
-	164, // [164:164] is the sub-list for extension extendee
-	0,   // [0:164] is the sub-list for field type_name
+	45,  // 36: coterie.v1.StatusResponse.members:type_name -> coterie.v1.ClusterMember
+	46,  // 37: coterie.v1.StatusResponse.partition_groups:type_name -> coterie.v1.PartitionGroupStatus
+	44,  // 38: coterie.v1.StatusResponse.look_alike_names:type_name -> coterie.v1.LookAlikeNames
+	47,  // 39: coterie.v1.PartitionGroupStatus.partitions:type_name -> coterie.v1.PartitionStatus
+	3,   // 40: coterie.v1.Replication.mode:type_name -> coterie.v1.ReplicationMode
+	50,  // 41: coterie.v1.CreateMapRequest.replication:type_name -> coterie.v1.Replication
+	50,  // 42: coterie.v1.CreateMapResponse.replication:type_name -> coterie.v1.Replication
+	49,  // 43: coterie.v1.PutRequest.fence:type_name -> coterie.v1.Fence
+	0,   // 44: coterie.v1.GetEntryRequest.consistency:type_name -> coterie.v1.Consistency
+	48,  // 45: coterie.v1.GetEntryResponse.entry:type_name -> coterie.v1.Entry
+	49,  // 46: coterie.v1.DeleteEntryRequest.fence:type_name -> coterie.v1.Fence
+	0,   // 47: coterie.v1.ListEntriesRequest.consistency:type_name -> coterie.v1.Consistency
+	48,  // 48: coterie.v1.ListEntriesResponse.entries:type_name -> coterie.v1.Entry
+	63,  // 49: coterie.v1.MapEvent.snapshot:type_name -> coterie.v1.Entries
+	63,  // 50: coterie.v1.MapEvent.resync:type_name -> coterie.v1.Entries
+	48,  // 51: coterie.v1.MapEvent.put:type_name -> coterie.v1.Entry
+	37,  // 52: coterie.v1.MapEvent.dropped:type_name -> coterie.v1.Deleted
+	38,  // 53: coterie.v1.MapEvent.connection:type_name -> coterie.v1.Connection
+	48,  // 54: coterie.v1.Entries.entries:type_name -> coterie.v1.Entry
+	49,  // 55: coterie.v1.DropMapRequest.fence:type_name -> coterie.v1.Fence
+	68,  // 56: coterie.v1.ListMapsResponse.maps:type_name -> coterie.v1.MapSummary
+	50,  // 57: coterie.v1.CreateLockRequest.replication:type_name -> coterie.v1.Replication
+	50,  // 58: coterie.v1.CreateLockResponse.replication:type_name -> coterie.v1.Replication
+	0,   // 59: coterie.v1.GetLockRequest.consistency:type_name -> coterie.v1.Consistency
+	80,  // 60: coterie.v1.ListLocksResponse.locks:type_name -> coterie.v1.Lock
+	4,   // 61: coterie.v1.SubmitRequest.complete_when:type_name -> coterie.v1.CompleteWhen
+	5,   // 62: coterie.v1.TaskState.status:type_name -> coterie.v1.TaskStatus
+	83,  // 63: coterie.v1.TaskState.members:type_name -> coterie.v1.MemberState
+	5,   // 64: coterie.v1.MemberState.status:type_name -> coterie.v1.TaskStatus
+	87,  // 65: coterie.v1.ConsumeResponse.task:type_name -> coterie.v1.Task
+	2,   // 66: coterie.v1.ConsumeResponse.session:type_name -> coterie.v1.SessionState
+	0,   // 67: coterie.v1.GetQueueRequest.consistency:type_name -> coterie.v1.Consistency
+	96,  // 68: coterie.v1.ListQueuesResponse.queues:type_name -> coterie.v1.Queue
+	99,  // 69: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
+	104, // 70: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
+	5,   // 71: coterie.v1.WaitingTask.status:type_name -> coterie.v1.TaskStatus
+	109, // 72: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
+	53,  // 73: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
+	55,  // 74: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
+	57,  // 75: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
+	59,  // 76: coterie.v1.Operation.list:type_name -> coterie.v1.ListEntriesRequest
+	61,  // 77: coterie.v1.Operation.watch:type_name -> coterie.v1.WatchMapRequest
+	71,  // 78: coterie.v1.Operation.acquire:type_name -> coterie.v1.AcquireRequest
+	73,  // 79: coterie.v1.Operation.renew_lock:type_name -> coterie.v1.RenewLockRequest
+	75,  // 80: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
+	77,  // 81: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
+	10,  // 82: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
+	110, // 83: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
+	64,  // 84: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
+	81,  // 85: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
+	84,  // 86: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
+	85,  // 87: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
+	88,  // 88: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
+	89,  // 89: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
+	90,  // 90: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
+	91,  // 91: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
+	93,  // 92: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
+	97,  // 93: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
+	100, // 94: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
+	100, // 95: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
+	116, // 96: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
+	118, // 97: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
+	121, // 98: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
+	9,   // 99: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
+	11,  // 100: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
+	13,  // 101: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
+	14,  // 102: coterie.v1.Operation.delete_group:type_name -> coterie.v1.DeleteGroupRequest
+	16,  // 103: coterie.v1.Operation.join_lease:type_name -> coterie.v1.JoinRequest
+	16,  // 104: coterie.v1.Operation.join:type_name -> coterie.v1.JoinRequest
+	19,  // 105: coterie.v1.Operation.renew:type_name -> coterie.v1.RenewRequest
+	21,  // 106: coterie.v1.Operation.leave:type_name -> coterie.v1.LeaveRequest
+	23,  // 107: coterie.v1.Operation.set_metadata:type_name -> coterie.v1.SetMetadataRequest
+	24,  // 108: coterie.v1.Operation.step_down:type_name -> coterie.v1.StepDownRequest
+	25,  // 109: coterie.v1.Operation.release:type_name -> coterie.v1.ReleaseRequest
+	26,  // 110: coterie.v1.Operation.promote:type_name -> coterie.v1.PromoteRequest
+	27,  // 111: coterie.v1.Operation.evict:type_name -> coterie.v1.EvictRequest
+	28,  // 112: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
+	29,  // 113: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
+	39,  // 114: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
+	102, // 115: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
+	105, // 116: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
+	106, // 117: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
+	66,  // 118: coterie.v1.Operation.list_maps:type_name -> coterie.v1.ListMapsRequest
+	78,  // 119: coterie.v1.Operation.list_locks:type_name -> coterie.v1.ListLocksRequest
+	94,  // 120: coterie.v1.Operation.list_queues:type_name -> coterie.v1.ListQueuesRequest
+	112, // 121: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
+	115, // 122: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
+	54,  // 123: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
+	56,  // 124: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
+	58,  // 125: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
+	60,  // 126: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
+	62,  // 127: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
+	72,  // 128: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
+	74,  // 129: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
+	76,  // 130: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
+	80,  // 131: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
+	6,   // 132: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
+	114, // 133: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
+	65,  // 134: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
+	82,  // 135: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
+	82,  // 136: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
+	86,  // 137: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
+	92,  // 138: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
+	92,  // 139: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
+	92,  // 140: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
+	92,  // 141: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
+	96,  // 142: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
+	98,  // 143: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
+	101, // 144: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
+	101, // 145: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
+	117, // 146: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
+	119, // 147: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
+	122, // 148: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
+	6,   // 149: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
+	12,  // 150: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
+	6,   // 151: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
+	15,  // 152: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
+	17,  // 153: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
+	18,  // 154: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
+	20,  // 155: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
+	22,  // 156: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
+	8,   // 157: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
+	6,   // 158: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
+	6,   // 159: coterie.v1.Result.release:type_name -> coterie.v1.Group
+	6,   // 160: coterie.v1.Result.promote:type_name -> coterie.v1.Group
+	6,   // 161: coterie.v1.Result.evict:type_name -> coterie.v1.Group
+	8,   // 162: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
+	30,  // 163: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
+	40,  // 164: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
+	113, // 165: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
+	103, // 166: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
+	107, // 167: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
+	107, // 168: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
+	67,  // 169: coterie.v1.Result.list_maps:type_name -> coterie.v1.ListMapsResponse
+	79,  // 170: coterie.v1.Result.list_locks:type_name -> coterie.v1.ListLocksResponse
+	95,  // 171: coterie.v1.Result.list_queues:type_name -> coterie.v1.ListQueuesResponse
+	120, // 172: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
+	2,   // 173: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
+	9,   // 174: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
+	10,  // 175: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
+	11,  // 176: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
+	13,  // 177: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
+	14,  // 178: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
+	16,  // 179: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
+	16,  // 180: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
+	19,  // 181: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
+	21,  // 182: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
+	23,  // 183: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
+	24,  // 184: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
+	25,  // 185: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
+	26,  // 186: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
+	27,  // 187: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
+	28,  // 188: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
+	29,  // 189: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
+	39,  // 190: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
+	51,  // 191: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
+	53,  // 192: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
+	55,  // 193: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
+	57,  // 194: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
+	59,  // 195: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
+	61,  // 196: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
+	64,  // 197: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
+	66,  // 198: coterie.v1.Maps.ListMaps:input_type -> coterie.v1.ListMapsRequest
+	69,  // 199: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
+	71,  // 200: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
+	73,  // 201: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
+	75,  // 202: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
+	77,  // 203: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
+	78,  // 204: coterie.v1.Locks.ListLocks:input_type -> coterie.v1.ListLocksRequest
+	81,  // 205: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
+	84,  // 206: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
+	85,  // 207: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
+	88,  // 208: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
+	89,  // 209: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
+	90,  // 210: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
+	91,  // 211: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
+	93,  // 212: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
+	94,  // 213: coterie.v1.Tasks.ListQueues:input_type -> coterie.v1.ListQueuesRequest
+	97,  // 214: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
+	100, // 215: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
+	100, // 216: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
+	102, // 217: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
+	105, // 218: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
+	106, // 219: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
+	116, // 220: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
+	118, // 221: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
+	121, // 222: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
+	108, // 223: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
+	42,  // 224: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
+	6,   // 225: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
+	6,   // 226: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
+	12,  // 227: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
+	6,   // 228: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
+	15,  // 229: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
+	17,  // 230: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
+	18,  // 231: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
+	20,  // 232: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
+	22,  // 233: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
+	8,   // 234: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
+	6,   // 235: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
+	6,   // 236: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
+	6,   // 237: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
+	6,   // 238: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
+	8,   // 239: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
+	30,  // 240: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
+	40,  // 241: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
+	52,  // 242: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
+	54,  // 243: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
+	56,  // 244: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
+	58,  // 245: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
+	60,  // 246: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
+	62,  // 247: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
+	65,  // 248: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
+	67,  // 249: coterie.v1.Maps.ListMaps:output_type -> coterie.v1.ListMapsResponse
+	70,  // 250: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
+	72,  // 251: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
+	74,  // 252: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
+	76,  // 253: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
+	80,  // 254: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
+	79,  // 255: coterie.v1.Locks.ListLocks:output_type -> coterie.v1.ListLocksResponse
+	82,  // 256: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
+	82,  // 257: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
+	86,  // 258: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
+	92,  // 259: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
+	92,  // 260: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
+	92,  // 261: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
+	92,  // 262: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
+	96,  // 263: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
+	95,  // 264: coterie.v1.Tasks.ListQueues:output_type -> coterie.v1.ListQueuesResponse
+	98,  // 265: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
+	101, // 266: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
+	101, // 267: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
+	103, // 268: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
+	107, // 269: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
+	107, // 270: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
+	117, // 271: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
+	119, // 272: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
+	122, // 273: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
+	111, // 274: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
+	43,  // 275: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
+	225, // [225:276] is the sub-list for method output_type
+	174, // [174:225] is the sub-list for method input_type
+	174, // [174:174] is the sub-list for extension type_name
+	174, // [174:174] is the sub-list for extension extendee
+	0,   // [0:174] is the sub-list for field type_name
 }
 
 func init() { file_coterie_v1_coterie_proto_init() }
@@ -10577,8 +11350,8 @@ func file_coterie_v1_coterie_proto_init() {
 		(*GroupEvent_Promoted)(nil),
 		(*GroupEvent_SelfState)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[43].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[55].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[44].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[56].OneofWrappers = []any{
 		(*MapEvent_Snapshot)(nil),
 		(*MapEvent_Resync)(nil),
 		(*MapEvent_Put)(nil),
@@ -10586,15 +11359,15 @@ func file_coterie_v1_coterie_proto_init() {
 		(*MapEvent_Dropped)(nil),
 		(*MapEvent_Connection)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[70].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[71].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[74].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[76].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[77].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[80].OneofWrappers = []any{
 		(*ConsumeResponse_Task)(nil),
 		(*ConsumeResponse_Session)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[76].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[78].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[95].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[82].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[84].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[103].OneofWrappers = []any{
 		(*Operation_Put)(nil),
 		(*Operation_Get)(nil),
 		(*Operation_Delete)(nil),
@@ -10640,8 +11413,11 @@ func file_coterie_v1_coterie_proto_init() {
 		(*Operation_ListWaiting)(nil),
 		(*Operation_CancelTask)(nil),
 		(*Operation_PurgeWaiting)(nil),
+		(*Operation_ListMaps)(nil),
+		(*Operation_ListLocks)(nil),
+		(*Operation_ListQueues)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[98].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[106].OneofWrappers = []any{
 		(*Result_Failure)(nil),
 		(*Result_Put)(nil),
 		(*Result_Get)(nil),
@@ -10689,20 +11465,23 @@ func file_coterie_v1_coterie_proto_init() {
 		(*Result_ListWaiting)(nil),
 		(*Result_CancelTask)(nil),
 		(*Result_PurgeWaiting)(nil),
+		(*Result_ListMaps)(nil),
+		(*Result_ListLocks)(nil),
+		(*Result_ListQueues)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[103].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[105].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[111].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[113].OneofWrappers = []any{
 		(*ReceiveResponse_Message)(nil),
 		(*ReceiveResponse_Session)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[107].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[115].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coterie_v1_coterie_proto_rawDesc), len(file_coterie_v1_coterie_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   112,
+			NumMessages:   120,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

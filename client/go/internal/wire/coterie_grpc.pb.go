@@ -56,6 +56,7 @@ type GroupsClient interface {
 	Create(ctx context.Context, in *CreateGroupRequest, opts ...grpc.CallOption) (*Group, error)
 	// Members, leader and term.
 	Get(ctx context.Context, in *GetGroupRequest, opts ...grpc.CallOption) (*Group, error)
+	// Groups by partition group and name; with `limit`, a page at a time.
 	List(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Replaces the group's replicated configuration.
 	Configure(ctx context.Context, in *ConfigureGroupRequest, opts ...grpc.CallOption) (*Group, error)
@@ -291,6 +292,7 @@ type GroupsServer interface {
 	Create(context.Context, *CreateGroupRequest) (*Group, error)
 	// Members, leader and term.
 	Get(context.Context, *GetGroupRequest) (*Group, error)
+	// Groups by partition group and name; with `limit`, a page at a time.
 	List(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// Replaces the group's replicated configuration.
 	Configure(context.Context, *ConfigureGroupRequest) (*Group, error)
@@ -776,13 +778,14 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Maps_Create_FullMethodName = "/coterie.v1.Maps/Create"
-	Maps_Put_FullMethodName    = "/coterie.v1.Maps/Put"
-	Maps_Get_FullMethodName    = "/coterie.v1.Maps/Get"
-	Maps_Delete_FullMethodName = "/coterie.v1.Maps/Delete"
-	Maps_List_FullMethodName   = "/coterie.v1.Maps/List"
-	Maps_Watch_FullMethodName  = "/coterie.v1.Maps/Watch"
-	Maps_Drop_FullMethodName   = "/coterie.v1.Maps/Drop"
+	Maps_Create_FullMethodName   = "/coterie.v1.Maps/Create"
+	Maps_Put_FullMethodName      = "/coterie.v1.Maps/Put"
+	Maps_Get_FullMethodName      = "/coterie.v1.Maps/Get"
+	Maps_Delete_FullMethodName   = "/coterie.v1.Maps/Delete"
+	Maps_List_FullMethodName     = "/coterie.v1.Maps/List"
+	Maps_Watch_FullMethodName    = "/coterie.v1.Maps/Watch"
+	Maps_Drop_FullMethodName     = "/coterie.v1.Maps/Drop"
+	Maps_ListMaps_FullMethodName = "/coterie.v1.Maps/ListMaps"
 )
 
 // MapsClient is the client API for Maps service.
@@ -806,6 +809,8 @@ type MapsClient interface {
 	Watch(ctx context.Context, in *WatchMapRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MapEvent], error)
 	// Removes the map and all that is in it.
 	Drop(ctx context.Context, in *DropMapRequest, opts ...grpc.CallOption) (*DropMapResponse, error)
+	// Maps by partition group and name, a page at a time.
+	ListMaps(ctx context.Context, in *ListMapsRequest, opts ...grpc.CallOption) (*ListMapsResponse, error)
 }
 
 type mapsClient struct {
@@ -895,6 +900,16 @@ func (c *mapsClient) Drop(ctx context.Context, in *DropMapRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *mapsClient) ListMaps(ctx context.Context, in *ListMapsRequest, opts ...grpc.CallOption) (*ListMapsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListMapsResponse)
+	err := c.cc.Invoke(ctx, Maps_ListMaps_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MapsServer is the server API for Maps service.
 // All implementations must embed UnimplementedMapsServer
 // for forward compatibility.
@@ -916,6 +931,8 @@ type MapsServer interface {
 	Watch(*WatchMapRequest, grpc.ServerStreamingServer[MapEvent]) error
 	// Removes the map and all that is in it.
 	Drop(context.Context, *DropMapRequest) (*DropMapResponse, error)
+	// Maps by partition group and name, a page at a time.
+	ListMaps(context.Context, *ListMapsRequest) (*ListMapsResponse, error)
 	mustEmbedUnimplementedMapsServer()
 }
 
@@ -946,6 +963,9 @@ func (UnimplementedMapsServer) Watch(*WatchMapRequest, grpc.ServerStreamingServe
 }
 func (UnimplementedMapsServer) Drop(context.Context, *DropMapRequest) (*DropMapResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drop not implemented")
+}
+func (UnimplementedMapsServer) ListMaps(context.Context, *ListMapsRequest) (*ListMapsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListMaps not implemented")
 }
 func (UnimplementedMapsServer) mustEmbedUnimplementedMapsServer() {}
 func (UnimplementedMapsServer) testEmbeddedByValue()              {}
@@ -1087,6 +1107,24 @@ func _Maps_Drop_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Maps_ListMaps_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListMapsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MapsServer).ListMaps(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maps_ListMaps_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MapsServer).ListMaps(ctx, req.(*ListMapsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Maps_ServiceDesc is the grpc.ServiceDesc for Maps service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1118,6 +1156,10 @@ var Maps_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Drop",
 			Handler:    _Maps_Drop_Handler,
 		},
+		{
+			MethodName: "ListMaps",
+			Handler:    _Maps_ListMaps_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -1130,11 +1172,12 @@ var Maps_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Locks_Create_FullMethodName  = "/coterie.v1.Locks/Create"
-	Locks_Acquire_FullMethodName = "/coterie.v1.Locks/Acquire"
-	Locks_Renew_FullMethodName   = "/coterie.v1.Locks/Renew"
-	Locks_Release_FullMethodName = "/coterie.v1.Locks/Release"
-	Locks_Get_FullMethodName     = "/coterie.v1.Locks/Get"
+	Locks_Create_FullMethodName    = "/coterie.v1.Locks/Create"
+	Locks_Acquire_FullMethodName   = "/coterie.v1.Locks/Acquire"
+	Locks_Renew_FullMethodName     = "/coterie.v1.Locks/Renew"
+	Locks_Release_FullMethodName   = "/coterie.v1.Locks/Release"
+	Locks_Get_FullMethodName       = "/coterie.v1.Locks/Get"
+	Locks_ListLocks_FullMethodName = "/coterie.v1.Locks/ListLocks"
 )
 
 // LocksClient is the client API for Locks service.
@@ -1155,6 +1198,8 @@ type LocksClient interface {
 	Release(ctx context.Context, in *ReleaseLockRequest, opts ...grpc.CallOption) (*ReleaseLockResponse, error)
 	// Who holds it, and how many wait.
 	Get(ctx context.Context, in *GetLockRequest, opts ...grpc.CallOption) (*Lock, error)
+	// Held locks by partition group and name, a page at a time. A free lock is not stored.
+	ListLocks(ctx context.Context, in *ListLocksRequest, opts ...grpc.CallOption) (*ListLocksResponse, error)
 }
 
 type locksClient struct {
@@ -1215,6 +1260,16 @@ func (c *locksClient) Get(ctx context.Context, in *GetLockRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *locksClient) ListLocks(ctx context.Context, in *ListLocksRequest, opts ...grpc.CallOption) (*ListLocksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLocksResponse)
+	err := c.cc.Invoke(ctx, Locks_ListLocks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LocksServer is the server API for Locks service.
 // All implementations must embed UnimplementedLocksServer
 // for forward compatibility.
@@ -1233,6 +1288,8 @@ type LocksServer interface {
 	Release(context.Context, *ReleaseLockRequest) (*ReleaseLockResponse, error)
 	// Who holds it, and how many wait.
 	Get(context.Context, *GetLockRequest) (*Lock, error)
+	// Held locks by partition group and name, a page at a time. A free lock is not stored.
+	ListLocks(context.Context, *ListLocksRequest) (*ListLocksResponse, error)
 	mustEmbedUnimplementedLocksServer()
 }
 
@@ -1257,6 +1314,9 @@ func (UnimplementedLocksServer) Release(context.Context, *ReleaseLockRequest) (*
 }
 func (UnimplementedLocksServer) Get(context.Context, *GetLockRequest) (*Lock, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
+}
+func (UnimplementedLocksServer) ListLocks(context.Context, *ListLocksRequest) (*ListLocksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLocks not implemented")
 }
 func (UnimplementedLocksServer) mustEmbedUnimplementedLocksServer() {}
 func (UnimplementedLocksServer) testEmbeddedByValue()               {}
@@ -1369,6 +1429,24 @@ func _Locks_Get_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Locks_ListLocks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLocksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocksServer).ListLocks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Locks_ListLocks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocksServer).ListLocks(ctx, req.(*ListLocksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Locks_ServiceDesc is the grpc.ServiceDesc for Locks service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1396,6 +1474,10 @@ var Locks_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Get",
 			Handler:    _Locks_Get_Handler,
 		},
+		{
+			MethodName: "ListLocks",
+			Handler:    _Locks_ListLocks_Handler,
+		},
 	},
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "coterie/v1/coterie.proto",
@@ -1410,6 +1492,7 @@ const (
 	Tasks_Requeue_FullMethodName      = "/coterie.v1.Tasks/Requeue"
 	Tasks_Extend_FullMethodName       = "/coterie.v1.Tasks/Extend"
 	Tasks_Get_FullMethodName          = "/coterie.v1.Tasks/Get"
+	Tasks_ListQueues_FullMethodName   = "/coterie.v1.Tasks/ListQueues"
 	Tasks_ListDead_FullMethodName     = "/coterie.v1.Tasks/ListDead"
 	Tasks_Redrive_FullMethodName      = "/coterie.v1.Tasks/Redrive"
 	Tasks_Purge_FullMethodName        = "/coterie.v1.Tasks/Purge"
@@ -1443,6 +1526,8 @@ type TasksClient interface {
 	Extend(ctx context.Context, in *ExtendRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// How a queue stands.
 	Get(ctx context.Context, in *GetQueueRequest, opts ...grpc.CallOption) (*Queue, error)
+	// Queues by partition group, group and name, a page at a time.
+	ListQueues(ctx context.Context, in *ListQueuesRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error)
 	// Tasks that failed, or were tried as often as they may be, in the order of their submission; a page at a time.
 	ListDead(ctx context.Context, in *ListDeadRequest, opts ...grpc.CallOption) (*ListDeadResponse, error)
 	// Dead letters become tasks again, with as many attempts as before; at most 10,000 at a time. Their producers are told
@@ -1555,6 +1640,16 @@ func (c *tasksClient) Get(ctx context.Context, in *GetQueueRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *tasksClient) ListQueues(ctx context.Context, in *ListQueuesRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListQueuesResponse)
+	err := c.cc.Invoke(ctx, Tasks_ListQueues_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *tasksClient) ListDead(ctx context.Context, in *ListDeadRequest, opts ...grpc.CallOption) (*ListDeadResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListDeadResponse)
@@ -1640,6 +1735,8 @@ type TasksServer interface {
 	Extend(context.Context, *ExtendRequest) (*SettleResponse, error)
 	// How a queue stands.
 	Get(context.Context, *GetQueueRequest) (*Queue, error)
+	// Queues by partition group, group and name, a page at a time.
+	ListQueues(context.Context, *ListQueuesRequest) (*ListQueuesResponse, error)
 	// Tasks that failed, or were tried as often as they may be, in the order of their submission; a page at a time.
 	ListDead(context.Context, *ListDeadRequest) (*ListDeadResponse, error)
 	// Dead letters become tasks again, with as many attempts as before; at most 10,000 at a time. Their producers are told
@@ -1686,6 +1783,9 @@ func (UnimplementedTasksServer) Extend(context.Context, *ExtendRequest) (*Settle
 }
 func (UnimplementedTasksServer) Get(context.Context, *GetQueueRequest) (*Queue, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
+}
+func (UnimplementedTasksServer) ListQueues(context.Context, *ListQueuesRequest) (*ListQueuesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListQueues not implemented")
 }
 func (UnimplementedTasksServer) ListDead(context.Context, *ListDeadRequest) (*ListDeadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListDead not implemented")
@@ -1863,6 +1963,24 @@ func _Tasks_Get_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Tasks_ListQueues_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListQueuesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).ListQueues(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_ListQueues_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).ListQueues(ctx, req.(*ListQueuesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Tasks_ListDead_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListDeadRequest)
 	if err := dec(in); err != nil {
@@ -2005,6 +2123,10 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Get",
 			Handler:    _Tasks_Get_Handler,
+		},
+		{
+			MethodName: "ListQueues",
+			Handler:    _Tasks_ListQueues_Handler,
 		},
 		{
 			MethodName: "ListDead",

@@ -1,0 +1,112 @@
+package coterie
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"strings"
+
+	"coterie.dev/client/go/internal/wire"
+)
+
+// catalogPage is how many items one call of a listing reads.
+const catalogPage = 100
+
+// ListOptions narrow a listing. A listing is sorted by partition group and name. It is read in pages, so concurrent changes may
+// show, and it ends after an error.
+type ListOptions struct {
+	// PartitionGroup selects one. Empty: all.
+	PartitionGroup string
+	// Prefix selects the names that begin with it.
+	Prefix string
+}
+
+// MapSummary is a map in a listing.
+type MapSummary struct {
+	Name, PartitionGroup string
+	// Entries is the number of its keys.
+	Entries uint64
+}
+
+// LockSummary is a held lock in a listing.
+type LockSummary struct {
+	Name, PartitionGroup string
+	LockInfo
+}
+
+// QueueSummary is a queue in a listing.
+type QueueSummary struct {
+	Name, Group, PartitionGroup string
+	QueueInfo
+}
+
+// Groups lists groups.
+func (c *Client) Groups(ctx context.Context, options ListOptions) iter.Seq2[GroupInfo, error] {
+	return paged(groupInfo, func(after string) ([]*wire.Group, string, error) {
+		page, err := read(ctx, c, c.groups.List, &wire.ListGroupsRequest{
+			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage,
+		})
+		// An older sidecar ignores the prefix.
+		isOther := func(group *wire.Group) bool { return !strings.HasPrefix(group.Name, options.Prefix) }
+		return slices.DeleteFunc(page.GetGroups(), isOther), page.GetNextAfter(), err
+	})
+}
+
+// Maps lists maps.
+func (c *Client) Maps(ctx context.Context, options ListOptions) iter.Seq2[MapSummary, error] {
+	summary := func(found *wire.MapSummary) MapSummary {
+		return MapSummary{Name: found.Name, PartitionGroup: found.PartitionGroup, Entries: found.Entries}
+	}
+	return paged(summary, func(after string) ([]*wire.MapSummary, string, error) {
+		page, err := read(ctx, c, c.maps.ListMaps, &wire.ListMapsRequest{
+			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage,
+		})
+		return page.GetMaps(), page.GetNextAfter(), err
+	})
+}
+
+// Locks lists the locks that are held.
+func (c *Client) Locks(ctx context.Context, options ListOptions) iter.Seq2[LockSummary, error] {
+	summary := func(found *wire.Lock) LockSummary {
+		return LockSummary{Name: found.Name, PartitionGroup: found.PartitionGroup, LockInfo: lockInfo(found)}
+	}
+	return paged(summary, func(after string) ([]*wire.Lock, string, error) {
+		page, err := read(ctx, c, c.locks.ListLocks, &wire.ListLocksRequest{
+			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage,
+		})
+		return page.GetLocks(), page.GetNextAfter(), err
+	})
+}
+
+// Queues lists the queues of one group, or of all if group is empty.
+func (c *Client) Queues(ctx context.Context, group string, options ListOptions) iter.Seq2[QueueSummary, error] {
+	summary := func(found *wire.Queue) QueueSummary {
+		return QueueSummary{Name: found.Name, Group: found.Group, PartitionGroup: found.PartitionGroup, QueueInfo: queueInfo(found)}
+	}
+	return paged(summary, func(after string) ([]*wire.Queue, string, error) {
+		page, err := read(ctx, c, c.tasks.ListQueues, &wire.ListQueuesRequest{
+			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage, Group: group,
+		})
+		return page.GetQueues(), page.GetNextAfter(), err
+	})
+}
+
+// paged yields the items of all pages. fetch returns the page after a cursor and the next cursor, which is empty on the last page.
+func paged[W, T any](convert func(W) T, fetch func(after string) ([]W, string, error)) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for after, more := "", true; more; {
+			page, next, err := fetch(after)
+			if err != nil {
+				var nothing T
+				yield(nothing, err)
+				return
+			}
+			for _, item := range page {
+				if !yield(convert(item), nil) {
+					return
+				}
+			}
+			after, more = next, next != ""
+		}
+	}
+}
