@@ -174,14 +174,14 @@ impl Client {
         Lock::new(self.clone(), name.into())
     }
 
-    /// All groups of the default partition group, by name.
+    /// All groups, by partition group and name.
     pub async fn groups(&self) -> Result<Vec<GroupInfo>, Error> {
         self.groups_in("").await
     }
 
     /// All groups of a partition group, by name.
     pub async fn groups_in(&self, partition_group: &str) -> Result<Vec<GroupInfo>, Error> {
-        let message = v1::ListGroupsRequest { partition_group: partition_group.to_owned() };
+        let message = v1::ListGroupsRequest { partition_group: partition_group.to_owned(), ..Default::default() };
         let mut wire = self.wire();
         let answer = self.read(|request| async move { wire.list(request).await }, message).await?;
         Ok(answer.groups.into_iter().map(Into::into).collect())
@@ -189,9 +189,17 @@ impl Client {
 
     /// The cluster as this sidecar sees it.
     pub async fn status(&self) -> Result<Status, Error> {
+        Ok(self.read_status().await?.into())
+    }
+
+    /// The partition group of requests that name none. Empty if the sidecar does not report one.
+    pub async fn default_partition_group(&self) -> Result<String, Error> {
+        Ok(self.read_status().await?.default_partition_group)
+    }
+
+    pub(crate) async fn read_status(&self) -> Result<v1::StatusResponse, Error> {
         let mut wire = v1::cluster_info_client::ClusterInfoClient::new(self.channel.clone());
-        let answer = self.read(|request| async move { wire.status(request).await }, v1::StatusRequest {}).await?;
-        Ok(answer.into())
+        self.read(|request| async move { wire.status(request).await }, v1::StatusRequest {}).await
     }
 
     /// The identity and deadline of this client.
@@ -408,6 +416,8 @@ impl From<v1::StatusResponse> for Status {
             members,
             partition_groups,
             start_counter,
+            look_alike_names: _,
+            default_partition_group: _,
         } = status;
         Self {
             member,

@@ -141,6 +141,10 @@ impl Error {
         let message = status.message().to_owned();
         match (word("coterie-code"), kind) {
             (Some("unknown"), Kind::Write(request)) => Self::Unknown { request, message },
+            _ if message.is_empty() && status.code() == tonic::Code::Unimplemented => {
+                let message = format!("the sidecar at {endpoint} does not know this call: upgrade it");
+                Self::refused("not_in_this_version", message)
+            }
             (Some(code), _) => Self::Refused(Refusal {
                 code: code.to_owned(),
                 message,
@@ -184,6 +188,12 @@ fn deepest(status: &tonic::Status) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_call_that_an_older_sidecar_lacks_is_not_retried() {
+        let error = Error::from_status(&tonic::Status::unimplemented(""), Kind::Read, "unix:/sidecar");
+        assert_eq!((error.code(), error.retry()), ("not_in_this_version", Retry::Never));
+    }
 
     fn status(code: &str, retry: &str) -> tonic::Status {
         let mut status = tonic::Status::unavailable("said why");

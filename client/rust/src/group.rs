@@ -248,9 +248,16 @@ impl Group {
     }
 
     /// Joins, and makes the group if there is none. May be called several times on one handle; each is a member of its own
-    /// (S2, S3, D1). The membership ends with the returned object.
+    /// (S2, S3, D1). The membership ends with the returned object. Dropping the future leaves no member behind.
     pub async fn join(&self, options: JoinOptions) -> Result<Member, Error> {
-        Member::join(self.clone(), options).await
+        let is_lease = matches!(options.presence, JoinPresence::Lease { .. });
+        let joining = Member::join(self.clone(), options);
+        // A caller with its own request id can repeat the call to get the same member.
+        if !is_lease || self.of.request.is_some() {
+            return joining.await;
+        }
+        // A lease outlives its call. The task reads the answer even if the caller is gone, and then drops the member.
+        tokio::spawn(joining).await.map_err(|error| Error::Disconnected { message: error.to_string() })?
     }
 
     /// Ends the membership of any member at once, and elects the next if it leads, whatever it believes until it hears of it: its

@@ -23,6 +23,7 @@
 //! | messages to members, with answers | [`Messages`], [`Receiver`], [`Message`] |
 //! | keys with values, compare-and-set, watches | [`Map`], [`Entry`], [`Pages`], [`MapWatch`] |
 //! | a fair lock with a fencing token | [`Lock`], [`LockGuard`], [`Token`] |
+//! | what a cluster stores | [`Client::list_groups`], [`Client::list_maps`], [`Client::list_locks`], [`Client::list_queues`] |
 //! | what can go wrong | [`Error`], [`Refusal`] |
 //!
 //! What one client asks of maps, locks, tasks and messages shares one stream to the sidecar, so thousands may be under way at
@@ -33,6 +34,7 @@
 //! [`Error::Unknown`]), it reads no configuration but the two environment variables of [`Client::from_env`], and it
 //! trusts no clock but the one that runs on while the machine is suspended.
 
+pub use catalog::{ListOptions, LockSummary, LookAlikeNames, MapSummary, QueueSummary};
 pub use client::{Client, ClientOptions, RequestId, Status, StatusMember, StatusPartition, StatusPartitionGroup};
 pub use clock::Deadline;
 pub use error::{Error, Refusal, Retry};
@@ -52,6 +54,7 @@ pub use types::{
 pub use view::View;
 pub use watch::{Elected, Left, Listener, Watch};
 
+mod catalog;
 mod client;
 mod clock;
 mod error;

@@ -19,8 +19,8 @@ use place::{Address, Hold, Place};
 mod guard;
 mod place;
 
-/// The longest that a sidecar lets one request wait; who waits longer asks again, at the end of the queue.
-const WAIT_MAX: Duration = Duration::from_secs(3_600);
+/// The longest that a sidecar lets one request wait. An older one answers `lock_held` after an hour, and is asked again.
+const WAIT_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
 /// A handle of one lock: one holder at a time, in the order of asking, each with a fencing [`Token`] that only rises. Cheap
 /// to clone; holds nothing by itself.
@@ -123,9 +123,16 @@ impl Lock {
 
     /// Waits for the lock at most this long; `None` if it was not granted by then, and the place in the queue is given up.
     pub async fn acquire_within(&self, wait: Duration) -> Result<Option<LockGuard>, Error> {
-        match wait.is_zero() {
-            true => self.try_acquire().await,
-            false => self.ask(Wait::Until(Some(Instant::now() + wait))).await,
+        if wait.is_zero() {
+            return self.try_acquire().await;
+        }
+        let wait = Wait::Until(Instant::now().checked_add(wait));
+        loop {
+            let guard = self.ask(wait).await?;
+            // The sidecar counts whole milliseconds, so its answer can come a little early.
+            if guard.is_some() || wait.is_over(Instant::now() + PAUSE_MIN) {
+                return Ok(guard);
+            }
         }
     }
 

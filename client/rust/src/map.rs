@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::group::Group;
 use crate::handle::Handle;
 use crate::lock::LockGuard;
+use crate::member::Member;
 use crate::operations::Class;
 use crate::queue::Task;
 use crate::types::{Consistency, Replication, Revision, Term};
@@ -74,6 +75,27 @@ impl Fence {
     }
 }
 
+impl Member {
+    /// The fence of this member's term, for [`Map::fenced`]; `None` unless it leads right now.
+    pub fn fence(&self) -> Option<Fence> {
+        self.guard().map(|term| Fence::leader(self.group(), term))
+    }
+}
+
+impl LockGuard {
+    /// The fence of this holder, for [`Map::fenced`].
+    pub fn fence(&self) -> Fence {
+        Fence::holder(self)
+    }
+}
+
+impl Task {
+    /// The fence of this attempt, for [`Map::fenced`]; see [`Fence::task`].
+    pub fn fence(&self) -> Fence {
+        Fence::task(self)
+    }
+}
+
 impl Map {
     pub(crate) fn new(client: Client, name: String) -> Self {
         Self { of: Handle::new(client, name), fence: None }
@@ -98,8 +120,8 @@ impl Map {
     ///
     /// ```no_run
     /// # async fn example(member: coterie_client::Member, map: coterie_client::Map) -> Result<(), coterie_client::Error> {
-    /// if let Some(term) = member.guard() {
-    ///     map.fenced(coterie_client::Fence::leader(member.group(), term)).put("plan", "mine").await?;
+    /// if let Some(fence) = member.fence() {
+    ///     map.fenced(fence).put("plan", "mine").await?;
     /// }
     /// # Ok(())
     /// # }

@@ -126,7 +126,7 @@ impl Member {
     }
 
     /// Gives the leadership of `term` back (D16); from here on [`Member::guard`] says no for it. The member stays, at the
-    /// end of the queue (D3).
+    /// end of the queue (D3). After an error, and if the future is dropped, the release is repeated in the background.
     pub async fn release(&self, term: Term) -> Result<(), Error> {
         release(&self.group, &self.state, term).await
     }

@@ -108,7 +108,7 @@ impl Messages {
         Receiver { messages: self.clone(), member, stream: Reopened::default() }
     }
 
-    async fn open(&self, member: MemberId) -> Result<Streaming<v1::ReceiveResponse>, Error> {
+    async fn open(self, member: MemberId) -> Result<Streaming<v1::ReceiveResponse>, Error> {
         let (group, partition_group) = self.group.address();
         let connection = self.connection.to_string();
         let message = v1::ReceiveRequest { group, partition_group, member: member.0, connection };
@@ -128,14 +128,14 @@ pub struct Receiver {
 
 impl Receiver {
     /// The next message. Begins again by itself after a broken connection. `None` once the member has left, or another
-    /// receives for it.
+    /// receives for it. Cancel safe.
     ///
     /// # Errors
     /// `member_unknown` or `group_unknown` if it never was a member here; whatever else cannot be cured by waiting.
     pub async fn next(&mut self) -> Option<Result<Message, Error>> {
         let (messages, member) = (&self.messages, self.member);
         let message = self.stream.next(
-            || messages.open(member),
+            || messages.clone().open(member),
             &["member_unknown", "group_unknown"],
             |said| match said.kind {
                 Some(Kind::Message(message)) => Some(Some(message)),

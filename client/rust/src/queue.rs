@@ -197,12 +197,10 @@ impl Queue {
         let message = v1::GetQueueRequest { group, partition_group, queue, ..v1::GetQueueRequest::default() };
         let mut wire = self.group.client().tasks();
         let found = self.group.client().read(|request| async move { wire.get(request).await }, message).await?;
-        let v1::Queue { ready, delayed, held, dead, consumers, oldest_ms, .. } = found;
-        let oldest = (oldest_ms != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(oldest_ms));
-        Ok(QueueInfo { ready, delayed, held, dead, consumers, oldest })
+        Ok(QueueInfo::from(&found))
     }
 
-    async fn open(&self, member: Option<MemberId>, credit: u32) -> Result<Streaming<v1::ConsumeResponse>, Error> {
+    async fn open(self, member: Option<MemberId>, credit: u32) -> Result<Streaming<v1::ConsumeResponse>, Error> {
         if !(1..=CREDIT_MAX).contains(&credit) {
             let message = format!("credit: is {credit}; choose 1 to {CREDIT_MAX}");
             return Err(Error::refused("invalid_argument", message));
@@ -245,6 +243,13 @@ pub struct QueueInfo {
     pub consumers: u64,
     /// When the oldest of those that wait for a consumer was submitted. `None`: none waits.
     pub oldest: Option<SystemTime>,
+}
+
+impl From<&v1::Queue> for QueueInfo {
+    fn from(&v1::Queue { ready, delayed, held, dead, consumers, oldest_ms, .. }: &v1::Queue) -> Self {
+        let oldest = (oldest_ms != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(oldest_ms));
+        Self { ready, delayed, held, dead, consumers, oldest }
+    }
 }
 
 /// A task that was taken (S46).
@@ -329,14 +334,14 @@ pub struct Consumer {
 
 impl Consumer {
     /// The next task. Consumes again by itself after a broken connection, a restart of the sidecar or a lost session: then
-    /// others are given what was not settled. `None` once the group was deleted.
+    /// others are given what was not settled. `None` once the group was deleted. Cancel safe.
     ///
     /// # Errors
     /// `group_unknown` if there never was one; whatever else cannot be cured by waiting.
     pub async fn next(&mut self) -> Option<Result<Task, Error>> {
         let (queue, member, credit) = (&self.queue, self.member, self.credit);
         let task = self.tasks.next(
-            || queue.open(member, credit),
+            || queue.clone().open(member, credit),
             &["group_unknown"],
             |said| match said.kind {
                 Some(Told::Task(task)) => Some(task),

@@ -1,6 +1,7 @@
 //! A stream of what is given to this process, which is opened again after it broke. Unlike a watch ([`crate::resume`]) it has no
 //! place to go on from.
 
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
 use crate::error::{Error, Retry};
@@ -10,17 +11,19 @@ use crate::pauses::Pauses;
 #[derive(Debug)]
 pub(crate) struct Reopened<R> {
     stream: Option<Streaming<R>>,
+    /// Outlives a cancelled `next`: the sidecar may already have delivered a task or a message on the new stream.
+    opening: Option<AbortOnDropHandle<Result<Streaming<R>, Error>>>,
     was_open: bool,
     pauses: Pauses,
 }
 
 impl<R> Default for Reopened<R> {
     fn default() -> Self {
-        Self { stream: None, was_open: false, pauses: Pauses::default() }
+        Self { stream: None, opening: None, was_open: false, pauses: Pauses::default() }
     }
 }
 
-impl<R> Reopened<R> {
+impl<R: Send + 'static> Reopened<R> {
     /// The next that `take` gives something for; after anything else the stream is opened again. `None`: it was open, and then was
     /// refused with one of the codes `ends`.
     ///
@@ -33,11 +36,13 @@ impl<R> Reopened<R> {
         take: impl Fn(R) -> Option<T>,
     ) -> Option<Result<T, Error>>
     where
-        F: Future<Output = Result<Streaming<R>, Error>>,
+        F: Future<Output = Result<Streaming<R>, Error>> + Send + 'static,
     {
         loop {
             let Some(stream) = &mut self.stream else {
-                match open().await {
+                let opened = self.opening.get_or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(open()))).await;
+                self.opening = None;
+                match opened.unwrap_or_else(|error| Err(Error::Disconnected { message: error.to_string() })) {
                     Ok(stream) => (self.stream, self.was_open) = (Some(stream), true),
                     Err(error) if self.was_open && ends.contains(&error.code()) => return None,
                     Err(error) if error.retry() == Retry::Never => return Some(Err(error)),

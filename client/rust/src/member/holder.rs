@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
 use super::lease_watch::LeaseWatch;
-use super::{Asked, Leadership, Shared, ask};
+use super::{Asked, Leadership, Shared, ask, release};
 use crate::clock::Deadline;
 use crate::error::{Error, Kind};
 use crate::group::{Group, JoinOptions};
@@ -200,6 +200,11 @@ impl Holder {
         match state.session().into() {
             SessionState::Lost => return true,
             session => self.said_session(session),
+        }
+        if state.leads && state.term == self.shared.released.load(Ordering::Acquire) {
+            // The release was cancelled or failed, and nobody else leads until one arrives.
+            let (group, shared, term) = (self.group.clone(), self.shared.clone(), Term(state.term));
+            tokio::spawn(async move { release(&group, &shared, term).await });
         }
         let granted = Duration::from_millis(state.valid_ms);
         let valid_until = at.after(granted);

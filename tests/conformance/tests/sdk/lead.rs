@@ -63,3 +63,17 @@ fn work_ends_when_the_connection_breaks_that_holds_its_membership() {
         assert_eq!(member.guard(), None);
     });
 }
+
+#[test]
+fn only_a_leader_has_a_fence_and_a_map_refuses_that_of_the_former_one() {
+    run(async {
+        let group = client(0).await.group(name("sdk-fence"));
+        let map = group.client().map(group.name());
+        let (first, second) = (join(&group).await, join(&group).await);
+        assert_eq!(second.fence(), None);
+        let old = first.lead(|_| std::future::ready(first.fence())).await.expect("lead").expect("a fence");
+        let new = second.lead(|_| std::future::ready(second.fence())).await.expect("lead").expect("a fence");
+        map.fenced(new).put("plan", "new").await.expect("put");
+        assert_eq!(map.fenced(old).put("plan", "old").await.expect_err("fenced off").code(), "stale_term");
+    });
+}

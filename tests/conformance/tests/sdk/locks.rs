@@ -57,7 +57,7 @@ fn a_lock_goes_to_who_asked_next_through_whichever_member_with_a_larger_token() 
 fn who_stops_waiting_leaves_the_queue() {
     run(async {
         let lock = client(0).await.lock(name("sdk-wait"));
-        let held = lock.acquire().await.expect("acquire");
+        let held = lock.acquire_within(Duration::MAX).await.expect("acquire").expect("it is free");
         let begun = Instant::now();
         let wait = Duration::from_millis(300);
         assert!(lock.acquire_within(wait).await.expect("an answer").is_none());

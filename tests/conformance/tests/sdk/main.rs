@@ -5,6 +5,8 @@ use std::time::Duration;
 use coterie_client::{Client, ClientOptions};
 use coterie_conformance::shared;
 
+mod cancellation;
+mod catalog;
 mod lead;
 mod locks;
 mod maps;

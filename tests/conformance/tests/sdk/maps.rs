@@ -57,7 +57,7 @@ fn s39_who_has_lost_a_lock_changes_nothing_that_the_next_holder_has_written() {
         former.put("plan", "old").await.expect("it holds the lock");
         guard.release().await.expect("release");
         let guard = two.lock(lock).acquire().await.expect("acquire");
-        let present = two.map(map).fenced(Fence::holder(&guard));
+        let present = two.map(map).fenced(guard.fence());
         present.put("plan", "new").await.expect("it holds the lock");
         let refused = former.put("plan", "late").await.expect_err("another holds it");
         assert!(matches!(&refused, Error::Refused(refusal) if refusal.code == "stale_term"), "{refused}");
