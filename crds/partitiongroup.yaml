@@ -135,9 +135,9 @@ spec:
                         type: string
                       size:
                         default: 1Gi
-                        description: >-
-                          Size of each member's volume, at least 256Mi. It can be raised if the storage
-                          class can expand volumes.
+                        description: |-
+                          Size of each member's volume, at least 256Mi. It can be raised if the storage class can expand volumes.
+                          Lowering it takes back a size that the class cannot reach. Existing volumes never shrink.
                         maxLength: 24
                         type: string
                         x-kubernetes-validations:
@@ -157,8 +157,6 @@ spec:
                       rule: >-
                         has(self.storageClassName) == has(oldSelf.storageClassName) &&
                         (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
-                    - message: "storage.size must not shrink: Kubernetes cannot make a volume smaller; keep the size or raise it"
-                      rule: quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0
                 type: object
               deletionPolicy:
                 default: Retain
@@ -402,7 +400,7 @@ spec:
                 - partition
                 x-kubernetes-list-type: map
               phase:
-                description: "The state in one word: Pending, Forming, Running, Degraded, Unavailable, Conflict, Refused, Deleting or Invalid."
+                description: "The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Conflict, Refused, Deleting, Invalid or Unknown."
                 type: string
               primitives:
                 default: 0

@@ -17,7 +17,7 @@ sidecar:
     tag: ""
 
 # The only namespace to look at. Without it all of them. With it the operator has rights in that namespace only (beside reviewing
-# tokens), serves no clients of others, and cannot tell whether there is a default storage class.
+# tokens), serves no clients of others, and cannot tell whether there is a default storage class or a node is down.
 watchNamespace: ""
 
 injection:

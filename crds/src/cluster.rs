@@ -5,13 +5,17 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::opaque::{self, Amounts, PodTemplate};
+use crate::opaque::{self, Amounts, ClaimTemplate, PodTemplate};
 
 /// The smallest volume of a member: sixteen segments of its log. It keeps seven of them while it has little to hold (four
 /// before it copies what is live, two for a segment's worth of that, one that is prepared), and takes no writes with less
 /// than two free; the rest is for snapshots and for what the file system itself takes. (`tests/tidy` compares it with the
 /// store's limits.)
 pub const STORAGE_SIZE_MIN: &str = "256Mi";
+
+/// The log filters that a sidecar accepts. The chart's schema has the same pattern.
+pub const LOG_FILTER_PATTERN: &str =
+    "^(?i)( *(([^, ]+=)?(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$";
 
 /// A Cluster: the sidecars that know each other, the management group that they form, and the pods that they are in.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -24,6 +28,8 @@ pub const STORAGE_SIZE_MIN: &str = "256Mi";
     derive = "PartialEq",
     status = "ClusterStatus",
     shortname = "cot",
+    // kubectl expands a category only where it stands alone, so `coterie/NAME` needs the short name.
+    shortname = "coterie",
     category = "coterie",
     annotation("helm.sh/resource-policy", "keep"),
     doc = "A Cluster of Coterie sidecars: who takes part, what they keep, and the application's pods that they run beside.",
@@ -52,6 +58,8 @@ pub const STORAGE_SIZE_MIN: &str = "256Mi";
         .message("spec.dataMembers cannot be lowered: a member that has kept data stays one; leave it as it was, which is 9 where it was not set and 3 or 5 members voted"),
     validation = Rule::new("self.profiles == oldSelf.profiles")
         .message("spec.profiles is immutable: the default partition group of the names would change, and the same group name would lead twice, once in the old one and once in the new one; make a new Cluster with the other profiles"),
+    validation = Rule::new("has(self.volumeClaimTemplates) == has(oldSelf.volumeClaimTemplates) && (!has(self.volumeClaimTemplates) || self.volumeClaimTemplates == oldSelf.volumeClaimTemplates)")
+        .message("spec.volumeClaimTemplates is immutable, as in a StatefulSet: edit the claims themselves, or create the Cluster again on its retained volumes"),
 )]
 pub struct ClusterSpec {
     /// Pods of the Cluster, from 1 to 1000. The first `dataMembers` keep data, of which `managementVoters` vote; the rest are
@@ -75,6 +83,14 @@ pub struct ClusterSpec {
     )]
     pub profiles: Vec<Profile>,
 
+    /// The partition group of requests that name none. Without it the profile's group, or else the first PartitionGroup.
+    /// A change is refused while the current default holds data, because a group name would get a second leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    #[x_kube(validation = Rule::new("self != 'system' && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')")
+        .message("spec.defaultPartitionGroup must be the name of a partition group other than `system`: use that of a PartitionGroup, `raft` or `data`"))]
+    pub default_partition_group: Option<String>,
+
     /// How many members vote in the management group: 1 (no failure is survived), 3 (one is) or 5 (two are). Votes move when it is
     /// changed, and when a member that has one goes; and the groups of the profiles get as many replicas as if the Cluster was made so.
     #[serde(default = "defaults::management_voters")]
@@ -90,9 +106,24 @@ pub struct ClusterSpec {
     #[schemars(range(min = 1, max = 32))]
     pub data_members: Option<i32>,
 
-    /// The application's pods, which the sidecar is added to. Without it the sidecars run alone.
+    /// The application's pods, which the sidecar is added to. Without it, or without its `containers`, the sidecars run alone.
+    /// Such a template still gives them labels, imagePullSecrets, tolerations, nodeSelector, affinity and the like.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<PodTemplate>,
+
+    /// The application's volumes, as in a StatefulSet. `storage.retention` applies to them too. Immutable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub volume_claim_templates: Vec<ClaimTemplate>,
+
+    /// Who provides the pods' PodDisruptionBudget: the operator (Managed, the default) or you (External).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disruption_budget: Option<DisruptionBudget>,
+
+    /// How long a pod may take to stop or to become ready in a planned change before the Cluster is Degraded. 600 by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub progress_deadline_seconds: Option<i32>,
 
     /// The volume of each member.
     #[serde(default)]
@@ -136,6 +167,17 @@ impl ClusterSpec {
     }
 }
 
+/// Who provides the pods' PodDisruptionBudget: the operator (Managed, the default) or you (External). Kubernetes cannot evict a pod
+/// that has two.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub enum DisruptionBudget {
+    /// The operator. Its budget allows one eviction while every replica is in sync.
+    #[default]
+    Managed,
+    /// The user.
+    External,
+}
+
 /// What a Cluster has from the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 pub enum Profile {
@@ -153,11 +195,10 @@ pub enum Profile {
 #[x_kube(
     validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)")
         .message("storage.storageClassName is immutable: a volume cannot change its class; make a new object with the other class"),
-    validation = Rule::new("quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0")
-        .message("storage.size must not shrink: Kubernetes cannot make a volume smaller; keep the size or raise it"),
 )]
 pub struct Storage {
     /// Size of each member's volume, at least 256Mi. It can be raised if the storage class can expand volumes.
+    /// Lowering it takes back a size that the class cannot reach. Existing volumes never shrink.
     #[serde(default = "defaults::storage_size")]
     #[schemars(length(max = 24))]
     #[x_kube(validation = Rule::new(format!("isQuantity(self) && quantity(self).compareTo(quantity('{STORAGE_SIZE_MIN}')) >= 0"))
@@ -219,10 +260,20 @@ pub struct Sidecar {
     /// How much the sidecar logs: a level (error, warn, info, debug, trace) or a filter such as `info,openraft=debug`.
     #[serde(default = "defaults::log_level")]
     #[schemars(length(min = 1, max = 256))]
+    #[x_kube(validation = Rule::new(format!("self.matches('{LOG_FILTER_PATTERN}')"))
+        .message("spec.sidecar.logLevel is not a log level: use error, warn, info, debug or trace, or a filter such as `info,openraft=debug`"))]
     pub log_level: String,
     /// How fast the loss of a leader is noticed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timing: Option<Timing>,
+    /// Host names that the API accepts beside localhost, for a proxy in the pod that forwards its `Host` header.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
+    pub allowed_hosts: Vec<String>,
+    /// Origins of web pages that may call the API through such a proxy, for example `https://app.example.com`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
+    pub allowed_origins: Vec<String>,
 }
 
 /// Requests and limits.
@@ -316,7 +367,7 @@ pub struct ClusterStatus {
     /// The generation of the spec that this status answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The state in one word: Pending, Forming, Running, Degraded, Unavailable, Paused or Invalid.
+    /// The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Paused, Invalid or Unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub phase: String,
     /// Ready pods of wanted pods, for example `3/3`.
@@ -334,6 +385,9 @@ pub struct ClusterStatus {
     /// How many members the Cluster was formed by. The sidecars' file names them, so it does not change with `managementVoters`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founding_voters: Option<i32>,
+    /// The partition group of requests that name none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_partition_group: Option<String>,
     /// The leader of the management group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
@@ -381,6 +435,9 @@ pub struct Member {
     /// The pod's address; while it has none, the last known one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
+    /// The pod's node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
     /// The zone of the pod's node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
@@ -396,6 +453,25 @@ pub struct Member {
     /// Whether the pod is ready.
     #[serde(default)]
     pub ready: bool,
+    /// What keeps the pod from running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<PodProblem>,
+}
+
+/// What keeps a pod from running.
+#[derive(Clone, Debug, Default, PartialEq, Eq, KubeSchema, Serialize, Deserialize)]
+pub struct PodProblem {
+    /// NodeDown, Unschedulable, ImagePullFailed or ContainerFailed.
+    pub reason: String,
+    /// The details that Kubernetes gives.
+    pub message: String,
+}
+
+impl PodProblem {
+    /// A problem.
+    pub fn new(reason: &str, message: impl Into<String>) -> Self {
+        Self { reason: reason.to_owned(), message: message.into() }
+    }
 }
 
 mod defaults {
@@ -454,6 +530,8 @@ mod defaults {
                 resources: Resources::default(),
                 log_level: log_level(),
                 timing: None,
+                allowed_hosts: Vec::new(),
+                allowed_origins: Vec::new(),
             }
         }
     }

@@ -54,7 +54,6 @@ impl JsonSchema for PodTemplate {
                     "type": "object",
                     "description": "The application's pod spec. Everything in it is kept as it is; the sidecar, its volumes and what only an empty field allows (spread, fsGroup, service account) are added.",
                     "x-kubernetes-preserve-unknown-fields": true,
-                    "required": ["containers"],
                     "properties": {
                         "containers": containers(1),
                         "initContainers": containers(0),
@@ -74,6 +73,42 @@ impl JsonSchema for PodTemplate {
                         },
                     },
                 },
+            },
+        })
+    }
+}
+
+/// An entry of a StatefulSet's `volumeClaimTemplates`. Unknown fields are kept.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ClaimTemplate(pub Value);
+
+impl JsonSchema for ClaimTemplate {
+    fn schema_name() -> Cow<'static, str> {
+        "ClaimTemplate".into()
+    }
+
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({
+            "type": "object",
+            "x-kubernetes-preserve-unknown-fields": true,
+            "required": ["metadata", "spec"],
+            "properties": {
+                "metadata": {
+                    "type": "object",
+                    "x-kubernetes-preserve-unknown-fields": true,
+                    "required": ["name"],
+                    "properties": {"name": {"type": "string", "minLength": 1, "maxLength": 63}},
+                    "x-kubernetes-validations": [{
+                        "rule": "!self.name.startsWith('coterie-')",
+                        "message": "claim names that begin with `coterie-` are the sidecar's: give the claim template another name",
+                    }],
+                },
+                "spec": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
             },
         })
     }

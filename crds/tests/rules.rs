@@ -53,6 +53,7 @@ fn check(file: &str, object: &Value, old: Option<&Value>) -> Vec<String> {
 /// (file, the old object or none on creation, the new one, what the message says).
 fn refused() -> Vec<(&'static str, Option<Value>, Value, &'static str)> {
     let long = "a".repeat(49);
+    let claims = |name: &str| json!({"spec": {"volumeClaimTemplates": [{"metadata": {"name": name}, "spec": {}}]}});
     let leader = |service: &str| json!({"service": service, "group": "workers", "ports": [{"port": 80}]});
     vec![
         (CLUSTER, None, json!({"metadata": {"name": long}}), "metadata.name becomes part of host names"),
@@ -72,12 +73,12 @@ fn refused() -> Vec<(&'static str, Option<Value>, Value, &'static str)> {
         (CLUSTER, None, json!({"spec": {"storage": {"size": "16Mi"}}}), "must be a quantity of at least 256Mi"),
         (CLUSTER, None, json!({"spec": {"storage": {"size": "255.5Mi"}}}), "must be a quantity of at least 256Mi"),
         (CLUSTER, None, json!({"spec": {"storage": {"size": "256M"}}}), "must be a quantity of at least 256Mi"),
-        (
-            CLUSTER,
-            Some(json!({"spec": {"storage": {"size": "2Gi"}}})),
-            json!({"spec": {"storage": {"size": "1Gi"}}}),
-            "must not shrink",
-        ),
+        (CLUSTER, None, json!({"spec": {"sidecar": {"logLevel": "verbose"}}}), "is not a log level"),
+        (CLUSTER, None, json!({"spec": {"sidecar": {"logLevel": "info,openraft=loud"}}}), "is not a log level"),
+        (CLUSTER, None, json!({"spec": {"defaultPartitionGroup": "system"}}), "other than `system`"),
+        (CLUSTER, None, claims("coterie-data"), "claim names that begin with `coterie-`"),
+        (CLUSTER, Some(json!({})), claims("files"), "spec.volumeClaimTemplates is immutable"),
+        (CLUSTER, Some(claims("files")), claims("logs"), "spec.volumeClaimTemplates is immutable"),
         (
             CLUSTER,
             Some(json!({})),
@@ -221,6 +222,8 @@ fn every_rule_has_a_case_that_it_refuses() {
 fn right_objects_and_safe_changes_are_accepted() {
     let cases = [
         (CLUSTER, None, json!({})),
+        (CLUSTER, Some(json!({"spec": {"storage": {"size": "9Ti"}}})), json!({"spec": {"storage": {"size": "1Gi"}}})),
+        (CLUSTER, None, json!({"spec": {"sidecar": {"logLevel": "WARN,openraft=debug"}}})),
         (CLUSTER, None, json!({"spec": {"storage": {"size": STORAGE_SIZE_MIN}}})),
         (CLUSTER, None, json!({"spec": {"replicas": 1, "managementVoters": 1, "profiles": []}})),
         (CLUSTER, None, json!({"spec": {"replicas": 7, "managementVoters": 5}})),

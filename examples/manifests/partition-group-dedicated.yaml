@@ -5,7 +5,7 @@
 #   kubectl get pods --selector coterie.dev/partition-group=fast
 #
 # Applications address it as `fast` through the sidecars that they have. Nothing else is placed on its pods, and deleting it
-# deletes them.
+# deletes them. Requests that name no partition group keep going to `data`.
 apiVersion: coterie.dev/v1alpha1
 kind: PartitionGroup
 metadata:

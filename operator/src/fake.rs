@@ -10,7 +10,6 @@ use axum::{Json, Router};
 use coterie_operator_core::cluster::Defaults;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
-use kube::runtime::events::Recorder;
 use serde_json::{Value, json};
 
 use crate::context::Context;
@@ -27,6 +26,8 @@ struct State {
     objects: BTreeMap<String, Value>,
     /// Put at the path as soon as somebody else was answered what is there.
     next: BTreeMap<String, Value>,
+    /// Requests for this path fail.
+    broken: Option<String>,
 }
 
 impl Server {
@@ -45,13 +46,7 @@ impl Server {
             version: "0.1.0",
             namespace: None,
         };
-        Context {
-            recorder: Recorder::new(client.clone(), "test".into()),
-            client,
-            leaders: Leaders::default(),
-            identity,
-            defaults,
-        }
+        Context { client, leaders: Leaders::default(), identity, defaults }
     }
 
     /// Puts an object there, as somebody else would.
@@ -62,6 +57,11 @@ impl Server {
     /// Puts an object there right after it was read for the next time.
     pub(crate) fn put_after_read(&self, path: &str, object: Value) {
         self.state().next.insert(path.to_owned(), object);
+    }
+
+    /// Answers every request for this path with 500, and those for no other.
+    pub(crate) fn break_path(&self, path: Option<&str>) {
+        self.state().broken = path.map(str::to_owned);
     }
 
     /// Takes an object away.
@@ -120,7 +120,10 @@ impl State {
 
     fn answer(&mut self, method: &Method, uri: &Uri, body: Value) -> Result<Value, StatusCode> {
         let path = uri.path();
-        let there = self.objects.get(path).cloned();
+        if self.broken.as_deref() == Some(path) {
+            return Err(StatusCode::INTERNAL_SERVER_ERROR);
+        }
+        let there = self.objects.get(path.trim_end_matches("/status")).cloned();
         let differs = |wanted: &Value, field: &str| {
             !wanted.is_null() && there.as_ref().is_some_and(|there| there["metadata"][field] != *wanted)
         };

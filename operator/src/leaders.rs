@@ -212,8 +212,6 @@ impl Shown {
         let lease = leaders::lease(owner, leader, led, before.as_ref(), Timestamp::now());
         write::<Lease>(context, owner, name, &lease).await?;
         if let Some(news) = led.news(leader, before.as_ref()) {
-            let Led { member, term } = led;
-            tracing::info!(cluster = owner.name, group = leader.group, member, term, "another leader");
             let about = ObjectReference {
                 api_version: Some(Cluster::api_version(&()).into_owned()),
                 kind: Some(Cluster::kind(&()).into_owned()),
@@ -222,7 +220,7 @@ impl Shown {
                 uid: Some(owner.uid.clone()),
                 ..ObjectReference::default()
             };
-            context.publish(vec![news], &about).await;
+            context.publish(news, None, &about).await;
         }
         Ok(())
     }

@@ -23,6 +23,7 @@ mod issuer;
 mod leaders;
 mod recovery;
 mod run;
+mod status;
 mod webhook;
 mod write;
 

@@ -17,7 +17,7 @@ use kube::{Resource as _, ResourceExt as _};
 
 use crate::cluster::observe;
 use crate::context::Context;
-use crate::run;
+use crate::status;
 use crate::write::is_status;
 
 /// How soon to look again while something is to be done.
@@ -54,7 +54,7 @@ pub(crate) async fn reconcile(object: Arc<DeserializeGuard<Recovery>>, context: 
     let recovery = match &object.0 {
         Ok(recovery) => recovery,
         Err(invalid) => {
-            run::report_unreadable::<Recovery>(&context, invalid).await.map_err(Error::Report)?;
+            status::report_unreadable::<Recovery>(&context, invalid).await.map_err(Error::Report)?;
             return Ok(Action::await_change());
         }
     };
@@ -84,15 +84,13 @@ pub(crate) async fn reconcile(object: Arc<DeserializeGuard<Recovery>>, context: 
     if let Some(caller) = caller.filter(|_| !lost.is_empty()) {
         caller.recover(&observed, lost, go_on).await;
     }
-    if previous != next || recovery.status.is_none() {
-        if let Some(event) = recovery::event(&previous, &next) {
-            context.publish(vec![event.clone()], &recovery.object_ref(&())).await;
-            if let Some(cluster) = &cluster {
-                context.publish(vec![event], &cluster.object_ref(&())).await;
-            }
-        }
-        let written = run::write_status::<Recovery>(&context, &namespace, &recovery.name_any(), &next).await;
-        written.map_err(Error::Report)?;
+    let event = recovery::event(&previous, &next);
+    // The steps above have happened, so the status records them even if the object has changed meanwhile.
+    let mut unconditional = recovery.clone();
+    unconditional.metadata.resource_version = None;
+    status::update(&context, &unconditional, &next, Vec::from_iter(event.clone())).await.map_err(Error::Report)?;
+    if let Some((event, cluster)) = event.zip(cluster) {
+        context.publish(event, None, &cluster.object_ref(&())).await;
     }
     Ok(match next.phase.as_str() {
         "Recovering" => Action::requeue(SOON),

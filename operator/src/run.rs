@@ -1,6 +1,5 @@
 //! `coterie-operator run`: the controllers and the health port.
 
-use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,24 +7,17 @@ use std::time::Duration;
 use anyhow::Context as _;
 use coterie_crds::{Cluster, PartitionGroup, Recovery};
 use coterie_operator_core::cluster::Defaults;
-use coterie_operator_core::condition::{self, Claim, Event};
-use coterie_operator_core::names;
+use coterie_operator_core::{log_level, names};
 use futures_util::StreamExt as _;
-use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
-use kube::core::{DeserializeGuard, error_boundary::InvalidObject};
+use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Config, Controller};
-use kube::runtime::events::Recorder;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, Client, Resource, ResourceExt as _};
-use serde::Serialize;
-use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::context::Context;
@@ -33,7 +25,7 @@ use crate::election::Election;
 use crate::health::{self, Readiness};
 use crate::identity::Identity;
 use crate::leaders::Leaders;
-use crate::{cluster, endpoint, group, recovery};
+use crate::{cluster, endpoint, group, recovery, status};
 
 /// How `run` is told what to do.
 #[derive(Debug, clap::Args)]
@@ -90,8 +82,13 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         log,
     } = options;
     let namespace = namespace.filter(|namespace| !namespace.is_empty());
-    let filter = tracing_subscriber::EnvFilter::try_new(&log).context("read the log filter")?;
+    let checked = log_level::normalize(&log);
+    let log = checked.as_deref().unwrap_or(log_level::DEFAULT);
+    let filter = tracing_subscriber::EnvFilter::try_new(log).context("read the log filter")?;
     tracing_subscriber::fmt().json().with_env_filter(filter).init();
+    if let Err(error) = &checked {
+        tracing::warn!(%error, "unknown log level, using {log}");
+    }
     // Installed once for the process: the Kubernetes client asks for it.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let client = Client::try_default().await.context("find the API server")?;
@@ -106,7 +103,6 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     };
     let context = Arc::new(Context {
         client: client.clone(),
-        recorder: Recorder::new(client.clone(), names::MANAGER.into()),
         defaults: Defaults {
             sidecar_image,
             issuer: identity.issuer(),
@@ -181,8 +177,13 @@ async fn clusters(context: &Arc<Context>, namespace: Option<&str>, readiness: Re
         .with_config(Config::default().concurrency(CONCURRENCY))
         .shutdown_on_signal();
     let store = controller.store();
-    let stream =
-        controller.run(cluster::reconcile, |object, error, _| retry(object.as_ref(), error), Arc::clone(context));
+    let stream = controller.run(
+        |object, context| {
+            status::or_report(Arc::clone(&context), Arc::clone(&object), cluster::reconcile(object, context))
+        },
+        |object, error, _| retry(object.as_ref(), error),
+        Arc::clone(context),
+    );
     let ready = async {
         if store.wait_until_ready().await.is_ok() {
             readiness.set();
@@ -213,7 +214,9 @@ async fn groups(context: &Arc<Context>, namespace: Option<&str>) {
         .with_config(Config::default().concurrency(CONCURRENCY))
         .shutdown_on_signal()
         .run(
-            group::reconcile,
+            |object, shared| {
+                status::or_report(Arc::clone(&shared.context), Arc::clone(&object), group::reconcile(object, shared))
+            },
             |object, error, _| retry(object.as_ref(), error),
             Arc::new(group::Shared { context: Arc::clone(context), groups }),
         );
@@ -224,24 +227,20 @@ async fn recoveries(context: &Arc<Context>, namespace: Option<&str>) {
     let stream = Controller::new(api::<DeserializeGuard<Recovery>>(context, namespace), watcher::Config::default())
         .with_config(Config::default().concurrency(CONCURRENCY))
         .shutdown_on_signal()
-        .run(recovery::reconcile, |object, error, _| retry(object.as_ref(), error), Arc::clone(context));
+        .run(
+            |object, context| {
+                status::or_report(Arc::clone(&context), Arc::clone(&object), recovery::reconcile(object, context))
+            },
+            |object, error, _| retry(object.as_ref(), error),
+            Arc::clone(context),
+        );
     drain(stream).await;
 }
 
 /// Logs a failure once, here, with its causes.
 fn retry<K: Resource<DynamicType = ()>>(object: &K, error: &dyn std::error::Error) -> Action {
-    let mut causes = vec![error.to_string()];
-    let mut next = error.source();
-    while let Some(cause) = next {
-        // Some errors already end with their cause.
-        let text = cause.to_string();
-        if !causes.last().is_some_and(|last| last.contains(text.trim_end_matches([' ', ':']))) {
-            causes.push(text);
-        }
-        next = cause.source();
-    }
     let (kind, name) = (K::kind(&()), object.name_any());
-    tracing::warn!(%kind, name, namespace = object.namespace(), error = causes.join(": "), "reconciliation failed; it is tried again");
+    tracing::warn!(%kind, name, namespace = object.namespace(), error = status::causes(error), "reconciliation failed; it is tried again");
     Action::requeue(RETRY)
 }
 
@@ -254,75 +253,4 @@ async fn drain<T, E: std::error::Error>(stream: impl futures_util::Stream<Item =
             }
         })
         .await;
-}
-
-/// Writes a status by server-side apply.
-pub(crate) async fn write_status<K>(
-    context: &Context,
-    namespace: &str,
-    name: &str,
-    status: &impl Serialize,
-) -> Result<(), kube::Error>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + serde::de::DeserializeOwned,
-{
-    let object = json!({
-        "apiVersion": K::api_version(&()), "kind": K::kind(&()), "metadata": {"name": name}, "status": status,
-    });
-    let params = PatchParams::apply(names::MANAGER).force();
-    let written = context.api::<K>(namespace).patch_status(name, &params, &Patch::Apply(object)).await;
-    match written {
-        // Deleted meanwhile.
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        written => written.map(drop),
-    }
-}
-
-/// Answers an object that this version cannot read with a condition and an event, once per generation. The rest of its
-/// status stays. Gives the object as it is, unless it is gone.
-pub(crate) async fn report_unreadable<K>(
-    context: &Context,
-    invalid: &InvalidObject,
-) -> Result<Option<DynamicObject>, kube::Error>
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug,
-{
-    let InvalidObject { error, metadata } = invalid;
-    let (namespace, name) = (metadata.namespace.clone().unwrap_or_default(), metadata.name.clone().unwrap_or_default());
-    let resource = ApiResource::erase::<K>(&());
-    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &namespace, &resource);
-    // The rights are those to list.
-    let found = api.list(&ListParams::default().fields(&format!("metadata.name={name}"))).await?;
-    let Some(object) = found.items.into_iter().next() else { return Ok(None) };
-    let status = object.data.get("status");
-    let is_told = status.and_then(|status| status.get("phase")).is_some_and(|phase| phase == "Invalid")
-        && status.and_then(|status| status.get("observedGeneration")?.as_i64()) == metadata.generation;
-    if is_told {
-        return Ok(Some(object));
-    }
-    let message =
-        format!("this version of the operator cannot read the object: {error}; correct the field that it names");
-    let claims = vec![Claim::new("Ready", false, "InvalidSpec", &message)];
-    // What was known stays: the scale subresource reads it, and an identity is not forgotten.
-    let mut next = status.and_then(Value::as_object).cloned().unwrap_or_default();
-    let before = next.get("conditions").and_then(Value::as_array).cloned().unwrap_or_default();
-    let before: Vec<Condition> = before.into_iter().filter_map(|one| serde_json::from_value(one).ok()).collect();
-    let mut conditions = condition::conditions(claims, &before, metadata.generation, Timestamp::now());
-    let is_told = |kind: &str| conditions.iter().any(|condition| condition.type_ == kind);
-    let kept: Vec<Condition> = before.into_iter().filter(|condition| !is_told(&condition.type_)).collect();
-    conditions.extend(kept);
-    next.insert("observedGeneration".to_owned(), json!(metadata.generation));
-    next.insert("phase".to_owned(), json!("Invalid"));
-    next.insert("conditions".to_owned(), json!(conditions));
-    context.publish(vec![Event::warning("InvalidSpec", message)], &object.object_ref(&resource)).await;
-    let body = json!({
-        "apiVersion": resource.api_version, "kind": resource.kind, "metadata": {"name": name},
-        "status": next,
-    });
-    let params = PatchParams::apply(names::MANAGER).force();
-    match api.patch_status(&name, &params, &Patch::Apply(body)).await {
-        // Deleted meanwhile.
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
-        written => written.map(Some),
-    }
 }

@@ -14,6 +14,7 @@ spec:
     plural: clusters
     shortNames:
     - cot
+    - coterie
     singular: cluster
   scope: Namespaced
   versions:
@@ -80,6 +81,26 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              defaultPartitionGroup:
+                description: |-
+                  The partition group of requests that name none. Without it the profile's group, or else the first PartitionGroup.
+                  A change is refused while the current default holds data, because a group name would get a second leader.
+                maxLength: 63
+                minLength: 1
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: "spec.defaultPartitionGroup must be the name of a partition group other than `system`: use that of a PartitionGroup, `raft` or `data`"
+                  rule: self != 'system' && self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+              disruptionBudget:
+                description: |-
+                  Who provides the pods' PodDisruptionBudget: the operator (Managed, the default) or you (External). Kubernetes cannot evict a pod
+                  that has two.
+                enum:
+                - Managed
+                - External
+                nullable: true
+                type: string
               leaders:
                 description: Groups whose leaders are shown as objects of Kubernetes, at most 32.
                 items:
@@ -186,6 +207,14 @@ spec:
                   rule: "!self.exists(p, p == 'Client')"
                 - message: spec.profiles names a profile twice; name each profile once
                   rule: self.all(p, self.exists_one(q, q == p))
+              progressDeadlineSeconds:
+                description: >-
+                  How long a pod may take to stop or to become ready in a planned change before
+                  the Cluster is Degraded. 600 by default.
+                format: int32
+                minimum: 1.0
+                nullable: true
+                type: integer
               replicas:
                 default: 3
                 description: |-
@@ -240,6 +269,26 @@ spec:
                       memory: 64Mi
                 description: The sidecar's container.
                 properties:
+                  allowedHosts:
+                    description: >-
+                      Host names that the API accepts beside localhost, for a proxy in the pod that
+                      forwards its `Host` header.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                  allowedOrigins:
+                    description: >-
+                      Origins of web pages that may call the API through such a proxy, for example
+                      `https://app.example.com`.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
                   image:
                     description: >-
                       The image. Without it the operator's default is used, which has the operator's
@@ -263,6 +312,11 @@ spec:
                     maxLength: 256
                     minLength: 1
                     type: string
+                    x-kubernetes-validations:
+                    - message: "spec.sidecar.logLevel is not a log level: use error, warn, info, debug or trace, or a filter such as `info,openraft=debug`"
+                      rule: >-
+                        self.matches('^(?i)( *(([^,
+                        ]+=)?(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')
                   resources:
                     default:
                       limits:
@@ -321,9 +375,9 @@ spec:
                     type: string
                   size:
                     default: 1Gi
-                    description: >-
-                      Size of each member's volume, at least 256Mi. It can be raised if the storage
-                      class can expand volumes.
+                    description: |-
+                      Size of each member's volume, at least 256Mi. It can be raised if the storage class can expand volumes.
+                      Lowering it takes back a size that the class cannot reach. Existing volumes never shrink.
                     maxLength: 24
                     type: string
                     x-kubernetes-validations:
@@ -343,12 +397,10 @@ spec:
                   rule: >-
                     has(self.storageClassName) == has(oldSelf.storageClassName) &&
                     (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
-                - message: "storage.size must not shrink: Kubernetes cannot make a volume smaller; keep the size or raise it"
-                  rule: quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0
               template:
-                description: >-
-                  The application's pods, which the sidecar is added to. Without it the sidecars
-                  run alone.
+                description: |-
+                  The application's pods, which the sidecar is added to. Without it, or without its `containers`, the sidecars run alone.
+                  Such a template still gives them labels, imagePullSecrets, tolerations, nodeSelector, affinity and the like.
                 nullable: true
                 properties:
                   metadata:
@@ -411,14 +463,41 @@ spec:
                         x-kubernetes-validations:
                         - message: "volume names that begin with `coterie-` are the sidecar's, which the operator adds: give the volume another name"
                           rule: self.all(v, !v.name.startsWith('coterie-'))
-                    required:
-                    - containers
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 required:
                 - spec
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              volumeClaimTemplates:
+                description: >-
+                  The application's volumes, as in a StatefulSet. `storage.retention` applies to
+                  them too. Immutable.
+                items:
+                  properties:
+                    metadata:
+                      properties:
+                        name:
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                      x-kubernetes-validations:
+                      - message: "claim names that begin with `coterie-` are the sidecar's: give the claim template another name"
+                        rule: "!self.name.startsWith('coterie-')"
+                    spec:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                  required:
+                  - metadata
+                  - spec
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                maxItems: 16
+                type: array
             type: object
             x-kubernetes-validations:
             - message: "spec.dataMembers must not be less than spec.managementVoters: whoever votes keeps data; raise spec.dataMembers"
@@ -427,6 +506,11 @@ spec:
               rule: "(has(self.dataMembers) ? self.dataMembers : (self.managementVoters == 1 ? 1 : 9)) >= (has(oldSelf.dataMembers) ? oldSelf.dataMembers : (oldSelf.managementVoters == 1 ? 1 : 9))"
             - message: "spec.profiles is immutable: the default partition group of the names would change, and the same group name would lead twice, once in the old one and once in the new one; make a new Cluster with the other profiles"
               rule: self.profiles == oldSelf.profiles
+            - message: "spec.volumeClaimTemplates is immutable, as in a StatefulSet: edit the claims themselves, or create the Cluster again on its retained volumes"
+              rule: >-
+                has(self.volumeClaimTemplates) == has(oldSelf.volumeClaimTemplates) &&
+                (!has(self.volumeClaimTemplates) || self.volumeClaimTemplates ==
+                oldSelf.volumeClaimTemplates)
           status:
             description: What the operator saw.
             nullable: true
@@ -503,6 +587,10 @@ spec:
                 description: "How often the management group, and partitions of the profiles, lost data: no replica was left that had all of it."
                 format: int64
                 type: integer
+              defaultPartitionGroup:
+                description: The partition group of requests that name none.
+                nullable: true
+                type: string
               foundingVoters:
                 description: >-
                   How many members the Cluster was formed by. The sidecars' file names them, so
@@ -526,10 +614,28 @@ spec:
                     name:
                       description: The pod's name.
                       type: string
+                    node:
+                      description: The pod's node.
+                      nullable: true
+                      type: string
                     nodeId:
                       description: The identity of its volume, as a decimal number.
                       nullable: true
                       type: string
+                    problem:
+                      description: What keeps the pod from running.
+                      nullable: true
+                      properties:
+                        message:
+                          description: The details that Kubernetes gives.
+                          type: string
+                        reason:
+                          description: NodeDown, Unschedulable, ImagePullFailed or ContainerFailed.
+                          type: string
+                      required:
+                      - message
+                      - reason
+                      type: object
                     ready:
                       default: false
                       description: Whether the pod is ready.
@@ -562,7 +668,7 @@ spec:
                 nullable: true
                 type: integer
               phase:
-                description: "The state in one word: Pending, Forming, Running, Degraded, Unavailable, Paused or Invalid."
+                description: "The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Paused, Invalid or Unknown."
                 type: string
               ready:
                 description: Ready pods of wanted pods, for example `3/3`.

@@ -57,7 +57,7 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create]
-  # How many pods of a Cluster may go at once. delete: as above.
+  # How many pods of a Cluster may go at once. list: whether a user's budget selects them too. delete: only the operator's own.
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
@@ -74,19 +74,21 @@ rules:
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
-  # Whether volumes are bound. patch: makes them larger. delete: those of a PartitionGroup with pods of its own that does not retain them.
+  # Whether volumes are bound. patch: makes them larger. delete: those of a PartitionGroup with pods of its own that does not retain them,
+  # and unbound ones whose size was taken back.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, patch, delete]
-  # Tells what happened. patch: repeats of one event. list: why a StatefulSet does not get its pods.
+  # Tells what happened. list: why a StatefulSet does not get its pods.
   - apiGroups: [events.k8s.io]
     resources: [events]
-    verbs: [create, patch, list]
+    verbs: [create, list]
 {{- if not .Values.watchNamespace }}
-  # In which zone a pod is, where Kubernetes has not said so on the pod itself (before 1.35).
+  # In which zone a pod is, where Kubernetes has not said so on the pod itself (before 1.35), and whether its node is down.
+  # list: whether voters that share a node or zone could run elsewhere.
   - apiGroups: [""]
     resources: [nodes]
-    verbs: [get]
+    verbs: [get, list]
   # Whether there is a default class, to say so when volumes are waited for.
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]

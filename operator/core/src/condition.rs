@@ -80,6 +80,19 @@ pub fn conditions(
     claims.into_iter().map(condition).collect()
 }
 
+/// The condition of this type.
+pub fn find<'a>(conditions: &'a [Condition], kind: &str) -> Option<&'a Condition> {
+    conditions.iter().find(|condition| condition.type_ == kind)
+}
+
+/// The conditions whose status or reason differs from before. One that is new is not among them.
+pub fn transitions<'a>(previous: &[Condition], next: &'a [Condition]) -> Vec<&'a Condition> {
+    let has_changed = |next: &&Condition| {
+        find(previous, &next.type_).is_some_and(|before| before.status != next.status || before.reason != next.reason)
+    };
+    next.iter().filter(has_changed).collect()
+}
+
 /// Whether the condition of this type is true.
 pub fn is_true(conditions: &[Condition], kind: &str) -> bool {
     conditions.iter().any(|condition| condition.type_ == kind && condition.status == "True")
@@ -119,8 +132,6 @@ impl Event {
 
 /// The events of what changed between two lists of conditions. `good` says which status of a type is as it should be: such a
 /// condition is news when its status changed, any other also when its reason did. Two that tell the same are one event.
-///
-/// The status is written after the events, so a restart of the operator repeats at most the last ones.
 pub fn changes(previous: &[Condition], next: &[Condition], good: impl Fn(&str) -> Truth) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
     for condition in next {

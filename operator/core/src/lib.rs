@@ -28,3 +28,5 @@ pub mod members;
 pub mod names;
 pub mod quantity;
 pub mod recovery;
+
+pub use coterie_core::config::log_level;

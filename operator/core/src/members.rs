@@ -35,6 +35,8 @@ pub struct Answer {
     pub leading_applications: u32,
     /// By how many seconds its clock is ahead of the operator's.
     pub clock_ahead: i64,
+    /// The recorded default partition group. Sidecars before machine version 3 record none.
+    pub default_group: Option<String>,
 }
 
 /// A member, as another sees it.
@@ -244,10 +246,27 @@ impl View {
         self.recorded()?.groups.iter().find(|group| group.name == name)
     }
 
+    /// The recorded default partition group, if it is known.
+    pub fn default_group(&self) -> Option<&str> {
+        self.recorded()?.default_group.as_deref()
+    }
+
+    /// The only partition group, which is the default while none is recorded.
+    pub fn implicit_default(&self) -> Option<&Group> {
+        let mut groups = self.groups.values().filter(|group| group.name != SYSTEM);
+        groups.next().filter(|_| groups.next().is_none() && self.default_group().is_none())
+    }
+
+    /// The members that have a replica which is behind or absent.
+    pub fn lagging(&self) -> BTreeSet<&String> {
+        self.partitions().flat_map(|(_, _, state)| &state.lagging).collect()
+    }
+
     /// Why a member whose pod is not ready is not, as it says itself, or whoever asked it.
     pub fn waits_for(&self, member: &str) -> &str {
         match self.answers.get(member) {
             Some(Ok(answer)) if !answer.reason.is_empty() => &answer.reason,
+            Some(Ok(answer)) if answer.state == "running" => "its readiness probes have not passed",
             Some(Err(why)) => why,
             Some(Ok(_)) | None => "not ready",
         }

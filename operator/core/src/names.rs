@@ -57,6 +57,10 @@ pub const OPERATOR_AUTHORITY_ANNOTATION: &str = "coterie.dev/operator-authority"
 pub const LEADER_LABEL: &str = "coterie.dev/leader";
 /// The annotation of the Lease among them with the group's term.
 pub const TERM_ANNOTATION: &str = "coterie.dev/term";
+/// The annotation of a pod that turns the wrapping of probes around `coterie lead` on (`true`) or off (`false`).
+pub const LEAD_PROBES_ANNOTATION: &str = "coterie.dev/lead-probes";
+/// The annotation of a Cluster that names the partition group to make the default although the current one holds data.
+pub const FORCE_DEFAULT_ANNOTATION: &str = "coterie.dev/force-default-partition-group";
 /// The finalizer of a PartitionGroup.
 pub const FINALIZER: &str = "coterie.dev/partition-group";
 /// The labels of the operator's own pod, as the chart sets them.
@@ -98,6 +102,11 @@ pub fn index(cluster: &str, pod: &str) -> Option<u32> {
 /// The StatefulSet of the pods that are dedicated to a partition group, and how their names begin.
 pub fn dedicated(cluster: &str, group: &str) -> String {
     format!("{cluster}-{group}")
+}
+
+/// The PodDisruptionBudget of a StatefulSet's pods. Charts give their own the name of the workload.
+pub fn disruption_budget(set: &str) -> String {
+    format!("{set}.{}", coterie_crds::GROUP)
 }
 
 /// The headless Service of the members.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_operator_core::cluster::Observed;
+use coterie_operator_core::cluster::default_group::DefaultGroup;
 use coterie_operator_core::cluster::leaders::Led;
 use coterie_operator_core::cluster::rollout::Transfer;
 use coterie_operator_core::group::decide::Group;
@@ -19,7 +20,8 @@ use coterie_operator_core::recovery::{GoOn, MemberName, NodeId, PartitionGroupNa
 use coterie_proto::admin::admin_client::AdminClient;
 use coterie_proto::admin::{
     self, DeletePartitionGroupRequest, LocateMemberRequest, PartitionGroupSpec, RecoverRequest, RecoveredPartition,
-    RetireMemberRequest, StatusRequest, StatusResponse, SurveyRequest, TransferPartitionRequest, WatchLeaderRequest,
+    RetireMemberRequest, SetDefaultPartitionGroupRequest, StatusRequest, StatusResponse, SurveyRequest,
+    TransferPartitionRequest, WatchLeaderRequest,
 };
 use futures_util::future::join_all;
 use hyper_util::rt::TokioIo;
@@ -121,6 +123,12 @@ impl Caller {
     pub(crate) async fn locate(&self, observed: &Observed, member: &str, zone: &str) -> Outcome {
         let request = LocateMemberRequest { member: member.to_owned(), zone: zone.to_owned() };
         self.change(observed, &Change::Locate(request)).await
+    }
+
+    /// Records the default partition group.
+    pub(crate) async fn set_default(&self, observed: &Observed, group: &DefaultGroup) -> Outcome {
+        let request = SetDefaultPartitionGroupRequest { name: group.name.clone(), force: group.force };
+        self.change(observed, &Change::SetDefault(request)).await
     }
 
     /// Has a partition's leader give it to another member.
@@ -251,6 +259,7 @@ enum Change {
     Delete(DeletePartitionGroupRequest),
     Retire(RetireMemberRequest),
     Locate(LocateMemberRequest),
+    SetDefault(SetDefaultPartitionGroupRequest),
 }
 
 impl Change {
@@ -259,6 +268,7 @@ impl Change {
             Self::Apply(spec) => client.apply_partition_group(spec.clone()).await.map(drop),
             Self::Delete(request) => client.delete_partition_group(request.clone()).await.map(drop),
             Self::Retire(request) => client.retire_member(request.clone()).await.map(drop),
+            Self::SetDefault(request) => client.set_default_partition_group(request.clone()).await.map(drop),
             Self::Locate(request) => client.locate_member(request.clone()).await.map(drop),
         }
     }
@@ -313,6 +323,7 @@ fn answer(response: StatusResponse) -> Answer {
         certificate_expires_s,
         leading_applications,
         now_ms,
+        default_partition_group,
     } = response;
     Answer {
         cluster_id,
@@ -321,6 +332,7 @@ fn answer(response: StatusResponse) -> Answer {
         members: members.into_iter().map(member).collect(),
         groups: partition_groups.into_iter().map(group).collect(),
         leading_applications,
+        default_group: Some(default_partition_group).filter(|name| !name.is_empty()),
         clock_ahead: ahead(now_ms, Timestamp::now()),
         certificate_expires: i64::try_from(certificate_expires_s).ok().filter(|expires| *expires > 0),
     }

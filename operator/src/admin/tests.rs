@@ -93,6 +93,13 @@ impl Admin for Member {
         Ok(Response::new(LocateMemberResponse {}))
     }
 
+    async fn set_default_partition_group(
+        &self,
+        _: Request<SetDefaultPartitionGroupRequest>,
+    ) -> Result<Response<admin::SetDefaultPartitionGroupResponse>, Status> {
+        Ok(Response::new(admin::SetDefaultPartitionGroupResponse {}))
+    }
+
     async fn transfer_partition(
         &self,
         _: Request<TransferPartitionRequest>,

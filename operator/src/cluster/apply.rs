@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_operator_core::cluster::plan::{Desired, Resize, Set};
+use coterie_operator_core::cluster::plan::{Desired, Set};
 use coterie_operator_core::cluster::status::Applied;
+use coterie_operator_core::cluster::volumes::Resize;
 use coterie_operator_core::cluster::{Observed, Validated, observed};
 use coterie_operator_core::group::status::Outcome;
 use coterie_operator_core::names;
@@ -14,7 +15,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service,
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
-use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
+use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams, Preconditions};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -68,6 +69,13 @@ impl From<Applied> for Done {
     }
 }
 
+/// A failed step is part of the status.
+impl From<Error> for Done {
+    fn from(error: Error) -> Self {
+        Applied::Failed(crate::status::causes(&error)).into()
+    }
+}
+
 /// Applies everything, or renews the certificates alone if the Cluster is paused.
 pub(crate) async fn apply(
     context: &Arc<Context>,
@@ -78,7 +86,8 @@ pub(crate) async fn apply(
 ) -> Result<Done, Error> {
     let owner = cluster.owner();
     let Set { retire, spread, locate, transfers, .. } = &desired.set;
-    let caller = if retire.is_empty() && spread.is_empty() && locate.is_empty() && transfers.is_empty() {
+    let is_idle = retire.is_empty() && spread.is_empty() && locate.is_empty() && transfers.is_empty();
+    let caller = if is_idle && desired.default_group.is_none() {
         None
     } else {
         observe::caller(context, &certificates).map_err(Error::Caller)?
@@ -97,10 +106,20 @@ pub(crate) async fn apply(
         Err(certificates::Error::Stopped(applied)) => return Ok(applied.into()),
         Err(error) => return Err(Error::Certificates(error)),
     }
-    match shared(context, cluster, desired).await {
-        Ok(()) => set(context, cluster, observed, &desired.set, caller.as_ref()).await,
-        Err(failure) => stopped(failure),
+    if let Err(failure) = shared(context, cluster, desired).await {
+        return stopped(failure);
     }
+    let mut done = set(context, cluster, observed, &desired.set, caller.as_ref()).await?;
+    if let (Some(group), Some(caller), Applied::All) = (&desired.default_group, &caller, &done.applied) {
+        match caller.set_default(observed, group).await {
+            Outcome::Done => tracing::info!(cluster = cluster.name, group = group.name, "default partition group set"),
+            // Sidecars before machine version 3 keep no record, and follow their file.
+            _ if observed.view.default_group().is_none() => {}
+            Outcome::Refused(why) => done.applied = Applied::DefaultGroupRefused(why),
+            Outcome::Later(why) => done.applied = Applied::Failed(format!("set the default partition group: {why}")),
+        }
+    }
+    Ok(done)
 }
 
 fn stopped(failure: Failure) -> Result<Done, Error> {
@@ -143,7 +162,7 @@ pub(crate) async fn set(
 /// What all members of a Cluster need.
 async fn shared(context: &Arc<Context>, cluster: &Validated, desired: &Desired) -> Result<(), Failure> {
     // Destructured without `..`: a new object cannot be forgotten here.
-    let Desired { service_account, service, client_configuration, network_policy, set: _ } = desired;
+    let Desired { service_account, service, client_configuration, network_policy, default_group: _, set: _ } = desired;
     let owner = &cluster.owner();
     write::<ServiceAccount>(context, owner, &names::service_account(&cluster.name), service_account).await?;
     write::<Service>(context, owner, &names::service(&cluster.name), service).await?;
@@ -172,7 +191,7 @@ async fn objects(context: &Context, cluster: &Validated, observed: &Observed, se
     } = set;
     let (owner, name) = (&cluster.owner(), &cluster.set());
     write::<ConfigMap>(context, owner, &names::configuration(name), configuration).await?;
-    write::<PodDisruptionBudget>(context, owner, name, disruption_budget).await?;
+    budget(context, cluster, disruption_budget.as_ref()).await?;
     let resized = match resize {
         Some(resize) => self::resize(context, cluster, observed, resize).await?,
         None => Resized::Done,
@@ -193,6 +212,21 @@ async fn objects(context: &Context, cluster: &Validated, observed: &Observed, se
         evicted = evicted.and(self::evict(context, cluster, observed, pod).await);
     }
     evicted.map(|()| Done { applied, stateful_set: Some((&written).into()) })
+}
+
+/// Writes or deletes the operator's PodDisruptionBudget.
+pub(crate) async fn budget(
+    context: &Context,
+    cluster: &Validated,
+    wanted: Option<&PodDisruptionBudget>,
+) -> Result<(), Failure> {
+    let (owner, name) = (&cluster.owner(), &names::disruption_budget(&cluster.set()));
+    // Released operators gave it the StatefulSet's name. That one goes first, because two budgets block every eviction.
+    delete::<PodDisruptionBudget>(context, owner, &cluster.set()).await?;
+    match wanted {
+        Some(budget) => write::<PodDisruptionBudget>(context, owner, name, budget).await.map(drop),
+        None => delete::<PodDisruptionBudget>(context, owner, name).await,
+    }
 }
 
 /// Has members carry nothing that are to go, and others again their share; and says where those are that do not know. What does not
@@ -235,7 +269,7 @@ async fn tell(observed: &Observed, set: &Set, caller: Option<&Caller>) {
     }
 }
 
-/// What came of making volumes larger.
+/// What came of resizing volumes.
 enum Resized {
     /// There was nothing to do, or it is done.
     Done,
@@ -269,7 +303,7 @@ async fn resize(
     observed: &Observed,
     resize: &Resize,
 ) -> Result<Resized, Failure> {
-    let Resize { claims, size, is_set_outdated } = resize;
+    let Resize { claims, recreate, size, is_set_outdated } = resize;
     let api = context.api::<PersistentVolumeClaim>(&cluster.namespace);
     for claim in claims {
         let version = observed.claims.get(claim).map(|claim| &claim.version);
@@ -283,6 +317,9 @@ async fn resize(
             Err(failure) => return Err(failure),
         }
     }
+    for pod in recreate {
+        delete_unbound(context, cluster, observed, pod).await?;
+    }
     if !is_set_outdated {
         return Ok(Resized::Done);
     }
@@ -290,8 +327,24 @@ async fn resize(
     let params = DeleteParams::orphan().preconditions(this(uid));
     let deleted = context.api::<StatefulSet>(&cluster.namespace).delete(&cluster.set(), &params).await;
     deleted.map_err(|error| failure(format!("StatefulSet {}", cluster.set()), error))?;
-    tracing::info!(cluster = cluster.name, namespace = cluster.namespace, size, "volumes are made larger");
+    tracing::info!(cluster = cluster.name, namespace = cluster.namespace, size, "resizing volumes");
     Ok(Resized::SetDeleted)
+}
+
+/// Deletes a claim that has no volume, and the pod that waits for it. The precondition spares a claim that was bound meanwhile.
+async fn delete_unbound(context: &Context, cluster: &Validated, observed: &Observed, pod: &str) -> Result<(), Failure> {
+    let claim = names::claim(pod);
+    let resource_version = observed.claims.get(&claim).map(|claim| claim.version.clone());
+    let uid = observed.pods.get(pod).map(|pod| pod.uid.as_str()).unwrap_or_default();
+    let deleted = async {
+        let unchanged = DeleteParams::default().preconditions(Preconditions { resource_version, uid: None });
+        context.api::<PersistentVolumeClaim>(&cluster.namespace).delete(&claim, &unchanged).await?;
+        context.api::<Pod>(&cluster.namespace).delete(pod, &DeleteParams::default().preconditions(this(uid))).await
+    };
+    match deleted.await {
+        Err(error) if !is_status(&error, &[404, 409]) => Err(failure(format!("PersistentVolumeClaim {claim}"), error)),
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 /// An eviction and not a deletion: the PodDisruptionBudget decides, together with whoever else drains nodes now.

@@ -2,16 +2,16 @@
 
 pub(crate) mod apply;
 pub(crate) mod observe;
-mod report;
+mod surroundings;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_crds::Cluster;
+use coterie_crds::{Cluster, ClusterStatus};
 use coterie_operator_core::cluster::status::{self, Report};
-use coterie_operator_core::cluster::{Observed, Owner, plan, validate};
+use coterie_operator_core::cluster::{Observed, Owner, plan, progress, validate};
 use coterie_operator_core::condition;
 use jiff::Timestamp;
 use kube::core::DeserializeGuard;
@@ -32,9 +32,6 @@ pub(crate) enum Error {
     /// Reading failed.
     #[error("observe")]
     Observe(#[from] observe::Error),
-    /// Writing failed.
-    #[error("apply")]
-    Apply(#[from] apply::Error),
     /// Writing the status failed.
     #[error("report")]
     Report(#[source] kube::Error),
@@ -45,7 +42,7 @@ pub(crate) async fn reconcile(object: Arc<DeserializeGuard<Cluster>>, context: A
     let cluster = match &object.0 {
         Ok(cluster) => cluster,
         Err(invalid) => {
-            crate::run::report_unreadable::<Cluster>(&context, invalid).await.map_err(Error::Report)?;
+            crate::status::report_unreadable::<Cluster>(&context, invalid).await.map_err(Error::Report)?;
             if invalid.metadata.deletion_timestamp.is_some() {
                 return Ok(Action::await_change());
             }
@@ -66,14 +63,16 @@ pub(crate) async fn reconcile(object: Arc<DeserializeGuard<Cluster>>, context: A
         Err(error) => {
             let observed = keep_certified(&context, &owner).await?;
             let next = status::invalid(&error, generation, &observed, &previous, Timestamp::now());
-            report::report(&context, cluster, &previous, next, &observed).await.map_err(Error::Report)?;
+            write_status(&context, cluster, &previous, next, &observed).await.map_err(Error::Report)?;
             return Ok(Action::requeue(LATER));
         }
     };
-    let (mut observed, certified) = observe::observe(&context, &owner, &validated.terms.namespaces).await?;
+    let (mut observed, certified) = observe::observe(&context, &validated).await?;
     let desired = plan(&validated, &observed);
     let Done { applied, stateful_set } = match certified {
-        Ok(certificates) => apply::apply(&context, &validated, &observed, &desired, certificates).await?,
+        Ok(certificates) => {
+            apply::apply(&context, &validated, &observed, &desired, certificates).await.unwrap_or_else(Done::from)
+        }
         Err(applied) => applied.into(),
     };
     // What was applied just now is what is reported on: the earlier one would look settled.
@@ -88,9 +87,21 @@ pub(crate) async fn reconcile(object: Arc<DeserializeGuard<Cluster>>, context: A
     };
     let next = status::status(report, Timestamp::now());
     let is_ready = condition::is_true(&next.conditions, status::READY);
-    let is_settled = is_ready && desired.set.evict.is_empty() && !status::is_scaling(&next.conditions);
-    report::report(&context, cluster, &previous, next, &observed).await.map_err(Error::Report)?;
+    let is_settled = is_ready && desired.set.evict.is_empty() && !progress::is_scaling(&next.conditions);
+    write_status(&context, cluster, &previous, next, &observed).await.map_err(Error::Report)?;
     Ok(Action::requeue(if is_settled { LATER } else { SOON }))
+}
+
+async fn write_status(
+    context: &Context,
+    cluster: &Cluster,
+    previous: &ClusterStatus,
+    next: ClusterStatus,
+    observed: &Observed,
+) -> Result<(), kube::Error> {
+    let mut events = status::events(previous, &next);
+    events.extend(status::adopted(previous, &next, observed, cluster.metadata.creation_timestamp.as_ref()));
+    crate::status::update(context, cluster, &next, events).await
 }
 
 /// What goes on whatever the spec says: members that run get their certificates renewed. Gives what runs.

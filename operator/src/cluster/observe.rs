@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use coterie_operator_core::cluster::observed::{Claim, Pod, StatefulSet};
 use coterie_operator_core::cluster::ownership::{self, Standing};
 use coterie_operator_core::cluster::status::Applied;
-use coterie_operator_core::cluster::{Observed, Owner, inject};
+use coterie_operator_core::cluster::{Observed, Owner, Validated, inject};
 use coterie_operator_core::names;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet as StatefulSetObject;
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod as PodObject};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod as PodObject};
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 
+use super::surroundings;
 use crate::admin::{self, Caller};
 use crate::certificates::{self, Authority, Certificates};
 use crate::context::Context;
@@ -31,6 +32,12 @@ pub(crate) enum Error {
     /// The claims.
     #[error("list the claims")]
     Claims(#[source] kube::Error),
+    /// The PodDisruptionBudgets.
+    #[error("list the PodDisruptionBudgets")]
+    Budgets(#[source] kube::Error),
+    /// The PartitionGroups.
+    #[error("list the PartitionGroups")]
+    Groups(#[source] kube::Error),
     /// The certificates.
     #[error("read the certificates")]
     Certificates(#[from] certificates::Error),
@@ -46,14 +53,15 @@ const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 pub(crate) type Certified = Result<Certificates, Applied>;
 
 /// Everything that the later steps look at.
-pub(crate) async fn observe(
-    context: &Context,
-    owner: &Owner,
-    namespaces: &[String],
-) -> Result<(Observed, Certified), Error> {
+pub(crate) async fn observe(context: &Context, cluster: &Validated) -> Result<(Observed, Certified), Error> {
+    let owner = &cluster.owner();
     let (running, certified) = running(context, owner).await?;
-    let observed = set(context, owner, &owner.name, running).await?;
-    Ok((Observed { uninjected: uninjected(context, owner, namespaces).await?, ..observed }, certified))
+    let mut observed = set(context, owner, &owner.name, running).await?;
+    observed.uninjected = uninjected(context, owner, &cluster.terms.namespaces).await?;
+    observed.nodes = surroundings::spare_nodes(context, cluster, &observed).await;
+    observed.oldest_group =
+        surroundings::oldest_group(context, cluster, &observed.view).await.map_err(Error::Groups)?;
+    Ok((observed, certified))
 }
 
 /// Pods that were made while nobody gave them the sidecar that they ask for.
@@ -107,6 +115,7 @@ pub(crate) async fn set(context: &Context, owner: &Owner, name: &str, running: O
         has_default_storage_class: if has_unclassed { has_default_class(context).await } else { None },
         claims,
         uncreated,
+        budgets: surroundings::budgets(context, owner, &running).await.map_err(Error::Budgets)?,
         ..running.of(name)
     })
 }
@@ -179,21 +188,8 @@ async fn pods(context: &Context, owner: &Owner) -> Result<BTreeMap<String, Pod>,
     let own = pods.items.iter().filter(is_member);
     let mut own: BTreeMap<String, Pod> =
         own.filter_map(|pod| Some((pod.metadata.name.clone()?, Pod::from(pod)))).collect();
-    let mut zones = BTreeMap::new();
-    for pod in own.values_mut().filter(|pod| pod.zone.is_none()) {
-        let Some(node) = &pod.node else { continue };
-        if !zones.contains_key(node) {
-            zones.insert(node.clone(), zone(context, node).await);
-        }
-        pod.zone = zones[node].clone();
-    }
+    surroundings::add_nodes(context, &mut own).await;
     Ok(own)
-}
-
-/// `None` as well when the operator may not look, as when it is bound to one namespace.
-async fn zone(context: &Context, node: &str) -> Option<String> {
-    let node = Api::<Node>::all(context.client.clone()).get_metadata_opt(node).await.ok()??;
-    node.metadata.labels?.remove(names::ZONE_LABEL)
 }
 
 /// `None` when the operator may not look, as when it is bound to one namespace.

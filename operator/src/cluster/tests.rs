@@ -22,6 +22,7 @@ const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/orders";
 const POD: &str = "/api/v1/namespaces/shop/pods/orders-0";
 const CONFIGURATION: &str = "/api/v1/namespaces/shop/configmaps/orders-configuration";
 const POLICY: &str = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/orders";
+const BUDGET: &str = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/orders.coterie.dev";
 /// Every object that the operator makes, with its kind.
 const OBJECTS: [(&str, &str); 9] = [
     (AUTHORITY, "Secret orders-ca"),
@@ -31,7 +32,7 @@ const OBJECTS: [(&str, &str); 9] = [
     ("/api/v1/namespaces/shop/services/orders-members", "Service orders-members"),
     ("/api/v1/namespaces/shop/configmaps/orders-configuration-client", "ConfigMap orders-configuration-client"),
     (POLICY, "NetworkPolicy orders"),
-    ("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/orders", "PodDisruptionBudget orders"),
+    (BUDGET, "PodDisruptionBudget orders.coterie.dev"),
     (SET, "StatefulSet orders"),
 ];
 
@@ -389,4 +390,61 @@ async fn a_cluster_that_cannot_be_read_keeps_what_was_known_of_it() {
     let conditions = status["conditions"].as_array().expect("it has conditions");
     assert_eq!(conditions.len(), 9);
     assert!(conditions.iter().all(|condition| condition["lastTransitionTime"] == "2020-01-01T00:00:00Z"), "{status}");
+}
+
+#[tokio::test]
+async fn a_released_operators_budget_is_replaced_and_a_users_of_that_name_stays() {
+    let path = BUDGET.trim_end_matches(".coterie.dev");
+    let server = Server::default();
+    server.put(path, object("PodDisruptionBudget orders", Some("u-1")));
+    reconcile(&server, all()).await;
+    assert!(server.get(path).is_none() && server.get(BUDGET).is_some());
+    put_set_observed(&server, "one");
+    for (cluster, reason) in [("other", "AsWanted"), ("orders", "DisruptionBudgetConflict")] {
+        let mut budget = object("PodDisruptionBudget orders", None);
+        budget["spec"] = json!({"selector": {"matchLabels": {"coterie.dev/cluster": cluster}}});
+        server.put(path, budget);
+        reconcile(&server, all()).await;
+        assert_eq!(told(&server, "Degraded").0, reason);
+    }
+    reconcile(&server, json!({"disruptionBudget": "External"})).await;
+    assert!(server.get(path).is_some() && server.get(BUDGET).is_none());
+}
+
+fn stored(server: &Server) -> Arc<DeserializeGuard<Cluster>> {
+    Arc::new(serde_json::from_value(server.get(CLUSTER).expect("it is there")).expect("a guard takes anything"))
+}
+
+#[tokio::test]
+async fn a_failed_write_or_read_shows_in_the_status() {
+    let server = Server::default();
+    server.break_path(Some(BUDGET));
+    for degraded in ["AsWanted", "ReconcileFailed"] {
+        let (reason, message) = reconcile(&server, all()).await;
+        assert!(reason == "ReconcileFailed" && message.contains("PodDisruptionBudget"), "{reason}: {message}");
+        assert_eq!(told(&server, "Degraded").0, degraded);
+    }
+    server.break_path(Some("/api/v1/namespaces/shop/pods"));
+    let context = Arc::new(server.context());
+    let reconciliation = Box::pin(super::reconcile(stored(&server), Arc::clone(&context)));
+    assert!(crate::status::or_report(context, stored(&server), reconciliation).await.is_err());
+    assert!(told(&server, "Ready").1.contains("list the pods"));
+    server.break_path(None);
+    assert_eq!(reconcile(&server, all()).await.0, "PodsNotReady");
+}
+
+#[tokio::test]
+async fn each_change_is_an_event_of_its_own_and_a_stale_cache_repeats_none() {
+    let server = Server::default();
+    let context = Arc::new(server.context());
+    reconcile(&server, all()).await;
+    put_set_observed(&server, "one");
+    for owner in [None, Some("u-1"), None] {
+        server.put(CONFIGURATION, object("ConfigMap orders-configuration", owner));
+        let cached = stored(&server);
+        for _ in 0..2 {
+            super::reconcile(Arc::clone(&cached), Arc::clone(&context)).await.expect("nothing fails");
+        }
+    }
+    assert_eq!(server.events(), ["NameTaken", "AsWanted", "NameTaken"]);
 }

@@ -3,13 +3,12 @@
 
 use coterie_crds::cluster::Retention;
 use coterie_operator_core::cluster::status::Applied;
-use coterie_operator_core::cluster::{Observed, Validated, plan};
+use coterie_operator_core::cluster::{Observed, Validated, plan, rollout};
 use coterie_operator_core::group::decide;
 use coterie_operator_core::group::status::Outcome;
 use coterie_operator_core::names;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ConfigMap;
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use super::Error;
 use crate::admin::Caller;
@@ -17,20 +16,37 @@ use crate::cluster::{apply, observe};
 use crate::context::Context;
 use crate::write::delete;
 
-/// Makes them as they should be. Says why the group has to wait for them, and whether nothing more is to be done.
+/// How far the pods are from the spec. The default fits a group without dedicated pods.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Why the group has to wait for them.
+    pub(super) awaited: Option<String>,
+    /// Whether some run an earlier template, or may.
+    pub(super) is_outdated: bool,
+    /// Whether another step follows.
+    pub(super) has_more_steps: bool,
+}
+
+/// Makes them as they should be.
 pub(super) async fn ensure(
     context: &Context,
     pods: &Validated,
     running: &Observed,
     caller: Option<&Caller>,
-) -> Result<(Option<String>, bool), Error> {
+) -> Result<Progress, Error> {
     let observed = observe::set(context, &pods.owner(), &pods.set(), running.clone()).await?;
     let set = plan::set(pods, &observed);
-    let applied = match pods.paused {
-        true => Applied::Paused,
-        false => apply::set(context, pods, &observed, &set, caller).await?.applied,
+    let apply::Done { applied, stateful_set } = match pods.paused {
+        true => Applied::Paused.into(),
+        false => apply::set(context, pods, &observed, &set, caller).await.unwrap_or_else(apply::Done::from),
     };
-    Ok((decide::awaited(pods, &observed, &applied), set.is_settled(pods)))
+    let observed = Observed { stateful_set: stateful_set.or(observed.stateful_set), ..observed };
+    let is_unobserved = observed.stateful_set.as_ref().is_some_and(|set| !set.is_observed);
+    Ok(Progress {
+        awaited: decide::awaited(pods, &observed, &applied),
+        is_outdated: is_unobserved || rollout::outdated(&observed) > 0,
+        has_more_steps: !set.is_settled(pods),
+    })
 }
 
 /// Removes them, once the group is deleted. They are retired first: members that keep data are not forgotten, and those that are not
@@ -55,7 +71,7 @@ pub(super) async fn remove(
     }
     let (owner, set) = (pods.owner(), pods.set());
     delete::<StatefulSet>(context, &owner, &set).await.map_err(apply::Error::from)?;
-    delete::<PodDisruptionBudget>(context, &owner, &set).await.map_err(apply::Error::from)?;
+    apply::budget(context, pods, None).await.map_err(apply::Error::from)?;
     delete::<ConfigMap>(context, &owner, &names::configuration(&set)).await.map_err(apply::Error::from)?;
     if pods.storage.retention == Retention::Delete {
         // They go once no pod uses them.

@@ -7,21 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_crds::{Cluster, PartitionGroup};
-use coterie_operator_core::cluster::{Observed, Validated, validate};
+use coterie_operator_core::cluster::{Observed, Validated, progress, validate};
 use coterie_operator_core::condition;
-use coterie_operator_core::group::status::{self, Outcome};
+use coterie_operator_core::group::status::{self, Outcome, Rollout};
 use coterie_operator_core::group::{Decision, decide, decide_unread, group_name};
 use jiff::Timestamp;
+use kube::ResourceExt as _;
 use kube::core::{DeserializeGuard, DynamicObject};
 use kube::runtime::controller::Action;
 use kube::runtime::reflector::Store;
-use kube::{Resource as _, ResourceExt as _};
 use serde_json::Value;
 
 use crate::admin::Caller;
 use crate::cluster::{apply, observe};
 use crate::context::Context;
-use crate::run;
 
 /// How soon to look again at a group that was just made: its first leaders are elected in a moment.
 const AT_ONCE: Duration = Duration::from_secs(1);
@@ -67,7 +66,8 @@ pub(crate) async fn reconcile(
     let group = match &object.0 {
         Ok(group) => group,
         Err(invalid) => {
-            let object = run::report_unreadable::<PartitionGroup>(context, invalid).await.map_err(Error::Report)?;
+            let object =
+                crate::status::report_unreadable::<PartitionGroup>(context, invalid).await.map_err(Error::Report)?;
             return match object {
                 Some(object) if object.metadata.deletion_timestamp.is_some() => delete_unread(context, &object).await,
                 _ => Ok(Action::await_change()),
@@ -99,26 +99,28 @@ pub(crate) async fn reconcile(
         _ => None,
     };
     let is_left_over = group.metadata.deletion_timestamp.is_some() && observed.view.group(group_name(group)).is_none();
-    let (decision, are_pods_settled) = match (&pods, decision) {
-        (Some(pods), decision) if act::has_finalizer(&group.metadata) && decision.has_pods() && !is_left_over => {
-            let (awaited, is_settled) = dedicated::ensure(context, pods, &observed, caller.as_ref()).await?;
-            (decision.awaiting(awaited), is_settled)
+    let dedicated::Progress { awaited, is_outdated, has_more_steps } = match &pods {
+        Some(pods) if act::has_finalizer(&group.metadata) && decision.has_pods() && !is_left_over => {
+            dedicated::ensure(context, pods, &observed, caller.as_ref()).await?
         }
-        (_, decision) => (decision, true),
+        _ => dedicated::Progress::default(),
     };
+    let decision = decision.awaiting(awaited);
     let (outcome, is_gone) = act::act(context, group, &decision, pods.as_ref(), &observed, caller.as_ref()).await?;
     if is_gone {
         return Ok(Action::await_change());
     }
     let previous = group.status.clone().unwrap_or_default();
-    let next = status::status(group, &decision, &outcome, &observed.view, Timestamp::now());
-    let is_settled = condition::is_true(&next.conditions, status::READY) && are_pods_settled;
-    if previous != next || group.status.is_none() {
-        context.publish(status::events(&previous, &next), &group.object_ref(&())).await;
-        run::write_status::<PartitionGroup>(context, &namespace, &group.name_any(), &next)
-            .await
-            .map_err(Error::Report)?;
+    let mut rollout = Rollout { is_pending: is_outdated, ..Rollout::default() };
+    if let Referred::Found(object, Some(cluster)) = &cluster {
+        let is_changing = object.status.as_ref().is_some_and(|it| progress::planned_reason(&it.conditions).is_some());
+        if is_changing || is_outdated || previous.phase == status::UPDATING {
+            rollout.restarting = progress::restarting(cluster, &observed, Timestamp::now());
+        }
     }
+    let next = status::status(group, &decision, &outcome, &observed.view, &rollout, Timestamp::now());
+    let is_settled = condition::is_true(&next.conditions, status::READY) && !has_more_steps;
+    crate::status::update(context, group, &next, status::events(&previous, &next)).await.map_err(Error::Report)?;
     let is_new = matches!(decision, Decision::Apply(_)) && outcome == Outcome::Done;
     Ok(Action::requeue(match (is_settled, is_new) {
         (true, _) => LATER,

@@ -1,10 +1,15 @@
 //! What a person may want to change although the Cluster does what its spec asks for.
 
-use super::{Observed, Validated};
+use coterie_core::config::log_level;
+
+use super::{Observed, Validated, budget, default_group, placement, probes, volumes};
 use crate::condition::Claim;
 
 /// The condition.
 pub const WARNING: &str = "Warning";
+
+/// A reason, and a message that ends with the fix.
+pub(super) type Advice = (&'static str, String);
 
 /// Clocks that are further apart than this are told of. Nothing that Coterie promises rests on them, but certificates begin an hour before
 /// they are made, and times in logs and answers are read by people.
@@ -18,8 +23,15 @@ pub fn claim(cluster: &Validated, observed: &Observed) -> Claim {
         versions(observed, cluster.operator_version),
         survives_nothing(cluster),
         clients_elsewhere(cluster),
+        default_group::advice(cluster, &observed.view),
+        probes::advice(cluster),
+        budget::advice(cluster, observed),
+        placement::advice(cluster, observed),
+        cpu_limit(cluster, observed),
+        volumes::advice(cluster, observed),
+        unknown_log_level(cluster),
     ];
-    let found: Vec<(&'static str, String)> = found.into_iter().flatten().collect();
+    let found: Vec<Advice> = found.into_iter().flatten().collect();
     let Some((reason, _)) = found.first() else {
         return Claim::new(WARNING, false, "NothingToSay", "nothing is known that should be changed");
     };
@@ -28,7 +40,7 @@ pub fn claim(cluster: &Validated, observed: &Observed) -> Claim {
 }
 
 /// The sidecar is started again by itself, and the application beside it lives on.
-fn out_of_memory(observed: &Observed) -> Option<(&'static str, String)> {
+fn out_of_memory(observed: &Observed) -> Option<Advice> {
     let killed: Vec<&str> =
         observed.members().filter(|(_, pod)| pod.was_out_of_memory).map(|(name, _)| name.as_str()).collect();
     let fix = "raise spec.sidecar.resources.limits.memory, which replaces the pods one by one";
@@ -37,7 +49,24 @@ fn out_of_memory(observed: &Observed) -> Option<(&'static str, String)> {
     (!killed.is_empty()).then(|| ("SidecarOutOfMemory", message()))
 }
 
-fn clocks(observed: &Observed) -> Option<(&'static str, String)> {
+/// A limit that the spec does not ask for. A pod of an earlier template may have one that the spec did ask for.
+fn cpu_limit(cluster: &Validated, observed: &Observed) -> Option<Advice> {
+    let set = observed.stateful_set.as_ref().filter(|_| cluster.sidecar.resources["limits"]["cpu"].is_null())?;
+    let mut current = observed.pods.values().filter(|pod| set.is_observed && pod.revision == set.update_revision);
+    let limit = current.find_map(|pod| pod.cpu_limit.as_ref())?;
+    let message = format!(
+        "a LimitRange, a webhook or the pod's resources limit the sidecar to {limit} of CPU, and a throttled sidecar misses heartbeats: remove that limit, or set spec.sidecar.resources.limits.cpu to 1 or more"
+    );
+    Some(("SidecarCpuLimited", message))
+}
+
+/// The API server refuses an unknown level, but not in a Cluster that has it already.
+fn unknown_log_level(cluster: &Validated) -> Option<Advice> {
+    let error = log_level::check(&cluster.sidecar.log_level).err()?;
+    Some(("UnknownLogLevel", format!("spec.sidecar.logLevel: {error}")))
+}
+
+fn clocks(observed: &Observed) -> Option<Advice> {
     let apart = observed.view.clocks().filter(|(_, ahead)| ahead.abs() > CLOCKS_SECONDS_MAX);
     let apart: Vec<String> = apart.map(|(member, ahead)| format!("{member}: {ahead:+} s")).collect();
     let message = || {
@@ -60,7 +89,7 @@ pub(super) fn too_far(observed: &Observed, operator: &str) -> Vec<String> {
     far.map(|(name, version)| format!("{name}: {version}")).collect()
 }
 
-fn versions(observed: &Observed, operator: &str) -> Option<(&'static str, String)> {
+fn versions(observed: &Observed, operator: &str) -> Option<Advice> {
     let far = too_far(observed, operator);
     let message = || {
         let fix =
@@ -70,13 +99,13 @@ fn versions(observed: &Observed, operator: &str) -> Option<(&'static str, String
     (!far.is_empty()).then(|| ("VersionSkew", message()))
 }
 
-fn clients_elsewhere(cluster: &Validated) -> Option<(&'static str, String)> {
+fn clients_elsewhere(cluster: &Validated) -> Option<Advice> {
     let message = "the operator may only look at this Cluster's namespace, so pods of spec.clients.namespaces get no sidecar: install it without watchNamespace";
     let is_wanted = cluster.terms.namespaces.iter().any(|namespace| *namespace != cluster.namespace);
     (cluster.is_bound && is_wanted).then(|| ("NamespacesNotWatched", message.to_owned()))
 }
 
-fn survives_nothing(cluster: &Validated) -> Option<(&'static str, String)> {
+fn survives_nothing(cluster: &Validated) -> Option<Advice> {
     let message = format!(
         "{} pods and one vote survive no failure: without {} nobody leads. Set spec.replicas and spec.managementVoters to 3",
         cluster.replicas,

@@ -31,10 +31,19 @@ pub fn builder(cluster: &Validated) -> Builder {
         true => builder.profile(Profile::Consensus).default_partition_group(CONSENSUS_GROUP),
         false => builder.management_group(Group::raft(founders)),
     };
-    match (cluster.data_grid, cluster.consensus) {
+    builder = match (cluster.data_grid, cluster.consensus) {
         (true, true) => builder.profile(Profile::DataGrid),
         (true, false) => builder.profile(Profile::DataGrid).default_partition_group(GRID_GROUP),
         (false, _) => builder,
+    };
+    with_default_group(cluster, builder)
+}
+
+/// The file's default applies until the management group has recorded one.
+fn with_default_group(cluster: &Validated, builder: Builder) -> Builder {
+    match &cluster.default_group {
+        Some(group) => builder.default_partition_group(&group.name),
+        None => builder,
     }
 }
 
@@ -73,7 +82,7 @@ pub fn replicas(cluster: &Validated) -> BTreeMap<String, u32> {
 /// What client sidecars are told: whom to ask. Any of them knows the others.
 pub fn client(cluster: &Validated) -> Builder {
     let members = (0..cluster.voters).map(|index| member(cluster, &names::pod(&cluster.name, index)));
-    members.fold(base(cluster).profile(Profile::Client), Builder::member)
+    with_default_group(cluster, members.fold(base(cluster).profile(Profile::Client), Builder::member))
 }
 
 /// The file of the members.

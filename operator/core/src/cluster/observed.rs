@@ -2,13 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use coterie_crds::cluster::PodProblem;
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::budget::UserBudget;
 use crate::certificate::Validity;
 use crate::members::View;
 use crate::names;
+
+/// The [`PodProblem`] of a pod whose node is not ready or was deleted.
+pub const NODE_DOWN: &str = "NodeDown";
+/// The [`PodProblem`] of a pod with a container that cannot start, or has exited with an error.
+pub const CONTAINER_FAILED: &str = "ContainerFailed";
 
 /// What there is.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -31,6 +39,12 @@ pub struct Observed {
     pub authority: Option<Validity>,
     /// Pods that ask for a client sidecar of this Cluster and have none.
     pub uninjected: Vec<String>,
+    /// The users' PodDisruptionBudgets that select pods of the Cluster.
+    pub budgets: Vec<UserBudget>,
+    /// Nodes that voters might move to. `None` unless voters share a node or zone and the operator may list nodes.
+    pub nodes: Option<Vec<core::Node>>,
+    /// The oldest of the Cluster's PartitionGroups. Read only while there are several and none is the default.
+    pub oldest_group: Option<String>,
     /// What the members say.
     pub view: View,
 }
@@ -84,7 +98,15 @@ pub struct Pod {
     /// The revision of the template that it was made from.
     pub revision: String,
     /// Why it is not ready, in the words of Kubernetes.
-    pub trouble: Option<String>,
+    pub problem: Option<PodProblem>,
+    /// When it was created, or when its grace period ends if it is being deleted.
+    pub since: Option<Timestamp>,
+    /// Whether a container that is not ready has been restarted.
+    pub has_restarted: bool,
+    /// The CPU limit of the sidecar's container, or else of the pod.
+    pub cpu_limit: Option<String>,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
     /// Whether its sidecar ended the last time as it had used too much memory.
     pub was_out_of_memory: bool,
     /// The node that it is on.
@@ -104,6 +126,10 @@ pub struct Claim {
     pub storage_class: Option<String>,
     /// The size that it asks for.
     pub size: Option<String>,
+    /// The size of its volume.
+    pub capacity: Option<String>,
+    /// Whether it has never had a volume, so that it holds no data.
+    pub is_unprovisioned: bool,
     /// When it was made.
     pub made: Option<Time>,
 }
@@ -137,6 +163,12 @@ impl From<&core::PersistentVolumeClaim> for Claim {
             is_bound: phase == Some("Bound"),
             storage_class: object.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
             size: requested(object),
+            capacity: object
+                .status
+                .as_ref()
+                .and_then(|status| Some(status.capacity.as_ref()?.get("storage")?.0.clone())),
+            is_unprovisioned: phase == Some("Pending")
+                && object.spec.as_ref().is_some_and(|spec| spec.volume_name.is_none()),
             made: object.metadata.creation_timestamp.clone(),
         }
     }
@@ -155,6 +187,7 @@ impl From<&core::Pod> for Pod {
         let usual = status.and_then(|status| status.container_statuses.as_ref());
         let sidecar = init.into_iter().chain(usual).flatten().find(|container| container.name == names::CONTAINER);
         let label = |name| object.metadata.labels.as_ref().and_then(|labels| labels.get(name)).cloned();
+        let deleted = object.metadata.deletion_timestamp.as_ref();
         let is_ready = conditions().any(|condition| condition.type_ == "Ready" && condition.status == "True");
         Self {
             ip: status.and_then(|status| status.pod_ip.clone()),
@@ -163,9 +196,14 @@ impl From<&core::Pod> for Pod {
             is_sidecar_ready: sidecar.is_some_and(|sidecar| sidecar.ready),
             is_sidecar_running: sidecar
                 .is_some_and(|sidecar| sidecar.state.as_ref().is_some_and(|state| state.running.is_some())),
-            is_terminating: object.metadata.deletion_timestamp.is_some(),
+            is_terminating: deleted.is_some(),
             revision: label("controller-revision-hash").unwrap_or_default(),
-            trouble: if is_ready { None } else { trouble(object) },
+            // Containers that are told to stop often exit with an error.
+            problem: if is_ready || deleted.is_some() { None } else { problem(object) },
+            since: deleted.or(object.metadata.creation_timestamp.as_ref()).map(|time| time.0),
+            has_restarted: init.into_iter().chain(usual).flatten().any(|it| !it.ready && it.restart_count > 0),
+            cpu_limit: object.spec.as_ref().and_then(cpu_limit),
+            labels: object.metadata.labels.clone().unwrap_or_default(),
             was_out_of_memory: sidecar
                 .and_then(|sidecar| sidecar.last_state.as_ref()?.terminated.as_ref()?.reason.as_deref())
                 .is_some_and(|reason| reason == "OOMKilled"),
@@ -175,8 +213,31 @@ impl From<&core::Pod> for Pod {
     }
 }
 
+impl Pod {
+    /// Adds what the pod's node shows. `None` is a node that was deleted.
+    pub fn observe_node(&mut self, name: &str, node: Option<&core::Node>) {
+        if self.zone.is_none() {
+            self.zone = node.and_then(|node| node.metadata.labels.as_ref()?.get(names::ZONE_LABEL).cloned());
+        }
+        if !self.is_ready && !node.is_some_and(is_node_ready) {
+            self.problem = Some(PodProblem::new(NODE_DOWN, format!("node {name} is down")));
+        }
+    }
+}
+
+pub(super) fn is_node_ready(node: &core::Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| &status.conditions).flatten();
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+fn cpu_limit(spec: &core::PodSpec) -> Option<String> {
+    let sidecar =
+        spec.init_containers.iter().flatten().chain(&spec.containers).find(|it| it.name == names::CONTAINER)?;
+    sidecar.resources.iter().chain(&spec.resources).find_map(|it| Some(it.limits.as_ref()?.get("cpu")?.0.clone()))
+}
+
 /// Why a pod is not ready: it cannot be scheduled, or a container waits for something or has ended.
-fn trouble(pod: &core::Pod) -> Option<String> {
+fn problem(pod: &core::Pod) -> Option<PodProblem> {
     let status = pod.status.as_ref()?;
     let unscheduled = status
         .conditions
@@ -184,7 +245,9 @@ fn trouble(pod: &core::Pod) -> Option<String> {
         .flatten()
         .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
     if let Some(condition) = unscheduled {
-        return condition.message.clone().or_else(|| condition.reason.clone());
+        let message = condition.message.as_ref().or(condition.reason.as_ref())?;
+        // Every new pod waits like this while a storage class with immediate binding provisions its volume.
+        return (!message.contains("unbound immediate")).then(|| PodProblem::new("Unschedulable", message));
     }
     let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
     containers.into_iter().find_map(|container| {
@@ -195,9 +258,11 @@ fn trouble(pod: &core::Pod) -> Option<String> {
                 .as_deref()
                 .filter(|reason| !["PodInitializing", "ContainerCreating"].contains(reason))?;
             let message = waiting.message.as_deref().unwrap_or_default();
-            return Some(format!("container {}: {reason} {message}", container.name).trim_end().to_owned());
+            let kind = if reason.contains("Image") { "ImagePullFailed" } else { CONTAINER_FAILED };
+            return Some(PodProblem::new(kind, format!("container {}: {reason} {message}", container.name).trim_end()));
         }
         let ended = state.terminated.as_ref().filter(|ended| ended.exit_code != 0)?;
-        Some(format!("container {} ended with exit code {}", container.name, ended.exit_code))
+        let message = format!("container {} ended with exit code {}", container.name, ended.exit_code);
+        Some(PodProblem::new(CONTAINER_FAILED, message))
     })
 }

@@ -7,18 +7,20 @@ use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount, ServicePort
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
 };
-use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     LabelSelector, LabelSelectorRequirement, ObjectMeta, OwnerReference,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
+use super::default_group::{self, DefaultGroup};
 use super::rollout::Transfer;
-use super::{Observed, Owner, Validated, configuration, pod, rollout};
+use super::volumes::{self, Resize};
+use super::{Observed, Owner, Validated, budget, configuration, pod, rollout};
 use crate::group::decide::Group;
 use crate::members::SYSTEM;
-use crate::{names, quantity};
+use crate::names;
 
 /// What there should be. The order of the fields is the order in which they are applied: what a pod mounts is there before
 /// the pod.
@@ -32,6 +34,8 @@ pub struct Desired {
     pub client_configuration: ConfigMap,
     /// Who may reach port 7301; `None`: there should be none.
     pub network_policy: Option<NetworkPolicy>,
+    /// The default partition group to record.
+    pub default_group: Option<DefaultGroup>,
     /// The Cluster's own pods.
     pub set: Set,
 }
@@ -41,8 +45,8 @@ pub struct Desired {
 pub struct Set {
     /// The sidecars' file.
     pub configuration: ConfigMap,
-    /// How many of them may go at once.
-    pub disruption_budget: PodDisruptionBudget,
+    /// How many of them may go at once; `None`: the user provides the budget.
+    pub disruption_budget: Option<PodDisruptionBudget>,
     /// The members that are to carry nothing, or again their share: whose `true` it is.
     pub retire: BTreeMap<String, bool>,
     /// The partition groups that are to have more or fewer replicas, as the Cluster has more or fewer votes.
@@ -78,18 +82,6 @@ impl Set {
     }
 }
 
-/// Volumes that should be larger. A StatefulSet cannot change its claim template: the claims are changed, then the
-/// StatefulSet is deleted without its pods and made again, and takes them over.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Resize {
-    /// The bound claims that ask for less, by name. One without a volume cannot be changed before it has one.
-    pub claims: Vec<String>,
-    /// What they should ask for.
-    pub size: String,
-    /// Whether the StatefulSet is to be made again.
-    pub is_set_outdated: bool,
-}
-
 /// What there should be, given what there is.
 pub fn plan(cluster: &Validated, observed: &Observed) -> Desired {
     Desired {
@@ -105,6 +97,7 @@ pub fn plan(cluster: &Validated, observed: &Observed) -> Desired {
             configuration::client(cluster).to_yaml(),
         ),
         network_policy: cluster.network_policy.then(|| network_policy(cluster)),
+        default_group: default_group::change(cluster, observed),
         set: set(cluster, observed),
     }
 }
@@ -114,14 +107,15 @@ pub fn set(cluster: &Validated, observed: &Observed) -> Set {
     // What is on other pods alone says nothing about whether one of these may go.
     let observed =
         &Observed { view: observed.view.about(&cluster.set(), cluster.dedicated.is_some()), ..observed.clone() };
-    let evict = rollout::next(cluster, observed);
+    let mut evict = rollout::next(cluster, observed);
+    evict.retain(|pod| !budget::has_conflict(cluster, observed, pod));
     Set {
         configuration: config_map(cluster, names::configuration(&cluster.set()), configuration::file(cluster)),
-        disruption_budget: disruption_budget(cluster, observed, &evict),
+        disruption_budget: budget::is_managed(cluster, observed).then(|| budget::build(cluster, observed, &evict)),
         retire: retire(cluster, observed),
         spread: spread(cluster, observed),
         locate: locate(observed),
-        resize: resize(cluster, observed),
+        resize: volumes::resize(cluster, observed),
         stateful_set: stateful_set(cluster, observed),
         transfers: rollout::transfers(observed, &evict),
         evict,
@@ -247,28 +241,6 @@ fn service(cluster: &Validated) -> Service {
     }
 }
 
-/// One pod may go while every partition has all of its replicas, none otherwise. A pod that is not ready counts too: its
-/// application may be down while its sidecar votes. Such pods may always go only
-/// - if no sidecar runs in any of them: one that crashes again and again must not block the draining of its node;
-/// - while the rollout replaces one of them: what mends it must not wait until it is mended.
-fn disruption_budget(cluster: &Validated, observed: &Observed, evict: &[String]) -> PodDisruptionBudget {
-    let allowed = if observed.view.is_healthy() { 1 } else { 0 };
-    let unready: Vec<_> = observed.pods.iter().filter(|(_, pod)| !pod.is_ready).collect();
-    let is_nothing_lost = !unready.is_empty() && unready.iter().all(|(_, pod)| !pod.is_sidecar_running);
-    let is_mending = unready.iter().any(|(name, _)| evict.contains(name));
-    let policy = if is_nothing_lost || is_mending { "AlwaysAllow" } else { "IfHealthyBudget" };
-    PodDisruptionBudget {
-        metadata: metadata(&cluster.owner(), cluster.set()),
-        spec: Some(PodDisruptionBudgetSpec {
-            max_unavailable: Some(IntOrString::Int(allowed)),
-            selector: Some(cluster.selector()),
-            unhealthy_pod_eviction_policy: Some(policy.to_owned()),
-            ..PodDisruptionBudgetSpec::default()
-        }),
-        status: None,
-    }
-}
-
 /// A NetworkPolicy selects whole pods, so the application's ports are named too: all but 7301 stay open.
 fn network_policy(cluster: &Validated) -> NetworkPolicy {
     let ports = |from: u16, to: u16| NetworkPolicyPort {
@@ -321,21 +293,6 @@ fn network_policy(cluster: &Validated) -> NetworkPolicy {
     }
 }
 
-fn resize(cluster: &Validated, observed: &Observed) -> Option<Resize> {
-    let wanted = quantity::thousandths(&cluster.storage.size)?;
-    let is_smaller =
-        |size: &Option<String>| size.as_deref().and_then(quantity::thousandths).is_some_and(|size| size < wanted);
-    let set = observed.stateful_set.as_ref().filter(|set| !set.is_deleted)?;
-    let is_set_outdated = is_smaller(&set.claim_size);
-    let small = observed.claims.iter().filter(|(_, claim)| claim.is_bound && is_smaller(&claim.size));
-    let claims: Vec<String> = small.map(|(name, _)| name.clone()).collect();
-    (is_set_outdated || !claims.is_empty()).then(|| Resize {
-        claims,
-        size: cluster.storage.size.clone(),
-        is_set_outdated,
-    })
-}
-
 fn stateful_set(cluster: &Validated, observed: &Observed) -> Value {
     let when_deleted = match cluster.retention {
         Retention::Retain => "Retain",
@@ -350,6 +307,14 @@ fn stateful_set(cluster: &Validated, observed: &Observed) -> Value {
     if let Some(class) = &cluster.storage.storage_class_name {
         claim["storageClassName"] = class.clone().into();
     }
+    // It can never change, so it has nothing in it that might.
+    let mut claims = vec![json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": names::DATA_VOLUME, "labels": cluster.labels()},
+        "spec": claim,
+    })];
+    claims.extend(cluster.claim_templates.iter().map(|template| template.0.clone()));
     json!({
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
@@ -366,13 +331,7 @@ fn stateful_set(cluster: &Validated, observed: &Observed) -> Value {
             // A pod that is no longer wanted may have been a member: its volume is not deleted by a number.
             "persistentVolumeClaimRetentionPolicy": {"whenDeleted": when_deleted, "whenScaled": "Retain"},
             "template": pod::template(cluster),
-            // It can never change, so it has nothing in it that might.
-            "volumeClaimTemplates": [{
-                "apiVersion": "v1",
-                "kind": "PersistentVolumeClaim",
-                "metadata": {"name": names::DATA_VOLUME, "labels": cluster.labels()},
-                "spec": claim,
-            }],
+            "volumeClaimTemplates": claims,
         },
     })
 }

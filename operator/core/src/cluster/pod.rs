@@ -4,14 +4,20 @@
 use serde_json::{Map, Value, json};
 
 use super::validate::Template;
-use super::{Validated, configuration};
+use super::{Validated, configuration, probes};
 use crate::names;
 
 /// The pod template of the StatefulSet.
 pub fn template(cluster: &Validated) -> Value {
     let (metadata, spec) = match &cluster.template {
+        Some(template) if template.containers.is_empty() => {
+            (template.metadata.clone(), alone(cluster, template.spec.clone()))
+        }
         Some(template) => (template.metadata.clone(), with_application(cluster, template)),
-        None => (Map::new(), alone(cluster)),
+        None => {
+            let inherited = cluster.dedicated.as_ref().map(|dedicated| dedicated.spec.clone());
+            (Map::new(), alone(cluster, inherited.unwrap_or_default()))
+        }
     };
     json!({"metadata": self::metadata(cluster, metadata), "spec": spec})
 }
@@ -27,15 +33,13 @@ fn metadata(cluster: &Validated, mut metadata: Map<String, Value>) -> Value {
     let annotations = object(&mut metadata, "annotations");
     annotations
         .insert(names::CONFIGURATION_ANNOTATION.to_owned(), configuration::hash(&configuration::file(cluster)).into());
-    annotations.entry("kubectl.kubernetes.io/default-container").or_insert_with(|| match &cluster.template {
-        Some(template) => template.containers[0].get("name").cloned().unwrap_or(Value::Null),
-        None => names::CONTAINER.into(),
-    });
+    let first = cluster.template.as_ref().and_then(|template| template.containers.first()?.get("name").cloned());
+    annotations.entry("kubectl.kubernetes.io/default-container").or_insert(first.unwrap_or(names::CONTAINER.into()));
     Value::Object(metadata)
 }
 
 fn with_application(cluster: &Validated, template: &Template) -> Value {
-    let mut spec = beside(cluster, template, MEMBER);
+    let mut spec = beside(cluster, &probes::of_member(cluster, template), MEMBER);
     pod(cluster, &mut spec);
     Value::Object(spec)
 }
@@ -45,7 +49,7 @@ pub fn client(cluster: &Validated, namespace: &str, template: &Template) -> Valu
     let is_own = namespace == cluster.namespace;
     // Two pods of one name in two namespaces are two members.
     let member = if is_own { MEMBER.to_owned() } else { format!("{MEMBER}.{namespace}") };
-    let mut spec = beside(cluster, template, &member);
+    let mut spec = beside(cluster, &probes::of_client(cluster, template), &member);
     let configuration = match is_own {
         true => json!({"configMap": {"name": names::client_configuration(&cluster.name)}}),
         // A ConfigMap of another namespace cannot be mounted: the pod brings its file along.
@@ -77,15 +81,14 @@ fn beside(cluster: &Validated, template: &Template, member: &str) -> Map<String,
     spec
 }
 
-fn alone(cluster: &Validated) -> Value {
-    let mut spec = cluster.dedicated.as_ref().map(|dedicated| dedicated.spec.clone()).unwrap_or_default();
-    spec.insert("automountServiceAccountToken".to_owned(), false.into());
-    spec.insert("enableServiceLinks".to_owned(), false.into());
+fn alone(cluster: &Validated, mut spec: Map<String, Value>) -> Value {
+    spec.entry("automountServiceAccountToken").or_insert(false.into());
+    spec.entry("enableServiceLinks").or_insert(false.into());
     let context = json!({
         "runAsNonRoot": true, "runAsUser": names::USER, "runAsGroup": names::USER,
         "seccompProfile": {"type": "RuntimeDefault"},
     });
-    spec.insert("securityContext".to_owned(), context);
+    spec.entry("securityContext").or_insert(context);
     spec.insert("containers".to_owned(), json!([sidecar(cluster, MEMBER)]));
     pod(cluster, &mut spec);
     Value::Object(spec)
@@ -203,6 +206,14 @@ fn sidecar(cluster: &Validated, member: &str) -> Map<String, Value> {
     });
     let Value::Object(mut container) = container else { unreachable!("it is written as an object above") };
     array(&mut container, "env").extend(token(cluster));
+    for (name, values) in [
+        ("COTERIE_API_ALLOWED_HOSTS", &cluster.sidecar.allowed_hosts),
+        ("COTERIE_API_ALLOWED_ORIGINS", &cluster.sidecar.allowed_origins),
+    ] {
+        if !values.is_empty() {
+            array(&mut container, "env").push(json!({"name": name, "value": values.join(",")}));
+        }
+    }
     if let Some(policy) = &cluster.sidecar.image_pull_policy {
         container.insert("imagePullPolicy".to_owned(), policy.clone().into());
     }
@@ -217,7 +228,7 @@ fn object<'a>(map: &'a mut Map<String, Value>, key: &str) -> &'a mut Map<String,
     value.as_object_mut().expect("it was made an object in the line above")
 }
 
-fn array<'a>(map: &'a mut Map<String, Value>, key: &str) -> &'a mut Vec<Value> {
+pub(super) fn array<'a>(map: &'a mut Map<String, Value>, key: &str) -> &'a mut Vec<Value> {
     let value = map.entry(key).or_insert(Value::Null);
     if !value.is_array() {
         *value = Value::Array(Vec::new());

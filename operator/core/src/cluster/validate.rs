@@ -5,15 +5,16 @@ use std::ops::Range;
 
 use coterie_core::config;
 use coterie_crds::cluster::{
-    Clients, Cluster, ClusterSpec, Leader, Profile, Resources, Retention, STORAGE_SIZE_MIN, Security, Sidecar, Storage,
-    Timing,
+    Clients, Cluster, ClusterSpec, DisruptionBudget, Leader, Profile, Resources, Retention, STORAGE_SIZE_MIN, Security,
+    Sidecar, Storage, Timing,
 };
-use coterie_crds::opaque::{Amounts, PodTemplate};
+use coterie_crds::opaque::{Amounts, ClaimTemplate, PodTemplate};
 use coterie_crds::partition_group::{self, DEDICATED_MEMBERS_MAX};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use serde_json::{Map, Value};
 
 use super::Owner;
+use super::default_group::DefaultGroup;
 use crate::issue::Terms;
 use crate::names;
 use crate::quantity;
@@ -71,6 +72,14 @@ pub struct Validated {
     pub data_grid: bool,
     /// The application's pod template.
     pub template: Option<Template>,
+    /// The application's volumes.
+    pub claim_templates: Vec<ClaimTemplate>,
+    /// Who provides the PodDisruptionBudget.
+    pub disruption_budget: DisruptionBudget,
+    /// How long a pod may take to stop or start in a planned change.
+    pub progress_deadline_seconds: i64,
+    /// The default partition group that the spec asks for.
+    pub default_group: Option<DefaultGroup>,
     /// The volumes.
     pub storage: Storage,
     /// What happens to them when the Cluster is deleted.
@@ -108,6 +117,9 @@ pub struct Dedicated {
     pub spec: Map<String, Value>,
 }
 
+/// The same default as a Deployment has.
+const PROGRESS_DEADLINE_SECONDS: i32 = 600;
+
 /// Those fields of a pod.
 const INHERITED: [&str; 5] =
     ["imagePullSecrets", "nodeSelector", "priorityClassName", "runtimeClassName", "tolerations"];
@@ -119,7 +131,7 @@ pub struct Template {
     pub metadata: Map<String, Value>,
     /// `spec`, without `containers` and `initContainers`.
     pub spec: Map<String, Value>,
-    /// `spec.containers`: at least one.
+    /// `spec.containers`. Without any the sidecar runs alone.
     pub containers: Vec<Map<String, Value>>,
     /// `spec.initContainers`.
     pub init_containers: Vec<Map<String, Value>>,
@@ -138,6 +150,10 @@ pub struct Container {
     pub resources: Value,
     /// What it logs.
     pub log_level: String,
+    /// The hosts that its API accepts beside localhost.
+    pub allowed_hosts: Vec<String>,
+    /// The origins that its API accepts.
+    pub allowed_origins: Vec<String>,
 }
 
 impl Validated {
@@ -152,10 +168,16 @@ impl Validated {
         let sidecar = Container { resources: amounts(resources), ..self.sidecar.clone() };
         let of_pod = self.template.iter().flat_map(|template| &template.spec);
         let inherited = of_pod.filter(|(key, _)| INHERITED.contains(&key.as_str()));
-        let spec = inherited.map(|(key, value)| (key.clone(), value.clone())).collect();
+        let mut spec: Map<String, Value> = inherited.map(|(key, value)| (key.clone(), value.clone())).collect();
+        // An application's affinity is about the application. Without one it is about the sidecars.
+        let alone = self.template.as_ref().filter(|template| template.containers.is_empty());
+        if let Some(nodes) = alone.and_then(|template| template.spec.get("affinity")?.get("nodeAffinity")) {
+            spec.insert("affinity".to_owned(), serde_json::json!({"nodeAffinity": nodes}));
+        }
         Self {
             replicas: u32::try_from(*members).unwrap_or(1),
             template: None,
+            claim_templates: Vec::new(),
             storage: storage.clone(),
             sidecar,
             dedicated: Some(Dedicated { group: group.to_owned(), spec }),
@@ -223,6 +245,10 @@ pub fn validate(cluster: &Cluster, defaults: &Defaults) -> Result<Validated, Err
         profiles,
         management_voters,
         data_members: _,
+        default_partition_group,
+        volume_claim_templates,
+        disruption_budget,
+        progress_deadline_seconds,
         template,
         storage,
         sidecar,
@@ -267,6 +293,7 @@ pub fn validate(cluster: &Cluster, defaults: &Defaults) -> Result<Validated, Err
     if !problems.is_empty() {
         return Err(Error { problems });
     }
+    let forced = cluster.metadata.annotations.as_ref().and_then(|all| all.get(names::FORCE_DEFAULT_ANNOTATION));
     Ok(Validated {
         name,
         namespace: cluster.metadata.namespace.clone().unwrap_or_default(),
@@ -283,6 +310,12 @@ pub fn validate(cluster: &Cluster, defaults: &Defaults) -> Result<Validated, Err
         data_grid: profiles.contains(&Profile::DataGrid),
         template,
         storage: storage.clone(),
+        claim_templates: volume_claim_templates.clone(),
+        disruption_budget: disruption_budget.unwrap_or_default(),
+        progress_deadline_seconds: progress_deadline_seconds.unwrap_or(PROGRESS_DEADLINE_SECONDS).into(),
+        default_group: default_partition_group
+            .as_ref()
+            .map(|name| DefaultGroup { name: name.clone(), force: forced == Some(name) }),
         retention: storage.retention,
         sidecar,
         timing,
@@ -320,13 +353,15 @@ fn timing(said: Option<Timing>) -> config::Timing {
 
 fn container(sidecar: &Sidecar, defaults: &Defaults) -> Container {
     // How it is timed is in its file.
-    let Sidecar { image, image_pull_policy, resources, log_level, timing: _ } = sidecar;
+    let Sidecar { image, image_pull_policy, resources, log_level, timing: _, allowed_hosts, allowed_origins } = sidecar;
     Container {
         image: image.clone().unwrap_or_else(|| defaults.sidecar_image.clone()),
         is_default_image: image.is_none(),
         image_pull_policy: image_pull_policy.clone(),
         resources: amounts(resources),
         log_level: log_level.clone(),
+        allowed_hosts: allowed_hosts.clone(),
+        allowed_origins: allowed_origins.clone(),
     }
 }
 
@@ -356,6 +391,7 @@ pub(super) fn split(PodTemplate(template): &PodTemplate, problems: &mut Vec<Stri
         return None;
     };
     let mut spec = spec.clone();
+    let has_application = spec.contains_key("containers") || spec.contains_key("initContainers");
     let containers = take_containers(&mut spec, "containers", &mut wrong);
     let init_containers = take_containers(&mut spec, "initContainers", &mut wrong);
     if spec.get("hostNetwork") == Some(&Value::Bool(true)) {
@@ -363,7 +399,7 @@ pub(super) fn split(PodTemplate(template): &PodTemplate, problems: &mut Vec<Stri
             "spec.template.spec.hostNetwork is true: localhost would be the node's, and whoever runs there could use the sidecar; remove it",
         );
     }
-    if containers.is_empty() {
+    if has_application && containers.is_empty() {
         wrong("spec.template.spec.containers is empty: name at least the application's container");
     }
     for volume in spec.get("volumes").and_then(Value::as_array).into_iter().flatten() {

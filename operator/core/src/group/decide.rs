@@ -140,7 +140,7 @@ fn apply(group: &PartitionGroup, cluster: &Cluster, view: &View) -> Decision {
     }
     if !view.is_managed() {
         return Decision::ClusterNotReady(format!(
-            "the Cluster `{cluster_name}` has no management group that serves yet; see `kubectl describe cluster.coterie.dev {cluster_name}`"
+            "the Cluster `{cluster_name}` has no management group with a quorum; see `kubectl describe cluster.coterie.dev {cluster_name}`"
         ));
     }
     match view.group(&wanted.name) {
@@ -166,7 +166,7 @@ pub fn awaited(pods: &Validated, observed: &Observed, applied: &Applied) -> Opti
     let missing = (0..pods.replicas).map(|index| pods.pod(index)).filter(|pod| !is_there(pod));
     let refused = view.refused();
     let each = missing.map(|pod| {
-        let trouble = there.get(&pod).and_then(|state| state.trouble.as_deref());
+        let trouble = there.get(&pod).and_then(|state| Some(state.problem.as_ref()?.message.as_str()));
         match refused.get(pod.as_str()).copied().or(trouble) {
             Some(why) => format!("{pod} ({why})"),
             None => pod,
@@ -181,6 +181,8 @@ pub fn awaited(pods: &Validated, observed: &Observed, applied: &Applied) -> Opti
         | Applied::Leaving(why)
         | Applied::AuthorityUnusable(why)
         | Applied::Refused(why)
+        | Applied::DefaultGroupRefused(why)
+        | Applied::Failed(why)
         | Applied::ResizeRefused(why) => Some(why.as_str()),
     };
     let why = why.map(|why| format!("its own pods cannot be made as the spec says: {why}"));

@@ -2,9 +2,9 @@
 //!
 //! | condition | true when | reasons |
 //! |---|---|---|
-//! | Ready | every partition is healthy and takes writes, as the spec says | Ready, WritesRefused, ChangeWaits, PodsNotReady, or the reason of what is wrong |
+//! | Ready | every partition is healthy and takes writes, as the spec says | Ready, WritesRefused, ChangeWaits, RollingOut, PodsNotReady, or the reason of what is wrong |
 //! | Available | every partition has a leader with a quorum | PartitionsServe, Forming, PartitionsWithoutQuorum, ClusterNotFound, ClusterNotReady, … |
-//! | Degraded | a replica lags or is gone | ReplicasLag, AsWanted, or the reason of what is wrong |
+//! | Degraded | a replica lags or is gone, and no planned change explains it | ReplicasLag, AsWanted, or the reason of what is wrong |
 //! | DataAtRisk | what a partition acknowledged is in the memory of one process alone | OneCopyLeft, NoCopyLeft, EnoughCopies, OnDisks |
 //! | NameConflict | an older PartitionGroup or a profile has its name | NameConflict, NoConflict |
 //! | DeletionBlocked | it is deleted but holds data, or cannot be asked | HoldsData, ClusterNotReady, NotAsked |
@@ -16,6 +16,7 @@ use coterie_crds::partition_group::{Partition, PartitionGroup, PartitionGroupSta
 use jiff::Timestamp;
 
 use super::decide::{Decision, group_name};
+use crate::cluster::progress::ROLLING_OUT;
 use crate::condition::{self, Claim, Event, Truth};
 use crate::members::{self, View};
 
@@ -38,12 +39,25 @@ pub enum Outcome {
     Refused(String),
 }
 
+/// The phase of a group whose pods are being replaced or scaled.
+pub const UPDATING: &str = "Updating";
+
+/// A planned change of the pods that hold the group's replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rollout {
+    /// The members that are behind because of it.
+    pub restarting: BTreeSet<String>,
+    /// Whether the group's dedicated pods differ from the spec.
+    pub is_pending: bool,
+}
+
 /// The status of `group`.
 pub fn status(
     group: &PartitionGroup,
     decision: &Decision,
     outcome: &Outcome,
     view: &View,
+    rollout: &Rollout,
     now: Timestamp,
 ) -> PartitionGroupStatus {
     let previous = group.status.clone().unwrap_or_default();
@@ -60,7 +74,7 @@ pub fn status(
         | Decision::DeleteLater(_)
         | Decision::Release => None,
     };
-    let service = service(decision, outcome, known, group);
+    let service = service(decision, outcome, known, group).during(rollout, known);
     let claims = vec![
         service.ready,
         service.available,
@@ -107,7 +121,7 @@ pub fn events(previous: &PartitionGroupStatus, next: &PartitionGroupStatus) -> V
     };
     let is_told =
         |condition: &&k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition| match condition.type_.as_str() {
-            READY => condition.reason != "Forming",
+            READY => condition.reason != "Forming" && condition.reason != ROLLING_OUT,
             NAME_CONFLICT | DELETION_BLOCKED => condition.status == "True",
             // That it is not is news only after it was.
             DATA_AT_RISK => condition.status == "True" || condition::is_true(&previous.conditions, DATA_AT_RISK),
@@ -158,6 +172,24 @@ struct Service {
 }
 
 impl Service {
+    /// A planned change is not ready yet, and not degraded.
+    fn during(self, rollout: &Rollout, known: Option<&members::Group>) -> Self {
+        let mut lagging = known.into_iter().flat_map(|known| known.states.values()).flat_map(|state| &state.lagging);
+        let is_explained =
+            self.ready.reason == "ReplicasLag" && lagging.all(|member| rollout.restarting.contains(member));
+        let is_pending = rollout.is_pending && self.ready.truth == Truth::True;
+        if !is_explained && !is_pending {
+            return self;
+        }
+        let message = "its pods are being updated";
+        Self {
+            phase: UPDATING,
+            ready: Claim::new(READY, false, ROLLING_OUT, message),
+            degraded: Claim::new(DEGRADED, false, "AsWanted", message),
+            ..self
+        }
+    }
+
     /// The same is wrong with all of it.
     fn wrong(phase: &'static str, reason: &'static str, message: &str) -> Self {
         Self {
@@ -182,6 +214,10 @@ fn service(decision: &Decision, outcome: &Outcome, known: Option<&members::Group
         (Decision::Awaited(why), _) => waiting(known, group, "PodsNotReady", why),
         (Decision::Apply(_), Outcome::Later(why)) if known.is_some() => {
             waiting(known, group, "ChangeWaits", &format!("what the spec has changed is not done yet: {why}"))
+        }
+        // A group that has served does not wait to be created.
+        (Decision::ClusterNotReady(why), _) if group.status.as_ref().is_some_and(|it| !it.partitions.is_empty()) => {
+            Service::wrong("Unavailable", "ClusterNotReady", why)
         }
         (Decision::ClusterNotReady(why), _) | (Decision::Apply(_), Outcome::Later(why)) => {
             Service::wrong("Pending", "ClusterNotReady", why)

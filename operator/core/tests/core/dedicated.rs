@@ -68,7 +68,7 @@ fn its_pods_are_the_sidecar_alone_with_names_and_a_file_of_their_own() {
     assert_eq!(template["volumes"][1]["configMap"]["name"], json!("orders-fast-configuration"));
     assert_eq!(template["volumes"][2]["projected"]["sources"][0]["serviceAccountToken"]["audience"], json!("coterie"));
     assert_eq!(configuration.metadata.name.as_deref(), Some("orders-fast-configuration"));
-    assert_eq!(disruption_budget.metadata.name.as_deref(), Some("orders-fast"));
+    assert_eq!(disruption_budget.unwrap().metadata.name.as_deref(), Some("orders-fast.coterie.dev"));
     assert_eq!(retire, BTreeMap::new());
 }
 
@@ -100,7 +100,8 @@ fn the_group_is_made_on_its_own_members_once_they_have_registered() {
     };
     assert_eq!(wanted.members, ["orders-fast-0", "orders-fast-1", "orders-fast-2"]);
     let mut two = running(3, 2);
-    two.pods.get_mut("orders-fast-2").unwrap().trouble = Some("0/3 nodes are available".to_owned());
+    two.pods.get_mut("orders-fast-2").unwrap().problem =
+        Some(coterie_crds::cluster::PodProblem::new("Unschedulable", "0/3 nodes are available"));
     let why = awaited(&pods(3), &two, &Applied::All).unwrap();
     assert!(why.contains("orders-fast-2 (0/3 nodes are available)") && !why.contains("orders-fast-1"), "{why}");
     assert_eq!(awaited(&pods(3), &running(3, 3), &Applied::All), None);
@@ -124,7 +125,7 @@ fn a_partition_without_quorum_on_its_pods_does_not_hold_up_the_clusters() {
         let groups = healthy().groups().values().cloned().chain([fast]).collect();
         Observed { view: view(groups), ..observed() }
     };
-    let allowed = |set: Set| set.disruption_budget.spec.unwrap().max_unavailable;
+    let allowed = |set: Set| set.disruption_budget.unwrap().spec.unwrap().max_unavailable;
     let budget = |pods: &Validated, members: &[&str]| allowed(plan::set(pods, &with_fast(members)));
     assert_eq!(budget(&validated(json!({})), &["orders-fast-0"]), Some(IntOrString::Int(1)));
     assert_eq!(budget(&validated(json!({})), &["orders-1"]), Some(IntOrString::Int(0)));

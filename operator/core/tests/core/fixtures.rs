@@ -86,6 +86,7 @@ pub fn answer(groups: Vec<Group>) -> Answer {
         certificate_expires: None,
         leading_applications: 0,
         clock_ahead: 0,
+        default_group: None,
     }
 }
 
@@ -108,10 +109,9 @@ pub fn pod(index: u32, revision: &str) -> Pod {
         is_sidecar_running: true,
         is_terminating: false,
         revision: revision.to_owned(),
-        trouble: None,
         was_out_of_memory: false,
         node: Some(format!("node-{index}")),
-        zone: None,
+        ..Pod::default()
     }
 }
 
@@ -121,7 +121,8 @@ pub fn observed() -> Observed {
         is_bound: true,
         storage_class: Some("standard".to_owned()),
         size: Some("1Gi".to_owned()),
-        made: None,
+        capacity: Some("1Gi".to_owned()),
+        ..Claim::default()
     };
     Observed {
         stateful_set: Some(StatefulSet {
@@ -141,6 +142,7 @@ pub fn observed() -> Observed {
         authority: None,
         uncreated: None,
         view: healthy(),
+        ..Observed::default()
     }
 }
 

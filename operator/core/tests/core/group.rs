@@ -3,7 +3,7 @@
 use crate::fixtures::{self, cluster, healthy, partition, time};
 use coterie_crds::partition_group::{PartitionGroup, PartitionGroupStatus};
 use coterie_operator_core::group::decide::Group;
-use coterie_operator_core::group::status::{self, Outcome};
+use coterie_operator_core::group::status::{self, Outcome, Rollout};
 use coterie_operator_core::group::{Decision, decide, decide_unread};
 use coterie_operator_core::members::View;
 use serde_json::{Value, json};
@@ -69,7 +69,7 @@ fn a_group_reports_leader_and_term_of_each_partition() {
     let data = group("data", 1, json!({}));
     let view = with_data(2);
     let decision = decide(&data, &[], Some(&cluster(json!({}))), &view);
-    let status = status::status(&data, &decision, &Outcome::Done, &view, time(1));
+    let status = status::status(&data, &decision, &Outcome::Done, &view, &Rollout::default(), time(1));
     assert_eq!(
         (status.phase.as_str(), status.ready.as_str(), status.leaders.as_str()),
         ("Running", "3/3", "orders-0,orders-2")
@@ -95,7 +95,7 @@ fn a_missing_cluster_and_one_that_is_not_there_yet_are_told_apart() {
         [(None, View::default(), "ClusterNotFound"), (Some(cluster(json!({}))), View::default(), "ClusterNotReady")]
     {
         let decision = decide(&data, &[], found.as_ref(), &view);
-        let status = status::status(&data, &decision, &Outcome::Done, &view, time(1));
+        let status = status::status(&data, &decision, &Outcome::Done, &view, &Rollout::default(), time(1));
         assert_eq!(condition(&status, "Ready"), is("False", reason));
         assert_eq!(status.ready, "0/3");
         let events = status::events(&PartitionGroupStatus::default(), &status);
@@ -111,7 +111,7 @@ fn the_younger_of_two_with_one_name_is_in_conflict_and_never_deletes_the_elders_
     let orders = cluster(json!({}));
     assert!(matches!(decide(&elder, &siblings, Some(&orders), &healthy()), Decision::Apply(_)));
     let decision = decide(&younger, &siblings, Some(&orders), &with_data(1));
-    let status = status::status(&younger, &decision, &Outcome::Done, &with_data(1), time(1));
+    let status = status::status(&younger, &decision, &Outcome::Done, &with_data(1), &Rollout::default(), time(1));
     assert_eq!(condition(&status, "NameConflict"), is("True", "NameConflict"));
     assert_eq!(condition(&status, "Ready"), is("False", "NameConflict"));
     assert!(status.partitions.is_empty());
@@ -161,8 +161,14 @@ fn deleting_a_group_that_holds_data_is_refused_and_says_what_to_do() {
     let data = group("data", 1, deleted());
     let decision = decide(&data, &[], Some(&orders), &with_data(4));
     assert_eq!(decision, Decision::Delete { name: "data".to_owned(), force: false });
-    let status =
-        status::status(&data, &decision, &Outcome::Refused("it holds primitives".to_owned()), &with_data(4), time(1));
+    let status = status::status(
+        &data,
+        &decision,
+        &Outcome::Refused("it holds primitives".to_owned()),
+        &with_data(4),
+        &Rollout::default(),
+        time(1),
+    );
     assert_eq!(condition(&status, "DeletionBlocked"), is("True", "HoldsData"));
     assert_eq!(status.phase, "Deleting");
     let events = status::events(&PartitionGroupStatus::default(), &status);
@@ -209,7 +215,7 @@ fn lost_quorum_and_lagging_replicas_are_told_apart() {
             fixtures::group("data", states),
         ]);
         let decision = decide(&data, &[], Some(&orders), &view);
-        status::status(&data, &decision, &Outcome::Done, &view, time(1))
+        status::status(&data, &decision, &Outcome::Done, &view, &Rollout::default(), time(1))
     };
     let mut lagging = partition(Some("orders-0"), 5);
     lagging.lagging = vec!["orders-2".to_owned()];
@@ -242,7 +248,7 @@ fn a_group_in_memory_says_which_replicas_have_everything_and_when_it_is_at_risk_
         let view = fixtures::view(vec![fixtures::group("system", vec![partition(Some("orders-1"), 2)]), known]);
         let decision = decide(&data, &[], Some(&orders), &view);
         assert!(matches!(decision, Decision::Settled(_)), "{decision:?}");
-        status::status(&data, &decision, &Outcome::Done, &view, time(1))
+        status::status(&data, &decision, &Outcome::Done, &view, &Rollout::default(), time(1))
     };
     let well = report(&["orders-0", "orders-1"], 0);
     assert_eq!(condition(&well, "DataAtRisk"), is("False", "EnoughCopies"));
@@ -255,7 +261,14 @@ fn a_group_in_memory_says_which_replicas_have_everything_and_when_it_is_at_risk_
         fixtures::group("system", vec![partition(Some("orders-1"), 2)]),
         fixtures::group("data", states),
     ]);
-    let refusing = status::status(&data, &decide(&data, &[], Some(&orders), &view), &Outcome::Done, &view, time(1));
+    let refusing = status::status(
+        &data,
+        &decide(&data, &[], Some(&orders), &view),
+        &Outcome::Done,
+        &view,
+        &Rollout::default(),
+        time(1),
+    );
     assert_eq!(condition(&refusing, "Ready"), is("False", "WritesRefused"));
     assert_eq!(condition(&refusing, "Available"), is("True", "PartitionsServe"));
     let lost = report(&["orders-2"], 1);
@@ -275,9 +288,34 @@ fn what_the_members_refuse_is_said_in_their_words() {
         &decision,
         &Outcome::Refused("too many partition groups".to_owned()),
         &healthy(),
+        &Rollout::default(),
         time(1),
     );
     assert_eq!(condition(&status, "Ready"), is("False", "Refused"));
-    let status = status::status(&data, &decision, &Outcome::Later("no quorum".to_owned()), &healthy(), time(1));
+    let status = status::status(
+        &data,
+        &decision,
+        &Outcome::Later("no quorum".to_owned()),
+        &healthy(),
+        &Rollout::default(),
+        time(1),
+    );
     assert_eq!(condition(&status, "Ready"), is("False", "ClusterNotReady"));
+}
+
+#[test]
+fn a_rollout_makes_a_group_updating_and_only_another_lagging_member_degrades_it() {
+    let phase = |lagging: &[&str], rollout: &Rollout| {
+        let mut state = partition(Some("orders-0"), 5);
+        state.lagging = lagging.iter().map(|member| (*member).to_owned()).collect();
+        let system = fixtures::group("system", vec![partition(Some("orders-1"), 2)]);
+        let view = fixtures::view(vec![system, fixtures::group("data", vec![state; 3])]);
+        let data = group("data", 1, json!({}));
+        let decision = decide(&data, &[], Some(&cluster(json!({}))), &view);
+        status::status(&data, &decision, &Outcome::Done, &view, rollout, time(1)).phase
+    };
+    let restarting = Rollout { restarting: ["orders-2".to_owned()].into(), is_pending: false };
+    assert_eq!(phase(&["orders-2"], &restarting), "Updating");
+    assert_eq!(phase(&["orders-1"], &restarting), "Degraded");
+    assert_eq!(phase(&[], &Rollout { is_pending: true, ..Rollout::default() }), "Updating");
 }

@@ -1,12 +1,15 @@
 //! The pure half of the operator, fed with objects: one binary, since linking costs more than running.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
+mod advice;
 mod dedicated;
 mod fixtures;
 mod foreign;
 mod group;
 mod inject;
+mod migration;
 mod plan;
+mod progress;
 mod recovery;
 mod rollout;
 mod samples;

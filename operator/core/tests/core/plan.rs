@@ -196,7 +196,7 @@ fn pods_start_in_parallel_and_volumes_are_kept() {
 
 #[test]
 fn no_pod_may_go_until_every_partition_has_all_of_its_replicas() {
-    let budget = |observed| plan(&validated(json!({})), &observed).set.disruption_budget.spec.unwrap();
+    let budget = |observed| plan(&validated(json!({})), &observed).set.disruption_budget.unwrap().spec.unwrap();
     assert_eq!(serde_json::to_value(budget(nothing()).max_unavailable).unwrap(), json!(0));
     assert_eq!(serde_json::to_value(budget(observed()).max_unavailable).unwrap(), json!(1));
     let mut lagging = observed();
@@ -211,7 +211,7 @@ fn a_pod_that_is_not_ready_may_always_go_only_if_it_takes_no_vote_or_is_being_me
     let policy = |bend: &dyn Fn(&mut Observed)| {
         let mut observed = observed();
         bend(&mut observed);
-        let budget = plan(&validated(json!({})), &observed).set.disruption_budget;
+        let budget = plan(&validated(json!({})), &observed).set.disruption_budget.unwrap();
         budget.spec.unwrap().unhealthy_pod_eviction_policy.unwrap()
     };
     let unready = |observed: &mut Observed, index: u32, is_sidecar_up: bool| {
@@ -325,7 +325,7 @@ fn every_object_is_owned_by_its_cluster() {
         desired.service_account.metadata,
         desired.set.configuration.metadata,
         desired.service.metadata,
-        desired.set.disruption_budget.metadata,
+        desired.set.disruption_budget.unwrap().metadata,
         policy,
         set,
     ] {

@@ -5,21 +5,21 @@ use coterie_crds::cluster::ClusterStatus;
 use coterie_operator_core::cluster::status::{self, Applied, Report};
 use coterie_operator_core::cluster::{Observed, plan, validate};
 use coterie_operator_core::condition::{Event, Severity};
-use coterie_operator_core::members::{Answer, Partition, View};
+use coterie_operator_core::members::{Answer, Group, Partition, View};
 use serde_json::{Value, json};
 
-fn report(spec: Value, observed: &Observed, applied: &Applied, previous: &ClusterStatus) -> ClusterStatus {
+pub fn report(spec: Value, observed: &Observed, applied: &Applied, previous: &ClusterStatus) -> ClusterStatus {
     let cluster = validated(spec);
     let desired = plan(&cluster, observed);
     let report = Report { cluster: &cluster, generation: Some(7), observed, desired: &desired, applied, previous };
     status::status(report, time(100))
 }
 
-fn settled() -> ClusterStatus {
+pub fn settled() -> ClusterStatus {
     report(json!({}), &observed(), &Applied::All, &ClusterStatus::default())
 }
 
-fn reasons(events: &[Event]) -> Vec<&str> {
+pub fn reasons(events: &[Event]) -> Vec<&str> {
     events.iter().map(|event| event.reason.as_str()).collect()
 }
 
@@ -47,7 +47,7 @@ fn what_partitions_of_a_profile_lost_is_told_once_and_not_forgotten() {
         let lossy = Partition { data_losses, ..fixtures::partition(Some("orders-0"), 5) };
         let groups = vec![
             fixtures::group("system", vec![fixtures::partition(Some("orders-1"), 2)]),
-            fixtures::group("data", vec![lossy]),
+            Group { replicas: 2, ..fixtures::group("data", vec![lossy]) },
         ];
         Observed { view: fixtures::view(groups), ..observed() }
     };
@@ -156,7 +156,7 @@ fn pods_beyond_the_voters_keep_data_and_those_beyond_these_are_clients() {
     let status = report(json!({"replicas": 5, "dataMembers": 4}), &five, &Applied::All, &settled());
     let roles: Vec<&str> = status.members.iter().map(|member| member.role.as_str()).collect();
     assert_eq!(roles, ["Voter", "Voter", "Voter", "Data", "Client"]);
-    assert_eq!((status.ready.as_str(), status.phase.as_str()), ("3/5", "Degraded"));
+    assert_eq!((status.ready.as_str(), status.phase.as_str()), ("3/5", "Updating"));
     assert_eq!(condition(&status, "Progressing"), ("True", "Scaling"));
 }
 
@@ -252,7 +252,8 @@ fn a_change_that_kubernetes_has_not_looked_at_is_under_way() {
     changed.stateful_set.as_mut().unwrap().is_observed = false;
     let status = report(json!({}), &changed, &Applied::All, &settled());
     assert_eq!(condition(&status, "Progressing"), ("True", "RollingOut"));
-    assert_eq!(status::events(&settled(), &status), []);
+    assert_eq!(condition(&status, "Ready"), ("False", "RollingOut"));
+    assert_eq!(reasons(&status::events(&settled(), &status)), ["RollingOut"]);
     changed.pods.clear();
     let status = report(json!({}), &changed, &Applied::All, &ClusterStatus::default());
     assert_eq!(condition(&status, "Progressing"), ("True", "Creating"));

@@ -1,0 +1,91 @@
+//! PodDisruptionBudgets: the operator's and the user's. Kubernetes refuses to evict a pod that two of them select.
+
+use coterie_crds::cluster::DisruptionBudget;
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
+use super::advice::Advice;
+use super::plan::metadata;
+use super::{Observed, Validated, rollout};
+use crate::names;
+
+/// A PodDisruptionBudget that the Cluster does not own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserBudget {
+    /// Its name.
+    pub name: String,
+    /// The Cluster's pods that it selects.
+    pub pods: Vec<String>,
+    /// Whether it forbids evictions even when all its pods are ready.
+    pub forbids_evictions: bool,
+}
+
+/// Whether the operator provides the budget of these pods. Dedicated pods lack the application's labels, so they keep it unless a
+/// user's budget selects them.
+pub(super) fn is_managed(cluster: &Validated, observed: &Observed) -> bool {
+    cluster.disruption_budget == DisruptionBudget::Managed || (cluster.dedicated.is_some() && !is_covered(observed))
+}
+
+fn is_covered(observed: &Observed) -> bool {
+    observed.budgets.iter().flat_map(|budget| &budget.pods).any(|pod| observed.pods.contains_key(pod))
+}
+
+/// One pod may go while every partition has all of its replicas, none otherwise. A pod that is not ready counts too: its
+/// application may be down while its sidecar votes. Such pods may always go only
+/// - if no sidecar runs in any of them: one that crashes again and again must not block the draining of its node;
+/// - while the rollout replaces one of them: what mends it must not wait until it is mended.
+pub(super) fn build(cluster: &Validated, observed: &Observed, evict: &[String]) -> PodDisruptionBudget {
+    let allowed = if observed.view.is_healthy() { 1 } else { 0 };
+    let unready: Vec<_> = observed.pods.iter().filter(|(_, pod)| !pod.is_ready).collect();
+    let is_nothing_lost = !unready.is_empty() && unready.iter().all(|(_, pod)| !pod.is_sidecar_running);
+    let is_mending = unready.iter().any(|(name, _)| evict.contains(name));
+    let policy = if is_nothing_lost || is_mending { "AlwaysAllow" } else { "IfHealthyBudget" };
+    PodDisruptionBudget {
+        metadata: metadata(&cluster.owner(), names::disruption_budget(&cluster.set())),
+        spec: Some(PodDisruptionBudgetSpec {
+            max_unavailable: Some(IntOrString::Int(allowed)),
+            selector: Some(cluster.selector()),
+            unhealthy_pod_eviction_policy: Some(policy.to_owned()),
+            ..PodDisruptionBudgetSpec::default()
+        }),
+        status: None,
+    }
+}
+
+/// Whether more than one budget selects this pod.
+pub(super) fn has_conflict(cluster: &Validated, observed: &Observed, pod: &String) -> bool {
+    let of_users = observed.budgets.iter().filter(|budget| budget.pods.contains(pod)).count();
+    of_users + usize::from(cluster.disruption_budget == DisruptionBudget::Managed) > 1
+}
+
+/// Names the budgets that overlap, with the fix.
+pub(super) fn conflict(cluster: &Validated, observed: &Observed) -> Option<String> {
+    let overlaps = |budget: &&UserBudget| budget.pods.iter().any(|pod| has_conflict(cluster, observed, pod));
+    let names: Vec<&str> = observed.budgets.iter().filter(overlaps).map(|budget| budget.name.as_str()).collect();
+    let (own, fix) = match cluster.disruption_budget {
+        DisruptionBudget::Managed => {
+            (" and the operator's", "delete yours, or set spec.disruptionBudget to External to keep it")
+        }
+        DisruptionBudget::External => ("", "delete all but one"),
+    };
+    let effect = "so Kubernetes refuses every eviction, and rollouts and drains stop";
+    (!names.is_empty())
+        .then(|| format!("pods have more than one PodDisruptionBudget ({}{own}), {effect}: {fix}", names.join(", ")))
+}
+
+/// Names a user's budget that stops the rollout for good, with the fix.
+pub(super) fn blocker(cluster: &Validated, observed: &Observed) -> Option<String> {
+    let next = rollout::next(cluster, observed).pop()?;
+    let budget = observed.budgets.iter().find(|budget| budget.forbids_evictions && budget.pods.contains(&next))?;
+    Some(format!(
+        "PodDisruptionBudget {} allows no eviction, so the rollout stops: give it maxUnavailable: 1",
+        budget.name
+    ))
+}
+
+/// Warns when the budget is left to a user who provides none.
+pub(super) fn advice(cluster: &Validated, observed: &Observed) -> Option<Advice> {
+    let message = "no PodDisruptionBudget selects the pods, so a drain can take the quorum: create one with maxUnavailable: 1, or set spec.disruptionBudget to Managed";
+    let is_missing = !is_managed(cluster, observed) && !observed.pods.is_empty() && !is_covered(observed);
+    is_missing.then(|| ("NoDisruptionBudget", message.to_owned()))
+}

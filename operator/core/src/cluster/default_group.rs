@@ -1,0 +1,43 @@
+//! The default partition group, which serves requests that name none. The management group records it.
+
+use super::advice::Advice;
+use super::{Observed, Validated};
+use crate::members::{SYSTEM, View};
+
+/// A partition group to record as the default.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DefaultGroup {
+    /// Its name.
+    pub name: String,
+    /// Whether the current default may hold data.
+    pub force: bool,
+}
+
+/// Whether there are several partition groups, and neither the spec nor the members name a default.
+pub fn is_ambiguous(cluster: &Validated, view: &View) -> bool {
+    let is_configured = cluster.default_group.is_some() || cluster.consensus || cluster.data_grid;
+    let groups = view.groups().keys().filter(|name| *name != SYSTEM).count();
+    !is_configured && view.knows_members() && view.default_group().is_none() && groups > 1
+}
+
+/// What to record, if anything. The oldest group is the one that applications used before there was a second.
+pub(super) fn change(cluster: &Validated, observed: &Observed) -> Option<DefaultGroup> {
+    let oldest = observed.oldest_group.clone().map(|name| DefaultGroup { name, force: false });
+    let wanted = cluster.default_group.clone().or(oldest)?;
+    // Without a record each sidecar follows its file, and the files differ during a rollout. So the group in use is recorded first.
+    let in_use = observed.view.implicit_default().filter(|group| group.primitives > 0);
+    let wanted = in_use.map_or(wanted, |group| DefaultGroup { name: group.name.clone(), force: false });
+    (observed.view.knows_members() && observed.view.default_group() != Some(&wanted.name)).then_some(wanted)
+}
+
+/// Warns when requests that name no partition group fail.
+pub(super) fn advice(cluster: &Validated, view: &View) -> Option<Advice> {
+    let effect = "requests that name no partition group fail";
+    if is_ambiguous(cluster, view) {
+        let message = format!("{effect}, because there are several and no default: set spec.defaultPartitionGroup");
+        return Some(("NoDefaultPartitionGroup", message));
+    }
+    let name = view.default_group().filter(|name| view.group(name).is_none())?;
+    let fix = "create that PartitionGroup, or correct spec.defaultPartitionGroup";
+    Some(("NoDefaultPartitionGroup", format!("{effect}, because the default `{name}` does not exist: {fix}")))
+}

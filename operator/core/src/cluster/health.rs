@@ -1,0 +1,217 @@
+//! What is wrong with a Cluster, as the conditions Ready and Degraded. Every finding makes Ready false. Only one that no planned
+//! change explains makes Degraded true.
+
+use jiff::Timestamp;
+
+use super::observed::NODE_DOWN;
+use super::status::{AVAILABLE, Applied, DEGRADED, READY, RECONCILE_FAILED, Report, is_ready};
+use super::{Observed, Validated, budget, plan, progress};
+use crate::condition::{self, Claim, Truth};
+use crate::members::Partition;
+use crate::names;
+
+/// How long partitions may lack a leader before that alone is a failure. An election or a new partition takes less.
+const ELECTION_SECONDS: i64 = 10;
+
+struct Finding {
+    reason: &'static str,
+    message: String,
+    is_expected: bool,
+}
+
+/// Everything that is not as the spec asks, causes before effects.
+#[derive(Default)]
+pub(super) struct Findings(Vec<Finding>);
+
+impl Findings {
+    pub(super) fn collect(report: Report<'_>, available: &Claim, is_changing: bool, now: Timestamp) -> Self {
+        let Report { cluster, observed, applied, previous, .. } = report;
+        // A PartitionGroup changes its dedicated pods by itself, and reports their failures.
+        let is_expected = |member: &str| {
+            (is_changing || names::index(&cluster.name, member).is_none())
+                && progress::is_in_transition(cluster, observed, member, now)
+        };
+        let pods: Vec<String> = (0..plan::pods(cluster, observed)).map(|index| cluster.pod(index)).collect();
+        let has_failed = previous.conditions.iter().any(|condition| condition.reason == RECONCILE_FAILED);
+        let mut findings = Self::default();
+        findings.applied(applied, has_failed);
+        findings.identities(observed);
+        findings.claims(cluster, observed, &pods, &is_expected);
+        findings.pods(observed, &pods, &is_expected);
+        findings.partitions(observed, &is_expected);
+        if let Some(message) = budget::conflict(cluster, observed) {
+            findings.failure("DisruptionBudgetConflict", message);
+        } else if let Some(message) = budget::blocker(cluster, observed) {
+            findings.failure("RolloutBlocked", message);
+        }
+        if available.truth != Truth::True && previous.cluster_id.is_some() {
+            let is_new = progress::planned_reason(&previous.conditions) == Some(progress::CREATING);
+            let patience = if is_new { cluster.progress_deadline_seconds } else { ELECTION_SECONDS };
+            let before = condition::find(&previous.conditions, AVAILABLE).filter(|it| it.status != "True");
+            let has_lasted =
+                before.is_some_and(|it| now.as_second() - it.last_transition_time.0.as_second() > patience);
+            if has_lasted || findings.failures().next().is_some() {
+                findings.failure(available.reason, available.message.clone());
+            }
+        }
+        findings
+    }
+
+    pub(super) fn ready(&self, change: Option<&Claim>, available: &Claim, wanted: u32) -> Claim {
+        let of_finding = |finding: &Finding| Claim::new(READY, false, finding.reason, &finding.message);
+        let of_claim = |claim: &Claim| Claim::new(READY, false, claim.reason, &claim.message);
+        let retried = self.0.iter().find(|finding| finding.reason == RECONCILE_FAILED);
+        let obstacles = [
+            retried.or_else(|| self.failures().next()).map(of_finding),
+            // What a new Cluster waits for says more than that it is new.
+            change.filter(|change| change.reason != progress::CREATING).map(of_claim),
+            self.0.first().map(of_finding),
+            (available.truth != Truth::True).then(|| of_claim(available)),
+        ];
+        let message = format!("{wanted} of {wanted} pods are ready, and every partition serves");
+        obstacles.into_iter().flatten().next().unwrap_or_else(|| Claim::new(READY, true, "Ready", message))
+    }
+
+    pub(super) fn degraded(&self) -> Claim {
+        let Some(first) = self.failures().next() else {
+            return Claim::new(DEGRADED, false, "AsWanted", "nothing is known to be wrong");
+        };
+        let all: Vec<&str> = self.failures().map(|finding| finding.message.as_str()).collect();
+        Claim::new(DEGRADED, true, first.reason, all.join(". "))
+    }
+
+    fn failures(&self) -> impl Iterator<Item = &Finding> {
+        self.0.iter().filter(|finding| !finding.is_expected)
+    }
+
+    fn add(&mut self, reason: &'static str, message: String, is_expected: bool) {
+        self.0.push(Finding { reason, message, is_expected });
+    }
+
+    fn failure(&mut self, reason: &'static str, message: String) {
+        self.add(reason, message, false);
+    }
+
+    fn applied(&mut self, applied: &Applied, has_failed: bool) {
+        match applied {
+            Applied::All | Applied::Paused => {}
+            Applied::Taken(why) => self.failure("NameTaken", format!("what the spec asks for is not made: {why}")),
+            Applied::AuthorityUnusable(why) => {
+                let what = "no certificates are issued and members cannot be asked";
+                self.failure("AuthorityUnusable", format!("{why}; {what} until then"));
+            }
+            Applied::Leaving(what) => {
+                self.failure(
+                    "NameNotFreeYet",
+                    format!("Kubernetes still removes {what} of an earlier Cluster of this name"),
+                );
+            }
+            Applied::Refused(why) => {
+                self.failure("ApplyRefused", format!("Kubernetes refuses what the spec asks for: {why}"))
+            }
+            Applied::ResizeRefused(why) => {
+                let fix = "allow expansion in their storage class, or set spec.storage.size back";
+                self.failure("VolumeResizeRefused", format!("volumes cannot be resized: {why}; {fix}"));
+            }
+            Applied::DefaultGroupRefused(why) => {
+                let fix =
+                    format!("set it back, or force it with the annotation {}: NAME", names::FORCE_DEFAULT_ANNOTATION);
+                self.failure(
+                    "DefaultPartitionGroupRefused",
+                    format!("spec.defaultPartitionGroup is not in effect: {why}; {fix}"),
+                );
+            }
+            // A single lost race with another writer is no reason for an alert.
+            Applied::Failed(why) => {
+                self.add(RECONCILE_FAILED, format!("a step failed and is retried: {why}"), !has_failed)
+            }
+        }
+    }
+
+    fn identities(&mut self, observed: &Observed) {
+        let refused = observed.view.refused();
+        if !refused.is_empty() {
+            let each: Vec<String> = refused.iter().map(|(name, why)| format!("{name}: {why}")).collect();
+            let fix = "delete the claim and the pod of such a member to replace it by a new one, or give it its own volume back";
+            self.failure("MembersRefused", format!("data directories are refused ({}); {fix}", each.join("; ")));
+        }
+        let ids = observed.view.cluster_ids();
+        if ids.len() > 1 {
+            let each: Vec<String> = ids
+                .iter()
+                .map(|(id, members)| format!("{id}: {}", members.iter().copied().collect::<Vec<_>>().join(", ")))
+                .collect();
+            self.failure(
+                "MixedVolumes",
+                format!(
+                    "the members' volumes are of different clusters ({}); keep the claims of one of them",
+                    each.join("; ")
+                ),
+            );
+        }
+    }
+
+    fn claims(
+        &mut self,
+        cluster: &Validated,
+        observed: &Observed,
+        pods: &[String],
+        is_expected: &dyn Fn(&str) -> bool,
+    ) {
+        // Their claims wait for the pods.
+        if let Some(why) = &observed.uncreated {
+            let fix = "raise the quota, or spec.sidecar.resources and the template's to what the namespace allows";
+            self.failure("PodsNotCreated", format!("Kubernetes makes no more pods: {why}; {fix}"));
+        }
+        let is_pending = |pod: &&String| observed.claims.get(&names::claim(pod)).is_some_and(|claim| !claim.is_bound);
+        let pending: Vec<&String> = pods.iter().filter(is_pending).collect();
+        if pending.is_empty() {
+            return;
+        }
+        let claims: Vec<String> = pending.iter().map(|pod| names::claim(pod)).collect();
+        let waiting = format!("claims wait for a volume ({})", claims.join(", "));
+        if cluster.storage.storage_class_name.is_none() && observed.has_default_storage_class == Some(false) {
+            let fix =
+                "mark a storage class as the default one, or make the Cluster again with spec.storage.storageClassName";
+            self.failure("NoDefaultStorageClass", format!("{waiting}, and there is no default storage class; {fix}"));
+        } else {
+            let is_expected = pending.iter().all(|pod| is_expected(pod));
+            self.add("VolumePending", format!("{waiting}; see `kubectl describe pvc`"), is_expected);
+        }
+    }
+
+    fn pods(&mut self, observed: &Observed, pods: &[String], is_expected: &dyn Fn(&str) -> bool) {
+        let unready: Vec<&String> = pods.iter().filter(|pod| !is_ready(observed, pod)).collect();
+        if unready.is_empty() {
+            return;
+        }
+        let describe = |name: &&String| {
+            let Some(pod) = observed.pods.get(*name) else { return format!("{name}: no pod") };
+            let node = pod.node.as_ref().map(|node| format!(" on node {node}")).unwrap_or_default();
+            match &pod.problem {
+                Some(problem) => format!("{name}: {}", problem.message),
+                None if pod.is_terminating => format!("{name}{node}: terminating"),
+                None => format!("{name}{node}: {}", observed.view.waits_for(name)),
+            }
+        };
+        let each: Vec<String> = unready.iter().map(describe).collect();
+        let mut problems = unready.iter().filter_map(|name| observed.pods.get(*name)?.problem.as_ref());
+        let reason = if problems.any(|problem| problem.reason == NODE_DOWN) { NODE_DOWN } else { "PodsNotReady" };
+        let message = format!("{} of {} pods are not ready ({})", unready.len(), pods.len(), each.join("; "));
+        self.add(reason, message, unready.iter().all(|pod| is_expected(pod)));
+    }
+
+    fn partitions(&mut self, observed: &Observed, is_expected: &dyn Fn(&str) -> bool) {
+        let lagging: Vec<&str> = observed.view.lagging().into_iter().map(String::as_str).collect();
+        if !lagging.is_empty() && observed.view.is_managed() {
+            let message = format!("replicas on {} are behind or unreachable", lagging.join(", "));
+            self.add("ReplicasLag", message, lagging.into_iter().all(is_expected));
+        }
+        let refusing = |(_, _, state): &(&str, u32, &Partition)| !state.read_only.is_empty();
+        if let Some((_, _, state)) = observed.view.partitions().find(refusing) {
+            let names = observed.view.partitions().filter(refusing).map(|(group, index, _)| format!("{group}/{index}"));
+            let names = names.collect::<Vec<_>>().join(", ");
+            self.failure("WritesRefused", format!("{names} answer reads and take no writes: {}", state.read_only));
+        }
+    }
+}

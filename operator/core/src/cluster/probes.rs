@@ -1,0 +1,161 @@
+//! Probes of containers that run `coterie lead`. Their command runs only in the leader's pod, so each probe is wrapped in
+//! `coterie probe`, which passes while the pod waits and makes the original check while the command runs.
+
+use k8s_openapi::api::core::v1::{ExecAction, Probe};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use serde_json::{Map, Value, json};
+
+use super::advice::Advice;
+use super::validate::Template;
+use super::{Validated, pod};
+use crate::names;
+
+type Container = Map<String, Value>;
+
+const STARTUP: &str = "startupProbe";
+const LIVENESS: &str = "livenessProbe";
+const ALL: [&str; 3] = [STARTUP, LIVENESS, "readinessProbe"];
+/// Added to a probe's timeout for starting a process in the container.
+const EXEC_SECONDS: i32 = 2;
+
+/// The template of a Cluster's pods with wrapped probes.
+pub(super) fn of_member(cluster: &Validated, template: &Template) -> Template {
+    wrap_template(cluster, template, &ALL)
+}
+
+/// The same for another workload's pod. A readiness probe alone stays: it kills nothing, and routes a Service to the leader.
+pub(super) fn of_client(cluster: &Validated, template: &Template) -> Template {
+    wrap_template(cluster, template, &[STARTUP, LIVENESS])
+}
+
+/// Warns of probes that stay unwrapped because a pinned sidecar image may lack `coterie probe`.
+pub(super) fn advice(cluster: &Validated) -> Option<Advice> {
+    let template = cluster.template.as_ref().filter(|it| !cluster.sidecar.is_default_image && setting(it).is_none())?;
+    let container = template.containers.iter().find(|it| runs_lead(it) && has_any(it, &ALL))?;
+    let message = format!(
+        "the probes of container {} fail while `coterie lead` waits: remove spec.sidecar.image, or annotate spec.template with {}: \"true\" if that image has `coterie probe`",
+        name(container),
+        names::LEAD_PROBES_ANNOTATION
+    );
+    Some(("LeadProbesNotWrapped", message))
+}
+
+fn wrap_template(cluster: &Validated, template: &Template, triggers: &[&str]) -> Template {
+    // `coterie lead` may be inside a script. Without a lead, `coterie probe` only makes the check.
+    let is_hidden = !template.containers.iter().chain(&template.init_containers).any(runs_lead);
+    let is_wanted = |container: &Container| match setting(template) {
+        Some(is_on) => is_on && (is_hidden || runs_lead(container)) && has_any(container, &ALL),
+        None => cluster.sidecar.is_default_image && runs_lead(container) && has_any(container, triggers),
+    };
+    let mut wrapped = template.clone();
+    wrapped
+        .containers
+        .iter_mut()
+        .chain(&mut wrapped.init_containers)
+        .filter(|it| is_wanted(it))
+        .for_each(wrap_container);
+    wrapped
+}
+
+fn setting(template: &Template) -> Option<bool> {
+    template.metadata.get("annotations")?[names::LEAD_PROBES_ANNOTATION].as_str()?.parse().ok()
+}
+
+fn name(container: &Container) -> &str {
+    container.get("name").and_then(Value::as_str).unwrap_or_default()
+}
+
+fn has_any(container: &Container, probes: &[&str]) -> bool {
+    probes.iter().any(|probe| container.get(*probe).is_some_and(Value::is_object))
+}
+
+fn runs_lead(container: &Container) -> bool {
+    let arguments = ["command", "args"].into_iter().filter_map(|key| container.get(key)?.as_array()).flatten();
+    calls(arguments.filter_map(Value::as_str), "lead")
+}
+
+/// Whether a command line calls this subcommand of `coterie`, also inside `sh -c`.
+fn calls<'a>(arguments: impl Iterator<Item = &'a str>, subcommand: &str) -> bool {
+    let mut words = arguments.flat_map(str::split_whitespace).map(|word| word.trim_matches(['"', '\'']));
+    words.any(|word| word.rsplit('/').next() == Some("coterie")) && words.any(|word| word == subcommand)
+}
+
+fn wrap_container(container: &mut Container) {
+    for kind in ALL {
+        if let Some(probe) = wrap_probe(container, kind) {
+            container.insert(kind.to_owned(), json!(probe));
+        }
+    }
+    let socket = format!("{}/lead-{}.sock", names::RUN_DIRECTORY, name(container));
+    let env = pod::array(container, "env");
+    for variable in [
+        json!({"name": "COTERIE_LEAD_SOCKET", "value": socket}),
+        json!({"name": "COTERIE_PROBE_HOST", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}),
+    ] {
+        if env.iter().all(|own| own["name"] != variable["name"]) {
+            env.push(variable);
+        }
+    }
+}
+
+/// `None` leaves the probe as it is: it is wrapped already, or malformed, which Kubernetes reports.
+fn wrap_probe(container: &Container, kind: &str) -> Option<Probe> {
+    let read = |kind: &str| serde_json::from_value::<Probe>(container.get(kind)?.clone()).ok();
+    // Kubernetes takes 0 for "not set".
+    let or_default = |value: Option<i32>, default| value.filter(|value| *value > 0).unwrap_or(default);
+    let probe = read(kind)?;
+    let timeout = or_default(probe.timeout_seconds, 1);
+    let mut command = vec![names::CLI.to_owned(), "probe".to_owned(), format!("--timeout={timeout}")];
+    if kind == LIVENESS {
+        // The kubelet's allowance for a slow start is spent by the time that a waiting pod is elected.
+        let delay = |probe: &Probe| i64::from(or_default(probe.initial_delay_seconds, 0));
+        let startup = read(STARTUP).map_or(0, |it| {
+            delay(&it) + i64::from(or_default(it.period_seconds, 10)) * i64::from(or_default(it.failure_threshold, 3))
+        });
+        command.push(format!("--start-period={}", delay(&probe) + startup));
+    }
+    command.extend(check(container, &probe)?);
+    Some(Probe {
+        exec: Some(ExecAction { command: Some(command) }),
+        http_get: None,
+        tcp_socket: None,
+        grpc: None,
+        timeout_seconds: Some(timeout.saturating_add(EXEC_SECONDS)),
+        ..probe
+    })
+}
+
+/// The arguments of `coterie probe` that make the probe's own check.
+fn check(container: &Container, probe: &Probe) -> Option<Vec<String>> {
+    let flag = |name: &str, value: &Option<String>| {
+        value.as_ref().filter(|value| !value.is_empty()).map(|value| format!("--{name}={value}"))
+    };
+    let mut arguments = Vec::new();
+    if let Some(http) = &probe.http_get {
+        arguments.push(format!("--http={}", port(container, &http.port)?));
+        arguments.extend(flag("path", &http.path));
+        arguments.extend(flag("host", &http.host));
+        arguments.extend((http.scheme.as_deref() == Some("HTTPS")).then(|| "--tls".to_owned()));
+        arguments.extend(http.http_headers.iter().flatten().map(|it| format!("--header={}: {}", it.name, it.value)));
+    } else if let Some(tcp) = &probe.tcp_socket {
+        arguments.push(format!("--tcp={}", port(container, &tcp.port)?));
+        arguments.extend(flag("host", &tcp.host));
+    } else if let Some(grpc) = &probe.grpc {
+        arguments.push(format!("--grpc={}", grpc.port));
+        arguments.extend(flag("service", &grpc.service));
+    } else {
+        let command = probe.exec.as_ref()?.command.clone();
+        arguments.push("--".to_owned());
+        arguments.extend(command.filter(|command| !calls(command.iter().map(String::as_str), "probe"))?);
+    }
+    Some(arguments)
+}
+
+fn port(container: &Container, port: &IntOrString) -> Option<i64> {
+    match port {
+        IntOrString::Int(number) => Some(i64::from(*number)),
+        IntOrString::String(name) => {
+            container.get("ports")?.as_array()?.iter().find(|port| port["name"] == *name)?["containerPort"].as_i64()
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Planned changes, and the condition Progressing.
+//!
+//! A planned change begins when the pods differ from the spec. It ends when all of them are ready and in sync again. Its last
+//! pod looks like one that restarts after a failure, so the previous status is what tells the two apart.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+use super::status::Report;
+use super::{Observed, Validated, expiry, rollout};
+use crate::condition::{self, Claim};
+
+pub(super) const PROGRESSING: &str = "Progressing";
+pub(super) const AUTHORITY_REPLACED: &str = "AuthorityReplaced";
+pub(super) const CREATING: &str = "Creating";
+pub(crate) const ROLLING_OUT: &str = "RollingOut";
+const RESIZING: &str = "Resizing";
+const SCALING: &str = "Scaling";
+
+/// The planned change that a Cluster's conditions show.
+pub fn planned_reason(conditions: &[Condition]) -> Option<&'static str> {
+    let progressing = condition::find(conditions, PROGRESSING)?;
+    [CREATING, RESIZING, ROLLING_OUT, SCALING].into_iter().find(|reason| progressing.reason == *reason)
+}
+
+/// The planned change that is under way.
+pub(super) fn planned_change(report: Report<'_>, wanted: u32, ready: usize, is_blocked: bool) -> Option<Claim> {
+    let Report { cluster, observed, desired, previous, .. } = report;
+    let claim = |reason, message: String| Some(Claim::new(PROGRESSING, true, reason, message));
+    let ongoing = if previous.members.is_empty() { Some(CREATING) } else { planned_reason(&previous.conditions) };
+    let is_observed = observed.stateful_set.as_ref().is_some_and(|set| set.is_observed && !set.is_deleted);
+    if observed.pods.is_empty() && !is_observed {
+        return claim(CREATING, "the pods are being created".to_owned());
+    }
+    if let Some(resize) = &desired.set.resize {
+        return claim(RESIZING, format!("volumes are being resized to {}", resize.size));
+    }
+    let outdated = rollout::outdated(observed);
+    if outdated > 0 {
+        return claim(ROLLING_OUT, format!("{outdated} of {wanted} pods still run an earlier spec"));
+    }
+    if wanted > cluster.replicas && !is_blocked {
+        let leaving: Vec<String> = (cluster.replicas..wanted).map(|index| cluster.pod(index)).collect();
+        return claim(SCALING, format!("{} stop once their partitions are on other members", leaving.join(", ")));
+    }
+    if observed.pods.len() > wanted as usize || ![0, wanted as usize].contains(&previous.members.len()) {
+        return claim(SCALING, format!("scaling to {wanted} pods"));
+    }
+    // Which pods are outdated is not known before.
+    if !is_observed {
+        return claim(
+            ongoing.unwrap_or(ROLLING_OUT),
+            "the spec has changed, and the pods are being updated".to_owned(),
+        );
+    }
+    if !desired.set.spread.is_empty() {
+        return claim(SCALING, format!("scaling to {} voters", cluster.voters));
+    }
+    let reason = ongoing?;
+    if ready < wanted as usize {
+        return claim(reason, format!("{ready} of {wanted} pods are ready"));
+    }
+    claim(reason, "replicas are catching up".to_owned())
+        .filter(|_| observed.view.has_answers() && !observed.view.is_healthy())
+}
+
+/// Whether a member's pod is stopping or starting, within the deadline and without a sign of failure.
+pub(super) fn is_in_transition(cluster: &Validated, observed: &Observed, member: &str, now: Timestamp) -> bool {
+    let own = observed.pods.get(member);
+    let Some(pod) = own.or_else(|| observed.others.get(member)) else { return observed.uncreated.is_none() };
+    let is_outdated = own.is_some()
+        && observed.stateful_set.as_ref().is_some_and(|set| set.is_observed && set.update_revision != pod.revision);
+    let is_in_time =
+        pod.since.is_some_and(|since| now.as_second() - since.as_second() <= cluster.progress_deadline_seconds);
+    is_in_time && pod.problem.is_none() && (pod.is_terminating || !(is_outdated || pod.has_restarted))
+}
+
+/// The members whose replicas are behind only because their pods are stopping or starting.
+pub fn restarting(cluster: &Validated, observed: &Observed, now: Timestamp) -> BTreeSet<String> {
+    observed
+        .view
+        .lagging()
+        .into_iter()
+        .filter(|member| is_in_transition(cluster, observed, member, now))
+        .cloned()
+        .collect()
+}
+
+/// The condition Progressing.
+pub(super) fn claim(observed: &Observed, change: Option<Claim>, wanted: u32, ready: usize) -> Claim {
+    if let Some(claim) = change.or_else(|| handover(observed)) {
+        return claim;
+    }
+    if ready < wanted as usize {
+        return Claim::new(PROGRESSING, true, "Starting", format!("{ready} of {wanted} pods are ready"));
+    }
+    let moving = observed.view.partitions().filter(|(_, _, state)| state.is_moving());
+    let moving: Vec<String> = moving.map(|(group, index, _)| format!("{group}/{index}")).collect();
+    if !moving.is_empty() {
+        return Claim::new(
+            PROGRESSING,
+            true,
+            "Moving",
+            format!("partitions move to other members ({})", moving.join(", ")),
+        );
+    }
+    Claim::new(PROGRESSING, false, "Settled", "nothing is under way")
+}
+
+/// Whether pods or partitions come or go.
+pub fn is_scaling(conditions: &[Condition]) -> bool {
+    let mut under_way =
+        conditions.iter().filter(|condition| condition.type_ == PROGRESSING && condition.status == "True");
+    under_way.any(|condition| [SCALING, "Moving"].contains(&condition.reason.as_str()))
+}
+
+pub(super) fn handover(observed: &Observed) -> Option<Claim> {
+    expiry::handover(observed).map(|message| Claim::new(PROGRESSING, true, AUTHORITY_REPLACED, message))
+}

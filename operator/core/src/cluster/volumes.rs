@@ -1,0 +1,74 @@
+//! Brings the members' claims to `storage.size`.
+//!
+//! | claim | action |
+//! |---|---|
+//! | bound, requests less | raise the request |
+//! | bound, requests more, and its volume is smaller than the size | lower the request: that takes a failed expansion back |
+//! | bound, requests more, and its volume has the size | none: Kubernetes refuses a request at or below the capacity |
+//! | never bound, requests more | delete it with its pod: it is immutable, and holds no data |
+
+use super::advice::Advice;
+use super::observed::Claim;
+use super::{Observed, Validated};
+use crate::{names, quantity};
+
+/// A change of size. A StatefulSet cannot change its claim template: the claims are changed, then the StatefulSet is deleted
+/// without its pods and created again, and adopts them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resize {
+    /// The bound claims whose request changes.
+    pub claims: Vec<String>,
+    /// The pods to delete together with their unbound claims.
+    pub recreate: Vec<String>,
+    /// The size to request.
+    pub size: String,
+    /// Whether the StatefulSet is to be created again.
+    pub is_set_outdated: bool,
+}
+
+fn amount(size: Option<&String>) -> Option<u128> {
+    quantity::thousandths(size?)
+}
+
+pub(super) fn resize(cluster: &Validated, observed: &Observed) -> Option<Resize> {
+    let wanted = quantity::thousandths(&cluster.storage.size)?;
+    let is_smaller = |size: &Option<String>| amount(size.as_ref()).is_some_and(|size| size < wanted);
+    let is_larger = |size: &Option<String>| amount(size.as_ref()).is_some_and(|size| size > wanted);
+    let set = observed.stateful_set.as_ref().filter(|set| !set.is_deleted)?;
+    let is_set_outdated = is_smaller(&set.claim_size) || is_larger(&set.claim_size);
+    let claims = select(observed, |it| is_smaller(&it.size) || (is_larger(&it.size) && is_smaller(&it.capacity)));
+    let is_stuck = |pod: &&String| {
+        observed.claims.get(&names::claim(pod)).is_some_and(|claim| claim.is_unprovisioned && is_larger(&claim.size))
+    };
+    // An outdated StatefulSet would create the same claim again.
+    let recreate: Vec<String> = observed.pods.keys().filter(|pod| !is_set_outdated && is_stuck(pod)).cloned().collect();
+    let is_needed = is_set_outdated || !claims.is_empty() || !recreate.is_empty();
+    is_needed.then(|| Resize { claims, recreate, size: cluster.storage.size.clone(), is_set_outdated })
+}
+
+/// The names of the bound claims that match.
+fn select(observed: &Observed, matches: impl Fn(&Claim) -> bool) -> Vec<String> {
+    observed.claims.iter().filter(|(_, claim)| claim.is_bound && matches(claim)).map(|(name, _)| name.clone()).collect()
+}
+
+/// Warns of volumes that do not have the size of the spec.
+pub(super) fn advice(cluster: &Validated, observed: &Observed) -> Option<Advice> {
+    let size = &cluster.storage.size;
+    let mut short =
+        select(observed, |it| it.capacity.is_some() && amount(it.capacity.as_ref()) < amount(it.size.as_ref()));
+    // A file system grows only while a pod mounts it.
+    short.retain(|claim| observed.pods.keys().any(|pod| names::claim(pod) == *claim));
+    if !short.is_empty() {
+        let fix =
+            "see `kubectl describe pvc`; to cancel the expansion, set spec.storage.size just above their capacity";
+        return Some((
+            "VolumeResizePending",
+            format!("volumes have not reached the requested size ({}): {fix}", short.join(", ")),
+        ));
+    }
+    let larger = select(observed, |claim| amount(claim.size.as_ref()) > amount(Some(size))).join(", ");
+    let message = format!(
+        "volumes cannot shrink to {size} ({larger}), and a new member would get a smaller one than the others: raise spec.storage.size again"
+    );
+    (!larger.is_empty()).then_some(("VolumesCannotShrink", message))
+}

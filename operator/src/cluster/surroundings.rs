@@ -1,0 +1,70 @@
+//! Reads the objects around a Cluster that it does not own: users' PodDisruptionBudgets, nodes and PartitionGroups.
+
+use std::collections::BTreeMap;
+
+use coterie_crds::PartitionGroup;
+use coterie_operator_core::cluster::budget::UserBudget;
+use coterie_operator_core::cluster::observed::Pod;
+use coterie_operator_core::cluster::ownership::{self, Standing};
+use coterie_operator_core::cluster::{Observed, Owner, Validated, default_group, placement};
+use coterie_operator_core::group::group_name;
+use coterie_operator_core::members::View;
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::ListParams;
+use kube::core::{DeserializeGuard, Selector, SelectorExt as _};
+use kube::{Api, ResourceExt as _};
+
+use crate::context::Context;
+
+/// How many nodes are read to find one that could take a voter. Node objects are large, and there may be thousands.
+const CANDIDATES_MAX: u32 = 50;
+
+/// The users' budgets that select pods of the Cluster.
+pub(super) async fn budgets(context: &Context, owner: &Owner, observed: &Observed) -> kube::Result<Vec<UserBudget>> {
+    let all = context.api::<PodDisruptionBudget>(&owner.namespace).list(&ListParams::default()).await?;
+    let foreign =
+        all.iter().filter(|it| matches!(ownership::standing(owner, Some(&it.metadata)), Standing::Foreign(_)));
+    let read = |budget: &PodDisruptionBudget| {
+        let selector = Selector::try_from(budget.spec.as_ref()?.selector.clone()?).ok()?;
+        let selected = observed.members().filter(|(_, pod)| selector.matches(&pod.labels));
+        let pods: Vec<String> = selected.map(|(name, _)| name.clone()).collect();
+        let forbids_evictions = budget.status.as_ref().is_some_and(|it| it.desired_healthy >= it.expected_pods);
+        (!pods.is_empty()).then(|| UserBudget { name: budget.name_any(), pods, forbids_evictions })
+    };
+    Ok(foreign.filter_map(read).collect())
+}
+
+/// Adds the zone and the state of their nodes to pods. An operator that is bound to one namespace may not read nodes.
+pub(super) async fn add_nodes(context: &Context, pods: &mut BTreeMap<String, Pod>) {
+    let api = Api::<Node>::all(context.client.clone());
+    let mut nodes = BTreeMap::new();
+    for pod in pods.values_mut().filter(|pod| pod.zone.is_none() || !pod.is_ready) {
+        let Some(name) = pod.node.clone() else { continue };
+        if !nodes.contains_key(&name) {
+            nodes.insert(name.clone(), api.get_opt(&name).await);
+        }
+        if let Ok(node) = &nodes[&name] {
+            pod.observe_node(&name, node.as_ref());
+        }
+    }
+}
+
+/// Nodes that might take a voter, if voters share a node or zone.
+pub(super) async fn spare_nodes(context: &Context, cluster: &Validated, observed: &Observed) -> Option<Vec<Node>> {
+    let params = ListParams::default().labels(&placement::candidates(cluster, observed)?).limit(CANDIDATES_MAX);
+    Some(Api::<Node>::all(context.client.clone()).list(&params).await.ok()?.items)
+}
+
+/// The Cluster's oldest PartitionGroup, if the Cluster needs a default.
+pub(super) async fn oldest_group(context: &Context, cluster: &Validated, view: &View) -> kube::Result<Option<String>> {
+    if !default_group::is_ambiguous(cluster, view) {
+        return Ok(None);
+    }
+    let all = context.api::<DeserializeGuard<PartitionGroup>>(&cluster.namespace).list(&ListParams::default()).await?;
+    let own = all
+        .iter()
+        .filter_map(|group| group.0.as_ref().ok())
+        .filter(|group| group.spec.cluster_ref.name == cluster.name && view.group(group_name(group)).is_some());
+    Ok(own.min_by_key(|group| group.creation_timestamp()).map(|group| group_name(group).to_owned()))
+}

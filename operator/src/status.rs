@@ -1,0 +1,163 @@
+//! Writes the status of a custom resource, and logs and publishes what changed in it.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use coterie_operator_core::cluster::status::{READY, RECONCILE_FAILED};
+use coterie_operator_core::condition::{self, Claim, Event, Truth};
+use coterie_operator_core::names;
+use jiff::Timestamp;
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
+use kube::core::DeserializeGuard;
+use kube::core::error_boundary::InvalidObject;
+use kube::{Api, Resource, ResourceExt as _};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::context::Context;
+use crate::write::is_status;
+
+/// Writes a status if the object is still the one that was read, and only then announces the changes. A reconciliation that began
+/// from a stale cache thus repeats nothing, and the newer object triggers the next one.
+pub(crate) async fn update<K>(
+    context: &Context,
+    object: &K,
+    status: &impl Serialize,
+    events: Vec<Event>,
+) -> Result<(), kube::Error>
+where
+    K: Resource<DynamicType = ()> + Serialize,
+{
+    let object = serde_json::from_value(json!(object)).map_err(kube::Error::SerdeError)?;
+    write(context, &ApiResource::erase::<K>(&()), &object, json!(status), events).await.map(drop)
+}
+
+/// Gives the object as it is afterwards, unless it has changed or is gone.
+async fn write(
+    context: &Context,
+    resource: &ApiResource,
+    object: &DynamicObject,
+    status: Value,
+    events: Vec<Event>,
+) -> Result<Option<DynamicObject>, kube::Error> {
+    if object.data["status"] == status {
+        return Ok(Some(object.clone()));
+    }
+    let (kind, namespace, name) = (&resource.kind, object.namespace().unwrap_or_default(), object.name_any());
+    let mut body = DynamicObject::new(&name, resource).data(json!({"status": status}));
+    body.metadata.resource_version = object.resource_version();
+    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &namespace, resource);
+    let written = match api.patch_status(&name, &PatchParams::apply(names::MANAGER).force(), &Patch::Apply(body)).await
+    {
+        Err(error) if is_status(&error, &[404, 409]) => return Ok(None),
+        written => written?,
+    };
+    let (previous, next) = (conditions(&object.data["status"]), conditions(&status));
+    // One cause often changes several conditions, and gets one line.
+    let mut by_reason: BTreeMap<&str, (&str, Vec<String>)> = BTreeMap::new();
+    for Condition { type_, status, reason, message, .. } in condition::transitions(&previous, &next) {
+        by_reason.entry(reason.as_str()).or_insert((message.as_str(), Vec::new())).1.push(format!("{type_}={status}"));
+    }
+    for event in events {
+        let changed = by_reason.remove(event.reason.as_str()).map(|(_, changed)| changed.join(","));
+        context.publish(event, changed, &object.object_ref(resource)).await;
+    }
+    for (reason, (message, changed)) in by_reason {
+        tracing::info!(kind, namespace, name, reason, conditions = changed.join(","), "{message}");
+    }
+    Ok(Some(written))
+}
+
+fn conditions(status: &Value) -> Vec<Condition> {
+    let all = status["conditions"].as_array().into_iter().flatten();
+    all.filter_map(|condition| serde_json::from_value(condition.clone()).ok()).collect()
+}
+
+/// The status with one condition replaced. The rest stays: the scale subresource reads it, and an identity is not forgotten.
+fn with_condition(status: &Value, claim: Claim, generation: Option<i64>) -> Value {
+    let (kind, before) = (claim.kind, conditions(status));
+    let mut all: Vec<Condition> = before.iter().filter(|condition| condition.type_ != kind).cloned().collect();
+    all.extend(condition::conditions(vec![claim], &before, generation, Timestamp::now()));
+    let mut next = status.as_object().cloned().unwrap_or_default();
+    next.insert("observedGeneration".to_owned(), json!(generation));
+    next.insert("conditions".to_owned(), json!(all));
+    Value::Object(next)
+}
+
+/// Runs a reconciliation. If it fails before it has written a status, the status says so instead of showing an earlier state.
+pub(crate) async fn or_report<K, T, E>(
+    context: Arc<Context>,
+    object: Arc<DeserializeGuard<K>>,
+    reconciliation: impl Future<Output = Result<T, E>>,
+) -> Result<T, E>
+where
+    K: Resource<DynamicType = ()> + Serialize,
+    E: std::error::Error,
+{
+    let result = reconciliation.await;
+    let (Some(why), Ok(object)) = (result.as_ref().err().map(|error| causes(error)), &object.0) else { return result };
+    let message = format!("a step failed and is retried: {why}");
+    let previous = json!(object)["status"].take();
+    let is_known = conditions(&previous).iter().any(|condition| condition.reason == RECONCILE_FAILED);
+    let events = if is_known { Vec::new() } else { vec![Event::warning(RECONCILE_FAILED, &message)] };
+    // A Recovery continues from its phase and its own condition, so those stay.
+    let mut next = with_condition(
+        &previous,
+        Claim::new(READY, Truth::Unknown, RECONCILE_FAILED, message),
+        object.meta().generation,
+    );
+    if K::kind(&()) != "Recovery" {
+        next["phase"] = json!("Unknown");
+    }
+    if let Err(error) = update(&context, object, &next, events).await {
+        tracing::debug!(%error, "report a failed reconciliation");
+    }
+    result
+}
+
+/// An error with its causes, on one line.
+pub(crate) fn causes(error: &dyn std::error::Error) -> String {
+    let text = match error.source() {
+        None => return error.to_string(),
+        Some(cause) => match cause.downcast_ref() {
+            Some(kube::Error::Api(status)) => status.message.clone(),
+            _ => causes(cause),
+        },
+    };
+    let own = error.to_string();
+    // Some errors already end with their cause.
+    if own.contains(text.trim_end_matches([' ', ':'])) { own } else { format!("{own}: {text}") }
+}
+
+/// Answers an object that this version cannot read with a condition and an event, once per generation. The rest of its
+/// status stays. Gives the object as it is, unless it is gone.
+pub(crate) async fn report_unreadable<K>(
+    context: &Context,
+    invalid: &InvalidObject,
+) -> Result<Option<DynamicObject>, kube::Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug,
+{
+    let InvalidObject { error, metadata } = invalid;
+    let (namespace, name) = (metadata.namespace.clone().unwrap_or_default(), metadata.name.clone().unwrap_or_default());
+    let resource = ApiResource::erase::<K>(&());
+    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &namespace, &resource);
+    // The rights are those to list.
+    let found = api.list(&ListParams::default().fields(&format!("metadata.name={name}"))).await?;
+    let Some(object) = found.items.into_iter().next() else { return Ok(None) };
+    let status = object.data.get("status");
+    let is_told = status.and_then(|status| status.get("phase")).is_some_and(|phase| phase == "Invalid")
+        && status.and_then(|status| status.get("observedGeneration")?.as_i64()) == metadata.generation;
+    if is_told {
+        return Ok(Some(object));
+    }
+    let message =
+        format!("this version of the operator cannot read the object: {error}; correct the field that it names");
+    let claim = Claim::new(READY, false, "InvalidSpec", &message);
+    let mut next = with_condition(&object.data["status"], claim, metadata.generation);
+    next["phase"] = json!("Invalid");
+    write(context, &resource, &object, next, vec![Event::warning("InvalidSpec", message)]).await
+}
