@@ -52,7 +52,15 @@ impl Api {
     /// # Errors
     /// When the pod does not run.
     pub(crate) fn open(kube: &Kubectl, pod: &str) -> Result<Self> {
-        let mut command = kube.command(&["port-forward", &format!("pod/{pod}"), &format!(":{API_PORT}")]);
+        Self::at(kube, pod, API_PORT)
+    }
+
+    /// Connects to any port of a pod.
+    ///
+    /// # Errors
+    /// When the pod does not run.
+    pub(crate) fn at(kube: &Kubectl, pod: &str, port: u16) -> Result<Self> {
+        let mut command = kube.command(&["port-forward", &format!("pod/{pod}"), &format!(":{port}")]);
         let mut forward = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::api::{Api, View};
 use crate::context::Context;
-use crate::kube::{Kubectl, Pod};
+use crate::kube::{Kubectl, Pod, Told};
 use crate::manifests::{self, CLUSTER, CONTAINER, GROUP, PARTITION_GROUP};
 use crate::poll::{self, seconds};
 
@@ -51,6 +51,14 @@ impl<'a> World<'a> {
         let cluster = manifests::cluster(CLUSTER, context.installation.image());
         context.kube.apply(&cluster.to_string()).context("apply the Cluster")?;
         context.kube.apply(&group.to_string()).context("apply the PartitionGroup")?;
+        Self::applied(context)
+    }
+
+    /// The same for resources that are applied already.
+    ///
+    /// # Errors
+    /// As of [`World::apply`].
+    pub(crate) fn applied(context: &'a Context<'a>) -> Result<Self> {
         let world = Self { context };
         world.wait_ready()?;
         world.wait_complete(0)?;
@@ -155,6 +163,35 @@ impl<'a> World<'a> {
         }
         Err(anyhow!("the leadership did not come to the pod that was wanted ({place:?})"))
     }
+}
+
+/// Merges this into the Cluster's spec.
+pub(crate) fn change(context: &Context<'_>, spec: Value) -> Result<()> {
+    context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": spec}))
+}
+
+/// Waits for the Cluster as a pipeline does.
+pub(crate) fn wait_ready(context: &Context<'_>) -> Result<()> {
+    context.kube.run(&["wait", CLUSTERS, CLUSTER, "--for=condition=Ready", "--timeout=2m"]).map(drop)
+}
+
+/// Waits until a condition of the Cluster, and an event, report a problem with this reason. Gives the message.
+pub(crate) fn wait_reason(context: &Context<'_>, condition: &str, reason: &str) -> Result<String> {
+    let status = if ["Ready", "Available"].contains(&condition) { "False" } else { "True" };
+    let message = context.kube.wait_told(CLUSTER_KIND, CLUSTER, Told { condition, status, reason }, READY)?;
+    context.step(&format!("{condition}={status} {reason}: {message}"));
+    Ok(message)
+}
+
+/// The messages of the operator's events that a field selector matches.
+pub(crate) fn events(context: &Context<'_>, fields: &str) -> Result<Vec<String>> {
+    let events = context.kube.json(&[
+        "get",
+        "events",
+        &format!("--field-selector=reportingComponent=coterie-operator,{fields}"),
+    ])?;
+    let events = events["items"].as_array().into_iter().flatten();
+    Ok(events.filter_map(|event| event["message"].as_str()).map(str::to_owned).collect())
 }
 
 /// See [`World::application_container`].

@@ -136,6 +136,16 @@ impl Environment {
         command
     }
 
+    /// A shell script whose `kubectl` and `helm` work in this namespace.
+    pub(crate) fn shell(&self, namespace: &str, script: &str) -> Command {
+        let tools =
+            r#"kubectl() { command "$KUBECTL" --namespace "$HELM_NAMESPACE" "$@"; }; helm() { command "$HELM" "$@"; }"#;
+        let mut command = Command::new("bash");
+        command.args(["-euc", &format!("{tools}\n{script}")]).env("HELM_NAMESPACE", namespace);
+        command.envs([("KUBECONFIG", &self.kubeconfig), ("KUBECTL", &self.kubectl), ("HELM", &self.helm)]);
+        command
+    }
+
     /// Whether nodes and containers can be killed.
     pub(crate) fn controls_nodes(&self) -> bool {
         !matches!(self.machines, Machines::Given)

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::kube::{Kubectl, Told};
 use crate::manifests::{CLUSTER, CONTAINER, GROUP, PARTITION_GROUP, sidecars_alone};
 use crate::poll::{self, seconds};
-use crate::world::{CLUSTER_KIND, CLUSTERS, READY, World};
+use crate::world::{CLUSTER_KIND, CLUSTERS, READY, World, change};
 
 /// The longest time without a successful read and write while pods are replaced.
 const GAP_MAX: Duration = Duration::from_secs(1);
@@ -176,10 +176,6 @@ pub(super) fn changes_followed(context: &Context<'_>) -> Result<()> {
     let after = pods()?;
     ensure!(after == before, "pods went: {before:?} became {after:?}");
     Ok(())
-}
-
-fn change(context: &Context<'_>, spec: Value) -> Result<()> {
-    context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": spec}))
 }
 
 fn is_policy_there(context: &Context<'_>) -> Result<bool> {

@@ -131,7 +131,7 @@ pub(super) fn partition_group_without_cluster(context: &Context<'_>) -> Result<(
 }
 
 /// The operator's pod that has the lease.
-fn acting_operator(context: &Context<'_>) -> Result<String> {
+pub(super) fn acting_operator(context: &Context<'_>) -> Result<String> {
     let leases = context.installation.kubectl().list("leases.coordination.k8s.io", "")?;
     let holder = leases.iter().find_map(|lease| lease["spec"]["holderIdentity"].as_str());
     holder
@@ -160,7 +160,7 @@ pub(super) fn two_partition_groups_one_name(context: &Context<'_>) -> Result<()>
 /// Fewer replicas than voters: the pods stay, a condition and an event say why.
 pub(super) fn scale_down_blocked(context: &Context<'_>) -> Result<()> {
     let world = World::apply(context)?;
-    context.kube.run(&["scale", CLUSTERS, CLUSTER, "--replicas=1"])?;
+    context.kube.run(&["scale", &format!("coterie/{CLUSTER}"), "--replicas=1"])?;
     let told = Told { condition: "ScaleDownBlocked", status: "True", reason: "FewerThanVoters" };
     let message = context.kube.wait_told(CLUSTER_KIND, CLUSTER, told, seconds(30))?;
     context.step(&format!("the condition says: {message}"));

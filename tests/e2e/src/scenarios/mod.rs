@@ -10,10 +10,12 @@ mod histories;
 mod languages;
 mod leaders;
 mod main_job;
+mod migration;
 mod nodes;
 mod outages;
 mod refused;
 mod release;
+mod reporting;
 mod rights;
 mod rollouts;
 mod votes;
@@ -327,6 +329,78 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Operator,
         votes::one_member_becomes_three,
         "a Cluster with one vote gets three, survives that a pod goes, and gets one again; what was written stays",
+    ),
+    scenario(
+        "second_partition_group",
+        false,
+        40,
+        Needs::Operator,
+        migration::second_partition_group,
+        "the two samples together: applications keep their leader and their default partition group",
+    ),
+    scenario(
+        "two_budgets",
+        false,
+        45,
+        Needs::Operator,
+        migration::two_budgets,
+        "a chart's PodDisruptionBudget is a condition; once the budget is left to it, the rollout ends",
+    ),
+    scenario(
+        "lead_with_probes",
+        false,
+        30,
+        Needs::Operator,
+        migration::lead_with_probes,
+        "pods that wait in `coterie lead` pass their probes, and one takes over without a restart",
+    ),
+    scenario(
+        "chart_moves_in",
+        false,
+        100,
+        Needs::Networks,
+        migration::chart_moves_in,
+        "docs/migrating.md on the chart of `helm create`: no request fails, and the Cluster is never degraded",
+    ),
+    scenario(
+        "volumes_come_along",
+        false,
+        40,
+        Needs::Operator,
+        migration::volumes_come_along,
+        "a StatefulSet's claim is adopted, and sizes that the class cannot reach are taken back",
+    ),
+    scenario(
+        "events_name_each_leader",
+        false,
+        35,
+        Needs::Operator,
+        reporting::events_name_each_leader,
+        "each leader of the management group gets an event and a log line of its own",
+    ),
+    scenario(
+        "quorum_loss_is_reported",
+        false,
+        35,
+        Needs::Operator,
+        reporting::quorum_loss_is_reported,
+        "two of three members are gone: metrics, log and status say so",
+    ),
+    scenario(
+        "placement_warnings",
+        false,
+        35,
+        Needs::Operator,
+        reporting::placement_warnings,
+        "voters on one node and a CPU limit from a LimitRange are warnings",
+    ),
+    scenario(
+        "one_bad_night",
+        false,
+        130,
+        Needs::Nodes,
+        reporting::one_bad_night,
+        "a lost node, a wrong image, a lost majority: prints status, events and logs",
     ),
     scenario(
         "delete_partition_group_with_data",

@@ -193,9 +193,9 @@ fn at_change() -> Vec<Wrong> {
             &["spec.storage", "storageClassName", "immutable", "make a new object"],
         ),
         wrong(
-            "smaller volume",
-            cluster("/spec/storage/size", json!("512Mi")),
-            &["spec.storage", "must not shrink", "keep the size or raise it"],
+            "unknown log level",
+            cluster("/spec/sidecar/logLevel", json!("verbose")),
+            &["spec.sidecar.logLevel", "not a log level", "use error, warn"],
         ),
         wrong(
             "other partitions",

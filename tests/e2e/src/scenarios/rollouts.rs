@@ -53,7 +53,7 @@ pub(super) fn operator_killed_in_rollouts(context: &Context<'_>) -> Result<()> {
                 context.kube.patch(
                     CLUSTERS,
                     CLUSTER,
-                    &json!({"spec": {"sidecar": {"logLevel": format!("info,round={round}")}}}),
+                    &json!({"spec": {"sidecar": {"logLevel": format!("info,round{round}=info")}}}),
                 )?;
                 let mut seen = BTreeSet::new();
                 poll::until("the rollout to end whoever is killed", ROLLED_OUT, || {

@@ -1,0 +1,175 @@
+//! Existing applications move into a Cluster, with their budgets, probes and volumes.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use serde_json::{Value, json};
+
+use super::main_job::apply_sample;
+use crate::api::Api;
+use crate::context::Context;
+use crate::environment::repository;
+use crate::http::Connection;
+use crate::inside::Inside;
+use crate::manifests::{CLUSTER, GROUP, cluster, sidecars_alone};
+use crate::poll::{self, seconds};
+use crate::process;
+use crate::world::{CLUSTERS, ELECTED, PARTITION_GROUPS, READY, World, change, events, wait_ready, wait_reason};
+
+pub(super) fn second_partition_group(context: &Context<'_>) -> Result<()> {
+    apply_sample(context, "cluster.yaml")?;
+    let world = World::applied(context)?;
+    let before = world.wait_complete(0)?;
+    apply_sample(context, "partition-group-dedicated.yaml")?;
+    context.kube.wait_condition((PARTITION_GROUPS, "fast"), "Ready", "True", READY)?;
+    for api in world.others("")? {
+        let after = api.group(GROUP)?;
+        ensure!((after.term, &after.members) == (before.term, &before.members), "the group is {}", after.raw);
+    }
+    change(context, json!({"defaultPartitionGroup": "fast"}))?;
+    wait_reason(context, "Degraded", "DefaultPartitionGroupRefused")?;
+    let wait_default = |name: &str| {
+        poll::until(&format!("the default to be {name}"), READY, || {
+            let status = context.kube.get(CLUSTERS, CLUSTER)?["status"].take();
+            ensure!(status["defaultPartitionGroup"] == name, "the status is {status}");
+            Ok(())
+        })
+    };
+    wait_default("data")?;
+    context.kube.run(&["annotate", CLUSTERS, CLUSTER, "coterie.dev/force-default-partition-group=fast"])?;
+    wait_default("fast")
+}
+
+fn budget(name: &str, labels: &Value) -> String {
+    let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": labels}});
+    json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name}, "spec": spec})
+        .to_string()
+}
+
+pub(super) fn two_budgets(context: &Context<'_>) -> Result<()> {
+    World::apply(context)?;
+    context.kube.apply(&budget(CLUSTER, &json!({"app": CLUSTER})))?;
+    change(context, json!({"template": {"metadata": {"labels": {"version": "2"}}}}))?;
+    wait_reason(context, "Ready", "DisruptionBudgetConflict")?;
+    let before = events(context, "type=Warning")?;
+    change(context, json!({"disruptionBudget": "External"}))?;
+    wait_ready(context)?;
+    ensure!(context.kube.pods("version=2")?.len() == 3, "the Cluster was ready before its rollout ended");
+    let after = events(context, "type=Warning")?;
+    ensure!(after == before, "a planned rollout raised warnings: {after:#?}");
+    Ok(())
+}
+
+pub(super) fn lead_with_probes(context: &Context<'_>) -> Result<()> {
+    let mut object = cluster(CLUSTER, context.installation.image());
+    object["spec"]["profiles"] = json!(["Consensus"]);
+    let container = &mut object["spec"]["template"]["spec"]["containers"][0];
+    container["command"] = json!(["/run/coterie/bin/coterie", "lead", "single", "--", "/worker"]);
+    container["livenessProbe"] = json!({"tcpSocket": {"port": "http"}, "periodSeconds": 2});
+    context.kube.apply(&object.to_string())?;
+    // The worker joins its group, so the members are the pods in which the command runs.
+    let runs_in = |other_than: &str| {
+        wait_ready(context)?;
+        poll::until("the command to run in one pod", ELECTED, || {
+            let mut members = Api::open(&context.kube, "orders-0")?.group(GROUP)?.members;
+            ensure!(members.len() == 1 && members[0] != other_than, "it runs in {members:?}");
+            Ok(members.remove(0))
+        })
+    };
+    let first = runs_in("")?;
+    context.kube.run(&["delete", "pod", &first])?;
+    context.step(&format!("the command ran in {first}, and runs in {}", runs_in(&first)?));
+    for pod in context.kube.list("pods", "")? {
+        let status = &pod["status"]["containerStatuses"][0];
+        ensure!(status["restartCount"].as_u64().unwrap_or(0) == 0, "a container was restarted: {status}");
+    }
+    Ok(())
+}
+
+pub(super) fn volumes_come_along(context: &Context<'_>) -> Result<()> {
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let left = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "files-orders-0"}, "spec": spec});
+    context.kube.apply(&left.to_string())?;
+    let mut object = sidecars_alone(CLUSTER);
+    object["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "files"}, "spec": spec}]);
+    // Only tests/kube is known to have no volume of that size, and no expansion.
+    let is_limited = context.environment.has_networks();
+    object["spec"]["storage"]["size"] = json!(if is_limited { "9Ti" } else { "1Gi" });
+    context.kube.apply(&object.to_string())?;
+    if is_limited {
+        for reason in ["VolumePending", "VolumeResizeRefused"] {
+            change(context, json!({"storage": {"size": "9Ti"}}))?;
+            wait_reason(context, "Degraded", reason)?;
+            change(context, json!({"storage": {"size": "1Gi"}}))?;
+            wait_ready(context)?;
+        }
+    }
+    wait_ready(context)?;
+    let volumes = context.kube.get("pod", "orders-0")?["spec"]["volumes"].to_string();
+    ensure!(volumes.contains("files-orders-0"), "the pod lacks the claim: {volumes}");
+    let other = json!({"volumeClaimTemplates": [{"metadata": {"name": "files"}, "spec": {}}]});
+    ensure!(change(context, other).is_err(), "a change of the claim templates was accepted");
+    Ok(())
+}
+
+pub(super) fn chart_moves_in(context: &Context<'_>) -> Result<()> {
+    let folder = repository()?.join("target/e2e-chart");
+    let image = context.installation.another_image()?;
+    install_chart(context, &folder)?;
+    let address = context.kube.get("service", "shop")?["spec"]["clusterIP"].take();
+    let service = Inside::to(context, "client", format!("{}:8080", address.as_str().unwrap_or_default()).parse()?)?;
+    let request = || Connection::open(service.port(), seconds(5))?.request("GET", "/healthz", None)?.ok();
+    poll::until("the Service to answer", READY, request)?;
+
+    let page = std::fs::read_to_string(repository()?.join("docs/migrating.md"))?;
+    let recipe: String = page.split("```sh\n").skip(1).filter_map(|block| block.split("```").next()).collect();
+    let mut shell = context.environment.shell(context.kube.namespace(), &recipe);
+    shell.current_dir(&folder).env("TAG", image.rsplit(':').next().unwrap_or_default());
+    let running = std::thread::spawn(move || process::run(&mut shell, None));
+    let mut answers = Vec::new();
+    poll::until("the recipe to end", seconds(660), || {
+        answers.push(request());
+        ensure!(running.is_finished(), "it still runs");
+        Ok(())
+    })?;
+    running.join().map_err(|_| anyhow!("the recipe's thread panicked"))??;
+
+    let pods = context.kube.list("pods", "coterie.dev/cluster=shop")?;
+    let updated = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == image).count();
+    ensure!(updated == 3, "`kubectl wait` passed when {updated} pods had the new image");
+    let failures: Vec<_> = answers.iter().filter_map(|answer| answer.as_ref().err()).collect();
+    context.measured(format!("moved in and rolled out: {} of {} requests failed", failures.len(), answers.len()));
+    ensure!(failures.is_empty(), "the first failure: {:#}", failures[0]);
+    context.kube.run(&["delete", "pod", "client"])?;
+    // An autoscaler enforces its minimum without a metrics server.
+    context.kube.patch("hpa", "shop", &json!({"spec": {"minReplicas": 4}}))?;
+    context.kube.run(&["wait", "coterie/shop", "--for=jsonpath={.status.ready}=4/4", "--timeout=2m"])?;
+    let warnings = events(context, "type=Warning")?;
+    ensure!(warnings.is_empty(), "planned changes raised warnings: {warnings:#?}");
+    Ok(())
+}
+
+/// Installs the chart of `helm create` with the example application and a budget, and a pod that requests come from.
+fn install_chart(context: &Context<'_>, folder: &Path) -> Result<()> {
+    let pod = cluster("client", context.installation.image())["spec"]["template"]["spec"].take();
+    context
+        .kube
+        .apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "client"}, "spec": pod}).to_string())?;
+    let (image, tag) = context.installation.image().rsplit_once(':').context("the image has no tag")?;
+    let probe = json!({"httpGet": {"path": "/healthz"}, "periodSeconds": 2});
+    let values = json!({
+        "image": {"repository": image, "tag": tag}, "service": {"port": 8080}, "autoscaling": {"enabled": true},
+        "livenessProbe": probe, "readinessProbe": probe,
+        "podSecurityContext": pod["securityContext"], "securityContext": pod["containers"][0]["securityContext"],
+    });
+    let script = r#"
+        rm -rf shop && helm create shop
+        echo "$BUDGET" > shop/templates/pdb.yaml
+        sed -i -e '/imagePullPolicy/a\          command: [/worker, --http-port=8080]' \
+            -e '/imagePullPolicy/a\          lifecycle: {preStop: {sleep: {seconds: 3}}}' shop/templates/deployment.yaml
+        helm install shop ./shop --values - --wait --timeout 2m"#;
+    std::fs::create_dir_all(folder)?;
+    let mut shell = context.environment.shell(context.kube.namespace(), script);
+    shell.current_dir(folder).env("BUDGET", budget("shop", &json!({"app.kubernetes.io/name": "shop"})));
+    process::run(&mut shell, Some(&values.to_string())).map(drop)
+}
