@@ -1,5 +1,6 @@
 //! `coterie-sidecar`: runs a sidecar, hands over before it stops, checks a configuration.
 
+use std::io::IsTerminal as _;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -7,11 +8,12 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Parser, Subcommand};
-use coterie_core::config::{Config, Overrides};
+use coterie_core::config::{Config, Overrides, log_level};
 use coterie_sidecar::Node;
 use coterie_sidecar::node::Options;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::signal::unix::{SignalKind, signal};
+use tracing_subscriber::EnvFilter;
 
 /// Coordination for applications in Kubernetes: the sidecar.
 #[derive(Parser)]
@@ -66,6 +68,12 @@ struct Source {
     /// The application API's Unix socket; over the file's `api.socket`.
     #[arg(long, env = "COTERIE_API_SOCKET")]
     api_socket: Option<String>,
+    /// Further hosts under which the API answers, separated by commas; over the file's `api.allowed-hosts`.
+    #[arg(long, env = "COTERIE_API_ALLOWED_HOSTS")]
+    api_allowed_hosts: Option<String>,
+    /// Origins of web pages that may call the API, separated by commas; over the file's `api.allowed-origins`.
+    #[arg(long, env = "COTERIE_API_ALLOWED_ORIGINS")]
+    api_allowed_origins: Option<String>,
     /// Where health and metrics listen; over the file's `health.address`.
     #[arg(long, env = "COTERIE_HEALTH_ADDRESS")]
     health_address: Option<IpAddr>,
@@ -83,7 +91,7 @@ struct Run {
     source: Source,
     /// What is logged, as `tracing` directives. Of openraft only errors, unless they name it: it tells of every message, and of every
     /// peer that it cannot reach, as this program does.
-    #[arg(long, env = "COTERIE_LOG", default_value = "info")]
+    #[arg(long, env = "COTERIE_LOG", default_value = log_level::DEFAULT)]
     log: String,
     /// `text` or `json`.
     #[arg(long, env = "COTERIE_LOG_FORMAT", default_value = "text", value_parser = ["text", "json"])]
@@ -128,37 +136,68 @@ fn main() -> ExitCode {
 impl Source {
     fn read(&self) -> anyhow::Result<Config> {
         let path = self.config.display();
-        let text = std::fs::read_to_string(&self.config).with_context(|| format!("read {path}"))?;
+        let bytes = std::fs::read(&self.config).with_context(|| format!("read {path}"))?;
+        let text = str::from_utf8(&bytes).map_err(|error| {
+            let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
+            anyhow::anyhow!("{path}: line {line}: is not UTF-8; save the file with the encoding UTF-8")
+        })?;
         let overrides = Overrides {
             local_member: self.local_member.clone(),
             zone: self.zone.clone(),
             data_directory: self.data_directory.clone(),
             api_port: self.api_port,
             api_socket: self.api_socket.clone(),
+            api_allowed_hosts: self.api_allowed_hosts.clone(),
+            api_allowed_origins: self.api_allowed_origins.clone(),
             health_address: self.health_address,
             health_port: self.health_port,
             peer_bind: self.peer_bind,
         };
-        Config::from_yaml(&text, &overrides).map_err(|error| anyhow::anyhow!("{path}: {error}"))
+        Config::from_yaml(text, &overrides).map_err(|error| anyhow::anyhow!("{path}: {error}"))
     }
 }
 
 fn check(source: &Source) -> anyhow::Result<()> {
     let config = source.read()?;
+    for warning in &config.warnings {
+        eprintln!("warning: {warning}");
+    }
     println!("{} is right: member {} of the cluster {}", source.config.display(), config.local.name, config.cluster);
     Ok(())
 }
 
-async fn run(run: Run) -> anyhow::Result<()> {
-    let filter =
-        tracing_subscriber::EnvFilter::try_new(format!("openraft=error,{}", run.log)).context("parse --log")?;
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    if run.log_format == "json" {
+fn log_filter(level: &str) -> anyhow::Result<EnvFilter> {
+    Ok(EnvFilter::try_new(format!("openraft=error,{}", log_level::normalize(level)?))?)
+}
+
+/// A wrong level must not keep a member from starting.
+fn start_logging(level: &str, format: &str) -> anyhow::Result<()> {
+    let (filter, error) = match log_filter(level) {
+        Ok(filter) => (filter, None),
+        Err(error) => (log_filter(log_level::DEFAULT)?, Some(error)),
+    };
+    let mut subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    if !std::io::stderr().is_terminal() {
+        // Colours would keep grep from finding `group=`.
+        subscriber = subscriber.with_ansi(false);
+    }
+    if format == "json" {
         subscriber.json().init();
     } else {
         subscriber.init();
     }
+    if let Some(error) = error {
+        tracing::warn!(%error, "unknown log level in --log or COTERIE_LOG, using {}", log_level::DEFAULT);
+    }
+    Ok(())
+}
+
+async fn run(run: Run) -> anyhow::Result<()> {
+    start_logging(&run.log, &run.log_format)?;
     let config = run.source.read()?;
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
     // Before the API answers: the application is started then, and may begin with it.
     if let Some(to) = &run.install_cli
         && let Err(error) = install_cli(to)
@@ -238,7 +277,7 @@ async fn drain(socket: &Path, token: Option<&str>) -> anyhow::Result<()> {
         tokio::net::UnixStream::connect(socket).await.with_context(|| format!("connect to the sidecar at {path}"))?;
     let shown = token.map(|token| format!("Authorization: Bearer {}\r\n", token.trim())).unwrap_or_default();
     let request = format!(
-        "POST /v1/sidecar/drain HTTP/1.1\r\nHost: coterie\r\n{shown}Content-Length: 0\r\nConnection: close\r\n\r\n"
+        "POST /v1/sidecar/drain HTTP/1.1\r\nHost: localhost\r\n{shown}Content-Length: 0\r\nConnection: close\r\n\r\n"
     );
     stream.write_all(request.as_bytes()).await.context("ask the sidecar to hand over")?;
     let mut answer = String::new();

@@ -259,3 +259,20 @@ fn everything_that_is_wrong_is_said_at_once_with_its_line() {
     refused("cluster: [", &["line"]);
     refused("", &["local-member"]);
 }
+
+#[test]
+fn a_sidecar_warns_of_an_unknown_log_level_and_a_mistyped_member_and_starts() {
+    use std::io::BufRead as _;
+    let cluster = LocalCluster::prepare(&Plan::new(1)).expect("prepare");
+    let mut command = Command::new(cluster.sidecar());
+    command.args(["run", "--log", "verbose,coterie_sidecar=loud", "--local-member", "membr-1", "--config"]);
+    let mut sidecar = command.arg(cluster.seat(0).config_file()).stderr(Stdio::piped()).spawn().expect("spawn");
+    let lines = std::io::BufReader::new(sidecar.stderr.take().expect("piped")).lines().map_while(Result::ok);
+    let mut log = String::new();
+    let has_started = lines.inspect(|line| log.push_str(line)).any(|line| line.contains("started"));
+    sidecar.kill().and_then(|()| sidecar.wait()).expect("kill");
+    assert!(
+        has_started && log.contains("`verbose` is not a log level") && log.contains("did you mean `member-1`?"),
+        "{log}"
+    );
+}

@@ -37,6 +37,12 @@ impl FromStr for Address {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Some((scheme, _)) = text.split_once("://") {
+            return Err(format!("`{text}` is a URL: remove `{scheme}://`"));
+        }
+        if text.ends_with('/') {
+            return Err(format!("`{text}` has a trailing slash: remove it"));
+        }
         let (host, port) = text.rsplit_once(':').ok_or_else(|| format!("`{text}` has no port"))?;
         let port = port
             .bytes()
@@ -64,7 +70,7 @@ impl FromStr for Address {
 pub(super) const NAME_RULE: &str =
     "a name has 1 to 253 letters, digits, `-`, `_` and `.`, and begins and ends with a letter or digit";
 
-/// Checks the name of a cluster, member, partition group or group: it appears in paths, URLs, labels and log lines.
+/// Checks the name of a cluster, member or partition group: it appears in paths, URLs, labels and log lines.
 ///
 /// # Errors
 /// What is wrong, as a sentence without its subject.

@@ -40,6 +40,8 @@ pub struct Builder {
     pub(super) api_port: Option<u16>,
     pub(super) api_address: Option<IpAddr>,
     pub(super) api_socket: Option<String>,
+    pub(super) api_allowed_hosts: Vec<String>,
+    pub(super) api_allowed_origins: Vec<String>,
     pub(super) health_address: Option<IpAddr>,
     pub(super) health_port: Option<u16>,
     pub(super) peer_bind: Option<SocketAddr>,
@@ -364,6 +366,16 @@ impl Builder {
     /// The path of the application API's Unix socket.
     pub fn api_socket(self, path: impl Into<String>) -> Self {
         Self { api_socket: Some(path.into()), ..self }
+    }
+
+    /// The host names under which the API answers, beside those of loopback.
+    pub fn api_allowed_hosts(self, hosts: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self { api_allowed_hosts: hosts.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    /// The origins of web pages that may call the API, beside those of loopback.
+    pub fn api_allowed_origins(self, origins: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self { api_allowed_origins: origins.into_iter().map(Into::into).collect(), ..self }
     }
 
     /// The address for health and metrics, rather than loopback.

@@ -42,8 +42,18 @@ pub(super) fn read(text: &str) -> Result<Read, Error> {
 
 /// Puts the command line over the file.
 pub(super) fn apply(mut builder: Builder, overrides: &Overrides, places: &mut Places) -> Builder {
-    let Overrides { local_member, zone, data_directory, api_port, api_socket, health_address, health_port, peer_bind } =
-        overrides.clone();
+    let Overrides {
+        local_member,
+        zone,
+        data_directory,
+        api_port,
+        api_socket,
+        api_allowed_hosts,
+        api_allowed_origins,
+        health_address,
+        health_port,
+        peer_bind,
+    } = overrides.clone();
     if let Some(name) = local_member {
         places.set_by_option("cluster.local-member.name", "--local-member");
         if builder.local_member.as_ref() != Some(&name) {
@@ -58,6 +68,15 @@ pub(super) fn apply(mut builder: Builder, overrides: &Overrides, places: &mut Pl
     over(&mut builder.health_address, health_address, places, "health.address", "--health-address");
     over(&mut builder.health_port, health_port, places, "health.port", "--health-port");
     over(&mut builder.peer_bind, peer_bind, places, "peer.bind", "--peer-bind");
+    for (slot, list, path, option) in [
+        (&mut builder.api_allowed_hosts, api_allowed_hosts, "api.allowed-hosts", "--api-allowed-hosts"),
+        (&mut builder.api_allowed_origins, api_allowed_origins, "api.allowed-origins", "--api-allowed-origins"),
+    ] {
+        if let Some(list) = list {
+            *slot = list.split(',').filter(|item| !item.trim().is_empty()).map(str::to_owned).collect();
+            places.set_by_option(path, option);
+        }
+    }
     builder
 }
 
@@ -180,6 +199,12 @@ fn listeners(reader: &mut Reader, root: &Table<'_>, builder: &mut Builder) {
         builder.api_port = api.get("port").and_then(|field| reader.port(&field));
         builder.api_socket = api.get("socket").and_then(|field| reader.text(&field));
         builder.api_address = api.get("address").and_then(|field| ip_or_loopback(reader, &field));
+        let mut texts = |key, of_what| {
+            let items = api.get(key).map(|field| reader.list(&field, of_what)).unwrap_or_default();
+            items.into_iter().filter_map(|(text, _)| text).collect()
+        };
+        builder.api_allowed_hosts = texts("allowed-hosts", "hosts");
+        builder.api_allowed_origins = texts("allowed-origins", "origins");
     }
     if let Some(field) = root.get("health") {
         let health = reader.table(&field, "health");

@@ -26,7 +26,7 @@ pub const TABLES: &[(&str, &[&str])] = &[
     ("cluster.members.<name>", &["type", "address", "zone", "initial", "dedicated"]),
     ("management-group", &["type", "name", "partitions", "members"]),
     ("partition-groups.<name>", &["type", "partitions", "members", "backups", "min-in-sync", "replication"]),
-    ("api", &["port", "socket", "address"]),
+    ("api", &["port", "socket", "address", "allowed-hosts", "allowed-origins"]),
     ("health", &["address", "port"]),
     ("peer", &["bind"]),
     ("security", &["ca", "certificate", "key", "plaintext", "issuer"]),

@@ -11,16 +11,19 @@
 //! place. Nothing here reads the environment: paths that depend on it are computed from what the caller gives.
 
 pub mod builder;
+pub mod log_level;
 
 mod address;
 mod error;
 mod file;
+mod invisible;
 mod keys;
 mod reader;
 mod rules;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod warnings;
 mod write;
 
 use std::collections::BTreeMap;
@@ -74,7 +77,7 @@ pub struct Config {
     pub management: Option<ManagementGroup>,
     /// The partition groups that this file declares, by name. Never `system`.
     pub partition_groups: BTreeMap<PartitionGroupName, PartitionGroup>,
-    /// Where primitives without a partition group go (D15). `None` with one group: that one.
+    /// Where primitives without a partition group go (D15), until the cluster records a default.
     pub default_partition_group: Option<PartitionGroupName>,
     /// `None`: [`Config::default_data_directory`].
     pub data_directory: Option<PathBuf>,
@@ -82,6 +85,10 @@ pub struct Config {
     pub api: Listen,
     /// The application API's Unix socket. `None`: see [`Config::api_socket_in`].
     pub api_socket: Option<PathBuf>,
+    /// Further hosts under which the API answers: in lower case and without a port, or `*`.
+    pub api_allowed_hosts: Vec<String>,
+    /// Further origins of web pages that may call the API, as browsers send them, or `*`.
+    pub api_allowed_origins: Vec<String>,
     /// Where health and metrics listen.
     pub health: Listen,
     /// Where peers connect. `None`: a member without an address, which nobody dials.
@@ -94,6 +101,8 @@ pub struct Config {
     pub session_timeout_ms: u64,
     /// The application that this sidecar joins to a group by probing it (D20).
     pub application: Option<Application>,
+    /// What is valid and probably not meant.
+    pub warnings: Vec<Problem>,
 }
 
 /// This sidecar.
@@ -279,6 +288,10 @@ pub struct Overrides {
     pub api_port: Option<u16>,
     /// `--api-socket`.
     pub api_socket: Option<String>,
+    /// `--api-allowed-hosts`, separated by commas.
+    pub api_allowed_hosts: Option<String>,
+    /// `--api-allowed-origins`, separated by commas.
+    pub api_allowed_origins: Option<String>,
     /// `--health-address`.
     pub health_address: Option<IpAddr>,
     /// `--health-port`.
@@ -293,6 +306,12 @@ impl Config {
     /// # Errors
     /// Every problem that the text has, with its line and key. A text that is not YAML has exactly one.
     pub fn from_yaml(text: &str, overrides: &Overrides) -> Result<Self, Error> {
+        let text = text.trim_start_matches('\u{feff}');
+        Self::read(text, overrides)
+            .map_err(|error| invisible::explain(text, error, |shown| Self::read(shown, overrides).err()))
+    }
+
+    fn read(text: &str, overrides: &Overrides) -> Result<Self, Error> {
         let file::Read { builder, problems, mut places, spoiled } = file::read(text)?;
         let builder = file::apply(builder, overrides, &mut places);
         let found = match rules::resolve(&builder) {

@@ -200,6 +200,14 @@ impl Reader {
     pub(super) fn number(&mut self, field: &Field<'_>, range: RangeInclusive<u64>) -> Option<u64> {
         match &field.node.value {
             Value::Number(number) if range.contains(number) => Some(*number),
+            Value::Text(text) if text.trim().parse().is_ok_and(|number| range.contains(&number)) => {
+                self.wrong_type(field, format!("write it without quotes: {}", text.trim()));
+                None
+            }
+            Value::Text(text) if text.starts_with(|c: char| c.is_ascii_digit()) && text.parse::<u64>().is_err() => {
+                self.wrong_type(field, crate::numbers::advice(&field.path, text));
+                None
+            }
             _ => {
                 self.wrong_type(field, format!("it is a whole number from {} to {}", range.start(), range.end()));
                 None
@@ -214,6 +222,10 @@ impl Reader {
     pub(super) fn flag(&mut self, field: &Field<'_>) -> Option<bool> {
         match &field.node.value {
             Value::Flag(flag) => Some(*flag),
+            Value::Text(text) if text.parse::<bool>().is_ok() => {
+                self.wrong_type(field, format!("write it without quotes: {text}"));
+                None
+            }
             _ => {
                 self.wrong_type(field, "it is `true` or `false`");
                 None

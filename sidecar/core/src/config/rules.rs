@@ -10,8 +10,10 @@ use super::error::Problem;
 use super::{Application, Config, Listen, Local, ManagementGroup, Member, PartitionGroup, Probe, Security};
 use crate::command::{MemberKind, Protocol};
 use crate::ids::{GroupName, MemberName, PartitionGroupName};
-use crate::limits;
+use crate::machine::validate;
+use crate::{limits, names};
 
+mod browsers;
 mod replicas;
 
 /// Checks a builder whole and resolves its defaults.
@@ -35,12 +37,15 @@ pub(super) fn resolve(builder: &Builder) -> Result<Config, Vec<Problem>> {
         data_directory: rules.path("data-directory", builder.data_directory.as_ref()),
         api,
         api_socket: rules.path("api.socket", builder.api_socket.as_ref()),
+        api_allowed_hosts: rules.allowed_hosts(),
+        api_allowed_origins: rules.allowed_origins(),
         health,
         peer,
         security: rules.security(&members, peer),
         timing: builder.timing.unwrap_or_default(),
         session_timeout_ms: rules.session_timeout_ms(),
         application,
+        warnings: super::warnings::of(builder),
         local,
         members,
     };
@@ -75,6 +80,9 @@ impl Rules<'_> {
     fn path(&mut self, key: &str, path: Option<&String>) -> Option<PathBuf> {
         if path.is_some_and(String::is_empty) {
             self.invalid(key, "is an empty path", "give a path, or leave the key out for the default");
+        }
+        if key != "data-directory" && path.is_some_and(|path| path.ends_with('/')) {
+            self.invalid(key, "ends with a slash", "give the path of a file, not of a directory");
         }
         path.map(PathBuf::from)
     }
@@ -326,6 +334,9 @@ impl Rules<'_> {
         groups: &BTreeMap<PartitionGroupName, PartitionGroup>,
     ) -> Option<PartitionGroupName> {
         let name = PartitionGroupName(self.builder.default_partition_group.clone()?);
+        // The operator creates partition groups that its files do not declare.
+        let groups =
+            if matches!(self.builder.security, builder::Security::Issued(_)) { &BTreeMap::new() } else { groups };
         self.partition_group_named("default-partition-group", &name, groups);
         Some(name)
     }
@@ -450,7 +461,12 @@ impl Rules<'_> {
         groups: &BTreeMap<PartitionGroupName, PartitionGroup>,
     ) -> Option<Application> {
         let builder::Application { group, partition_group, probe, interval_ms, failures, metadata } = application;
-        self.name("application.group", "the group's name", group);
+        let key = "application.group";
+        if let Err(rejection) = validate::name(key, group).and_then(|()| names::check_new(key, group)) {
+            let message = rejection.message.trim_start_matches(key).trim_start_matches(": ");
+            let (what, fix) = message.rsplit_once("; ").unwrap_or((message, "use another name"));
+            self.invalid(key, what, fix);
+        }
         let partition_group = partition_group.clone().map(PartitionGroupName);
         if let Some(name) = &partition_group {
             self.partition_group_named("application.partition-group", name, groups);

@@ -56,7 +56,7 @@ impl Value {
 
 /// Parses a whole file.
 pub(super) fn parse(text: &str) -> Result<Node, Error> {
-    if text.lines().all(|line| line.trim_start().starts_with('#') || line.trim().is_empty()) {
+    if text.split(['\n', '\r']).all(|line| line.trim_start().starts_with('#') || line.trim().is_empty()) {
         return Ok(Node { line: 1, value: Value::Null });
     }
     let options = serde_saphyr::options! {

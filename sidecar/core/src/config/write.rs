@@ -19,6 +19,8 @@ pub(super) fn to_yaml(builder: &Builder) -> String {
         api_port,
         api_address,
         api_socket,
+        api_allowed_hosts,
+        api_allowed_origins,
         health_address,
         health_port,
         peer_bind,
@@ -37,7 +39,9 @@ pub(super) fn to_yaml(builder: &Builder) -> String {
     let api = Table::new()
         .number("port", api_port.map(u64::from))
         .text("socket", api_socket.as_ref())
-        .text("address", api_address.as_ref());
+        .text("address", api_address.as_ref())
+        .texts("allowed-hosts", api_allowed_hosts)
+        .texts("allowed-origins", api_allowed_origins);
     let health = Table::new().text("address", health_address.as_ref()).number("port", health_port.map(u64::from));
     let root = Table::new()
         .table("cluster", cluster)
@@ -71,12 +75,11 @@ fn member(member: &Member) -> Value {
 
 fn group(group: &Group, name: Option<&str>) -> Value {
     let Group { protocol, partitions, members, backups, min_in_sync, is_asynchronous } = group;
-    let members: Vec<Value> = members.iter().map(|member| text(member)).collect();
     Table::new()
         .put("type", text(protocol_label(*protocol)))
         .text("name", name)
         .number("partitions", partitions.map(u64::from))
-        .value("members", (!members.is_empty()).then(|| list(members)))
+        .texts("members", members)
         .number("backups", backups.map(u64::from))
         .number("min-in-sync", min_in_sync.map(u64::from))
         .text("replication", is_asynchronous.map(mode_label))
@@ -165,6 +168,10 @@ impl Table {
 
     fn text(self, key: &str, value: Option<impl ToString>) -> Self {
         self.value(key, value.map(|value| Value::Text(value.to_string())))
+    }
+
+    fn texts(self, key: &str, values: &[String]) -> Self {
+        self.value(key, (!values.is_empty()).then(|| list(values.iter().map(|value| text(value)).collect())))
     }
 
     fn number(self, key: &str, value: Option<u64>) -> Self {

@@ -104,6 +104,8 @@ fn the_command_line_stands_over_the_file() {
     );
     let bind = SocketAddr::from(([127, 0, 0, 1], 13));
     let overrides = Overrides {
+        api_allowed_hosts: None,
+        api_allowed_origins: None,
         local_member: Some("member-3".to_owned()),
         zone: Some("z".to_owned()),
         data_directory: Some("/option".to_owned()),

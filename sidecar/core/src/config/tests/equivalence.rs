@@ -173,6 +173,8 @@ fn builder() -> impl Strategy<Value = Builder> {
         api_port: ports.0,
         api_address: addresses.0,
         api_socket: rest.1,
+        api_allowed_hosts: Vec::new(),
+        api_allowed_origins: Vec::new(),
         health_address: addresses.1,
         health_port: ports.1,
         peer_bind: addresses.2.map(|(ip, port)| std::net::SocketAddr::new(ip, port)),
@@ -199,7 +201,8 @@ proptest! {
         let read = file::read(&yaml).map_err(|error| TestCaseError::fail(format!("{error}\n{yaml}")))?;
         prop_assert_eq!(&read.problems, &[], "{}", yaml);
         prop_assert_eq!(&read.builder, &builder, "{}", yaml);
-        let from_file = Config::from_yaml(&yaml, &Overrides::default()).map_err(without_lines);
+        // `from_yaml` gives the same verdict, but rewords the problems that invisible characters cause.
+        let from_file = Config::read(&yaml, &Overrides::default()).map_err(without_lines);
         prop_assert_eq!(from_file, builder.build().map_err(without_lines), "{}", yaml);
     }
 }
@@ -246,6 +249,8 @@ fn s114_every_part_of_a_builder_is_in_its_file() {
         .api_port(7400)
         .api_address([127, 0, 0, 1].into())
         .api_socket("/run/coterie.sock")
+        .api_allowed_hosts(["*"])
+        .api_allowed_origins(["https://app.example"])
         .health_address([0, 0, 0, 0].into())
         .health_port(7402)
         .peer_bind(([127, 0, 0, 1], 7401).into())

@@ -203,12 +203,13 @@ fn s85_partitions_are_a_number_within_bounds() {
         ("1.5", "the number 1.5"),
         ("99999999999", "the number 99999999999"),
         ("three", "the text `three`"),
-        ("'3'", "the text `3`"),
     ] {
         let problem =
             format!("line 25: partition-groups.data.partitions: has {found}; it is a whole number from 1 to 128");
         invalid(&group(text), &[&problem]);
     }
+    let problem = "line 25: partition-groups.data.partitions: has the text `3`; write it without quotes: 3";
+    invalid(&group("'3'"), &[problem]);
 }
 
 #[test]

@@ -70,7 +70,7 @@ application: {group: 1.5, probe: http, interval-ms: 1, failures: -1, metadata: [
             "line 12: peer.bind: `localhost:7301` is not an address to listen on; \
          use an IP address and a port, such as \"0.0.0.0:7301\"",
             "line 13: security.plaintext: has the text `yes`; it is `true` or `false`",
-            "line 14: session-timeout-ms: has the text `5s`; it is a whole number from 1000 to 3600000",
+            "line 14: session-timeout-ms: has the text `5s`; give milliseconds without a unit: 5000",
             "line 15: application.group: has the number 1.5; it is a text: put it in quotes",
             "line 15: application.probe: has the text `http`; it is a table with the keys `http`, `tcp` and `socket`",
             "line 15: application.interval-ms: has the number 1; it is a whole number from 50 to 60000",

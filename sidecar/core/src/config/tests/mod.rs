@@ -4,6 +4,7 @@ mod defaults;
 mod docs;
 mod equivalence;
 mod groups;
+mod handwritten;
 mod keys;
 mod members;
 mod profiles;

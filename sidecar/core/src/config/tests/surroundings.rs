@@ -197,8 +197,7 @@ fn d20_what_an_application_says_is_checked() {
     invalid(
         &yaml,
         &[
-            "line 25: application.group: the group's name `a/b` has a character that a name must not have; \
-         a name has 1 to 253 letters, digits, `-`, `_` and `.`, and begins and ends with a letter or digit",
+            "line 25: application.group: contains `/`, which separates names; use another character, for example `.`",
             "line 26: application.partition-group: there is no partition group `daat`; use `data`",
             "line 27: application.probe.tcp: `x` has no port; use `host:port`, such as `127.0.0.1:8080`",
             "line 28: application.metadata.a: has the number 1; it is a text: put it in quotes",

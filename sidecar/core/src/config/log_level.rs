@@ -1,0 +1,45 @@
+//! The log levels that the sidecar, the operator and the command line accept.
+
+/// What is logged unless a level is given.
+pub const DEFAULT: &str = "info";
+
+const LEVELS: [&str; 12] = ["off", "error", "warn", "info", "debug", "trace", "0", "1", "2", "3", "4", "5"];
+
+/// A part of a log filter that names no level.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "`{0}` is not a log level; use error, warn, info, debug, trace or off, or a list such as `info,openraft=debug`"
+)]
+pub struct UnknownLogLevel(String);
+
+/// Checks a comma-separated list of `LEVEL` and `target=LEVEL`. `tracing` takes any other word for a target and silences all others, so
+/// only this product's targets may stand alone.
+///
+/// # Errors
+/// The first part that is wrong.
+pub fn check(filter: &str) -> Result<(), UnknownLogLevel> {
+    directives(filter).find(|part| !is_directive(part)).map_or(Ok(()), |part| Err(UnknownLogLevel(part.to_owned())))
+}
+
+/// The filter as `tracing` reads it: without spaces, and [`DEFAULT`] if it is empty.
+///
+/// # Errors
+/// As [`check`].
+pub fn normalize(filter: &str) -> Result<String, UnknownLogLevel> {
+    check(filter)?;
+    let parts: Vec<&str> = directives(filter).collect();
+    Ok(if parts.is_empty() { DEFAULT.to_owned() } else { parts.join(",") })
+}
+
+fn directives(filter: &str) -> impl Iterator<Item = &str> {
+    filter.split(',').map(str::trim).filter(|part| !part.is_empty())
+}
+
+fn is_directive(part: &str) -> bool {
+    let is_level = |word: &str| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word));
+    if let Some((target, level)) = part.rsplit_once('=') {
+        return !target.is_empty() && !target.contains(' ') && is_level(level);
+    }
+    let is_path = part.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | ':'));
+    is_level(part) || (is_path && (part.starts_with("coterie") || part.starts_with("openraft")))
+}

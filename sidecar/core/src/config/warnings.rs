@@ -1,0 +1,32 @@
+//! What is valid and probably not meant.
+
+use super::builder::{Builder, Profile, Security};
+use super::error::Problem;
+use super::{invisible, keys};
+
+pub(super) fn of(builder: &Builder) -> Vec<Problem> {
+    let texts = [
+        ("data-directory", &builder.data_directory),
+        ("api.socket", &builder.api_socket),
+        ("cluster.local-member.zone", &builder.local_zone),
+    ];
+    let texts = texts.into_iter().map(|(key, text)| (key.to_owned(), text));
+    let zones = builder.members.iter().map(|member| (format!("cluster.members.{}.zone", member.name), &member.zone));
+    let invisible = texts.chain(zones).filter_map(|(key, text)| invisible::find(&key, text.as_ref()?));
+    undeclared_member(builder).into_iter().chain(invisible).collect()
+}
+
+fn undeclared_member(builder: &Builder) -> Option<Problem> {
+    let name = builder.local_member.as_deref()?;
+    let declared: Vec<&str> = builder.members.iter().map(|member| member.name.as_str()).collect();
+    // The operator starts the pods beyond `dataMembers` as clients from the members' file.
+    let is_meant = builder.profiles.contains(&Profile::Client) || matches!(builder.security, Security::Issued(_));
+    if is_meant || declared.is_empty() || declared.contains(&name) {
+        return None;
+    }
+    let what = format!(
+        "the local member `{name}` is not under `cluster.members`, so this sidecar is a client, which stores nothing and does not vote"
+    );
+    let fix = format!("{} (a client's file says `profiles: [client]`)", keys::instead_of(name, &declared));
+    Some(Problem::invalid("", what, fix))
+}
