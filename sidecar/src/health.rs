@@ -20,7 +20,7 @@ use coterie_proto::v1::{PartitionStatus, StatusResponse};
 use crate::api::counters::Counters;
 use crate::api::serve::tcp;
 use crate::node::Node;
-use crate::state;
+use crate::{quorum, state};
 
 /// The media type of the Prometheus text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -55,12 +55,14 @@ fn answer(result: Result<(), String>) -> Response {
 }
 
 async fn metrics(State(shared): State<Shared>) -> Response {
-    let status = shared.node.status();
+    let mut status = shared.node.status();
+    let unreachable_members = quorum::verify(&shared.node, &mut status.partition_groups).len();
     let queues = led_queues(&shared.node);
     let measured = Measured {
         status: &status,
         queues: &queues,
         requests: shared.counters.all(),
+        unreachable_members,
         relayed_peers: shared.node.peers().relayed().len(),
         sessions: shared.node.sessions().count(),
         memberships: shared.node.presences().counts(),
@@ -86,6 +88,7 @@ struct Measured<'a> {
     status: &'a StatusResponse,
     queues: &'a [(PartitionGroupName, QueueId, QueueStatus)],
     requests: Vec<(&'static str, &'static str, u64)>,
+    unreachable_members: usize,
     relayed_peers: usize,
     sessions: usize,
     memberships: [(Presence, usize); 3],
@@ -100,6 +103,7 @@ fn exposition(measured: &Measured<'_>) -> String {
         status,
         queues,
         requests,
+        unreachable_members,
         relayed_peers,
         sessions,
         memberships,
@@ -113,8 +117,9 @@ fn exposition(measured: &Measured<'_>) -> String {
         text.sample("coterie_state", &[("state", label)], u64::from(*label == status.state));
     }
     text.partitions("coterie_partition_leader", "Whether this member leads the partition.", status, |partition| {
-        u64::from(partition.leader == status.member)
+        u64::from(partition.leader == status.member && partition.has_quorum)
     });
+    text.quorum(status, *unreachable_members);
     let help = "The index in its log up to which this member's replica has applied.";
     text.partitions("coterie_partition_applied", help, status, |partition| partition.applied);
     let help = "Whether this member's replica refuses writes for want of room, or would if it led.";
@@ -171,6 +176,21 @@ impl Text {
         let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
         let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
         let _ = writeln!(self.0, "{name}{labels} {value}");
+    }
+
+    fn quorum(&mut self, status: &StatusResponse, unreachable_members: usize) {
+        let partitions = status.partition_groups.iter().flat_map(|group| &group.partitions);
+        let has_quorum = partitions.map(|partition| u64::from(partition.has_quorum)).min().unwrap_or(0);
+        self.family(
+            "coterie_has_quorum",
+            "gauge",
+            "Whether every partition has a leader with a quorum, as seen from here.",
+        );
+        self.sample("coterie_has_quorum", &[], has_quorum);
+        let help = "Whether the partition has a leader with a quorum.";
+        self.partitions("coterie_partition_has_quorum", help, status, |partition| u64::from(partition.has_quorum));
+        self.family("coterie_members_unreachable", "gauge", "Members with replicas that this sidecar does not reach.");
+        self.sample("coterie_members_unreachable", &[], count(unreachable_members));
     }
 
     fn capacity(&mut self, memory: MemoryUsage, volume: Option<VolumeUsage>) {
@@ -241,6 +261,7 @@ mod tests {
             partition: 1,
             leader: leader.to_owned(),
             applied: 40,
+            has_quorum: true,
             read_only: if leader == "member-1" { "" } else { "the volume is full" }.to_owned(),
             local,
             ..PartitionStatus::default()
@@ -265,6 +286,7 @@ mod tests {
             status: &status,
             queues: &[("data".into(), QueueId { group: "g".into(), queue: "mail".into() }, queue)],
             requests: vec![("join", "ok", 3)],
+            unreachable_members: 0,
             relayed_peers: 1,
             sessions: 2,
             memberships: [(Presence::Stream, 5), (Presence::Lease, 0), (Presence::Probe, 1)],

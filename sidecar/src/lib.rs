@@ -19,7 +19,7 @@
 //! | [`registry`] | the management group, for replicas in memory |
 //! | [`volume`] | what it keeps on disk |
 //! | [`peers`] | between sidecars: mTLS, gRPC |
-//! | [`status`], [`health`] | what it tells people and Kubernetes |
+//! | [`status`], [`health`], `quorum` | what it tells people and Kubernetes |
 
 pub mod api;
 pub mod cluster;
@@ -38,6 +38,7 @@ pub mod node;
 pub mod partitions;
 pub mod peers;
 pub mod presence;
+mod quorum;
 pub mod registry;
 mod retry;
 pub mod router;

@@ -34,6 +34,7 @@ mod acks;
 mod admission;
 mod capacity;
 mod codec;
+mod elections;
 mod freshness;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;

@@ -438,6 +438,9 @@ fn apply_one(
         Ok(envelope) => {
             let revision = Revision(machine.revision().0 + 1);
             let applied = machine.apply(revision, ts_ms, &envelope)?;
+            if let Some(partition) = &hub.logs_elections_of {
+                crate::elections::log(partition, machine, &applied.events);
+            }
             hub.publish(applied.events);
             if machine.revision() > revision {
                 // It has leapt over what others may have seen: they are told to look anew.

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use coterie_core::command::{Event, View};
 use coterie_core::limits::{EVENTS_BYTES_MAX, EVENTS_KEPT, WATCHER_QUEUE_BYTES_MAX, WATCHER_QUEUE_MAX};
 use coterie_core::machine::Machine;
-use coterie_core::{EventId, Primitive, Revision};
+use coterie_core::{EventId, PartitionId, Primitive, Revision};
 use coterie_mutants::{Mutant, Point, is_on, rarely};
 use tokio::sync::Notify;
 
@@ -93,6 +93,8 @@ pub(crate) struct Hub {
     closed: bool,
     /// What was told may turn out never to have been: whoever resumes from before the ring cannot know.
     may_undo: bool,
+    /// The partition, while this replica logs the elections in it.
+    pub(crate) logs_elections_of: Option<PartitionId>,
 }
 
 /// What waits for one watcher.
@@ -173,6 +175,7 @@ impl Hub {
             next_watcher: 0,
             closed: false,
             may_undo: false,
+            logs_elections_of: None,
         }
     }
 

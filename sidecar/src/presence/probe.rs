@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use coterie_core::Rejection;
 use coterie_core::config::{Application, Probe};
 use coterie_core::limits::DEADLINE_MS_DEFAULT;
 use coterie_env::{Env, Stream};
@@ -80,11 +81,19 @@ impl Presences {
         let interval = Duration::from_millis(application.interval_ms);
         let mut tracker = Tracker::new(application.failures);
         let mut membership: Option<Membership> = None;
+        let mut last_failure = None;
         loop {
             let found = look(&self.0.env, &application.probe, interval).await;
             membership = membership.filter(|membership| membership.ended().borrow().is_none());
             match tracker.observe(&found) {
-                Verdict::Join if membership.is_none() => membership = self.join_probed(&application).await,
+                Verdict::Join if membership.is_none() => match self.join_probed(&application).await {
+                    Ok(joined) => (membership, last_failure) = (Some(joined), None),
+                    Err(rejection) => {
+                        if last_failure.replace(rejection.code) != Some(rejection.code) {
+                            tracing::warn!(group = %application.group, %rejection, "join for the probed application failed, retrying");
+                        }
+                    }
+                },
                 Verdict::Join | Verdict::Keep => {}
                 Verdict::LeaveNow => {
                     if membership.take().is_some() {
@@ -102,15 +111,9 @@ impl Presences {
         }
     }
 
-    async fn join_probed(&self, application: &Application) -> Option<Membership> {
+    async fn join_probed(&self, application: &Application) -> Result<Membership, Rejection> {
         let partition_group = application.partition_group.as_ref().map(|name| name.as_str());
-        let partition = match self.0.router.locate(partition_group, &(&application.group).into()) {
-            Ok(home) => home.partition,
-            Err(rejection) => {
-                tracing::debug!(group = %application.group, %rejection, "join for the probed application");
-                return None;
-            }
-        };
+        let partition = self.0.router.locate(partition_group, &(&application.group).into())?.partition;
         let join = Join {
             partition,
             group: application.group.clone(),
@@ -123,13 +126,7 @@ impl Presences {
             minted: true,
             deadline: Deadline::after_ms(&self.0.env, DEADLINE_MS_DEFAULT),
         };
-        match self.join(join).await {
-            Ok((membership, _)) => Some(membership),
-            Err(rejection) => {
-                tracing::warn!(group = %application.group, %rejection, "join for the probed application");
-                None
-            }
-        }
+        self.join(join).await.map(|(membership, _)| membership)
     }
 }
 

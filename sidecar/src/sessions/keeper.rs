@@ -132,6 +132,7 @@ impl Keeper {
                 now.leading.then_some(now.term)
             };
             if leading != led {
+                partition.log_elections(leading.is_some());
                 let partition = partition.id();
                 match leading {
                     Some(term) => tracing::info!(%partition, term, "leads the partition"),

@@ -199,6 +199,12 @@ impl Partition {
         self.inner.leadership.clone()
     }
 
+    /// Sets whether this replica logs the elections that it applies. If only the leader does, neither followers nor the replay of a log
+    /// repeat a line.
+    pub fn log_elections(&self, is_on: bool) {
+        self.inner.replica.with_state_and_hub(|_, hub| hub.logs_elections_of = is_on.then(|| self.inner.id.clone()));
+    }
+
     /// How long the leader has given no sign of life, in milliseconds; 0 on a leader that a majority follows.
     pub fn silent_ms(&self) -> u64 {
         match &self.inner.engine {

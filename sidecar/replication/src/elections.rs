@@ -1,0 +1,32 @@
+//! Log lines about the leaders of applications' groups.
+
+use coterie_core::command::{Answer, Event, EventKind, GroupEvent, Query};
+use coterie_core::machine::Machine;
+use coterie_core::{GroupName, PartitionId};
+
+/// Logs the changes of leader among the events of the command that `machine` has just applied.
+pub(crate) fn log(partition: &PartitionId, machine: &Machine, events: &[Event]) {
+    for event in events {
+        let (term, is_election) = match &event.kind {
+            EventKind::Group(GroupEvent::Elected { term, .. }) => (term.0, true),
+            EventKind::Group(GroupEvent::Vacated { term, .. }) => (term.0, false),
+            _ => continue,
+        };
+        let (group, partition_group) = (&*event.of.name, partition.group.as_str());
+        match machine.query(&Query::Member { group: GroupName::from(group), member: None }) {
+            Ok(Answer::Member(Some((member, sidecar)))) if is_election => {
+                tracing::info!(
+                    group,
+                    partition_group,
+                    leader = sidecar.as_str(),
+                    member = member.0,
+                    term,
+                    "group leader elected"
+                );
+            }
+            Ok(Answer::Member(None)) => tracing::info!(group, partition_group, term, "group has no leader"),
+            // The successor has a line of its own, and a deleted group needs none.
+            _ => {}
+        }
+    }
+}
