@@ -33,12 +33,15 @@ use crate::versions;
 use crate::volume::Store;
 
 mod balance;
+mod clients;
+pub(crate) mod default_group;
 mod groups;
 pub(crate) mod recovery;
 mod replaced;
 mod replicas;
 mod seats;
 
+pub(crate) use clients::forget;
 use groups::declare_partition_groups;
 pub(crate) use groups::{Seen, conflict, create_partition_group, delete_partition_group, unmade};
 use replicas::{drop_data, follow_partitions, open_partition};
@@ -61,6 +64,8 @@ pub async fn run(node: Node) {
     }
     node.set_state(State::Running);
     node.env().spawn.spawn("manage", Box::pin(manage(node.clone())));
+    node.peers().spawn_until_stop("default-group", Box::pin(default_group::follow(node.clone())));
+    node.peers().spawn_until_stop("quorum", Box::pin(crate::quorum::log_changes(node.clone())));
     if let Some(application) = &node.config().application {
         node.presences().start_probe(application);
     }
@@ -328,8 +333,9 @@ async fn ask(node: &Node, member: &MemberName, stranger_since_ms: &mut Option<u6
         node.greetings().refuse_self(rejection);
         return Ok(());
     }
-    let directory: machine::Directory =
+    let mut directory: machine::Directory =
         coterie_core::command::decode("directory", &answer.directory).map_err(|error| error.to_string())?;
+    directory.default_group = answer.default_partition_group.map(coterie_core::PartitionGroupName);
     // The leader may be one that this member's file does not name.
     learn_addresses(node, &directory);
     if are_awaited {
@@ -528,19 +534,21 @@ async fn manage(node: Node) {
     let stop = node.stopping();
     let mut absent: BTreeMap<MemberName, u64> = BTreeMap::new();
     let (mut newcomers, mut moves) = (replaced::Newcomers::default(), balance::Moves::default());
+    let mut has_warned_of_name = false;
     let mut leads = balance::Leads::new(node.env().clock.monotonic_ms());
     loop {
         let system = node.partitions().get(&PartitionId::system());
         let led = system.filter(|partition| partition.leadership().borrow().leading);
         // Whoever leads need not have a group that others carry (S88), so everyone declares its own; they all say the same.
         declare_partition_groups(&node).await;
+        clients::stay_registered(&node, &mut has_warned_of_name).await;
         leads.share(&node).await;
         if let Ok(view) = node.directory().view() {
             learn_addresses(&node, &view.directory);
         }
         match led {
             Some(management) => {
-                forget_absent(&node, &mut absent).await;
+                clients::forget_absent(&node, &mut absent).await;
                 newcomers.take_in(&node, &management).await;
                 moves.step(&node, &management).await;
             }
@@ -553,34 +561,5 @@ async fn manage(node: Node) {
             () = tokio::time::sleep(Duration::from_millis(limits::DIRECTORY_POLL_MS)) => {}
             () = stop.cancelled() => return,
         }
-    }
-}
-
-/// Forgets ephemeral members that were not heard of for ten session time-outs.
-async fn forget_absent(node: &Node, absent: &mut BTreeMap<MemberName, u64>) {
-    let Ok(view) = node.directory().view() else { return };
-    let now_ms = node.env().clock.monotonic_ms();
-    let ephemeral = view.directory.members.values().filter(|record| record.kind == MemberKind::Ephemeral);
-    for record in ephemeral {
-        if record.name == node.config().local.name || node.greetings().reachable(&record.name) {
-            absent.remove(&record.name);
-            continue;
-        }
-        let since_ms = *absent.entry(record.name.clone()).or_insert(now_ms);
-        if now_ms >= since_ms + 10 * node.config().session_timeout_ms {
-            absent.remove(&record.name);
-            let deadline = Deadline::after_ms(node.env(), limits::TRY_MS_MAX);
-            forget(node, record.name.clone(), deadline).await;
-        }
-    }
-    absent.retain(|member, _| view.directory.members.contains_key(member));
-}
-
-/// Takes an ephemeral member out of the directory.
-pub(crate) async fn forget(node: &Node, member: MemberName, deadline: Deadline) {
-    let router = node.router();
-    let command = Command::Directory(DirectoryOp::ForgetMember(member.clone()));
-    if let Err(rejection) = router.write(router.mint(), &PartitionId::system(), command, deadline).await {
-        tracing::debug!(%member, reason = %rejection.message, "a member was not forgotten");
     }
 }

@@ -46,6 +46,10 @@ use crate::retry::Pauses;
 use crate::router::Router;
 use crate::sessions::SessionState;
 
+mod errors;
+
+use errors::{absent, busy, in_doubt, is_elsewhere, is_undelivered, not_receiving, unreached};
+
 /// The messages that this sidecar has to do with. Cheap to clone.
 #[derive(Clone)]
 pub struct Messages(Arc<Inner>);
@@ -397,7 +401,10 @@ impl Messages {
         deadline: Deadline,
     ) -> Result<Option<Bytes>, Rejection> {
         let left = deadline.remaining(&self.0.env);
-        if *sidecar == self.0.own {
+        // Another client may have this one's name. Only a data directory makes a name unique.
+        let is_held =
+            || self.0.presences.session_of(&address.partition, &address.group, address.member, false).is_some();
+        if *sidecar == self.0.own && (self.0.peers.sender().node != 0 || is_held()) {
             return self.take(address, to_leader, value, left).await;
         }
         let Address { partition, group, member, connection } = address;
@@ -462,7 +469,7 @@ impl Messages {
     ) -> Result<Option<Bytes>, Rejection> {
         let member = MemberId(message.member);
         message.timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        match self.0.peers.call(sidecar, Body::Message(message), timeout).await {
+        match self.0.peers.call_with_message(sidecar, message, timeout).await {
             Ok(Body::Messaged(peer::Messaged { result: Some(Messaged::Reply(peer::Reply { value })) })) => Ok(value),
             Ok(Body::Messaged(peer::Messaged { result: Some(Messaged::Failure(failure)) })) => {
                 Err(rejection_of(failure))
@@ -555,43 +562,6 @@ impl Messages {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock().expect("no panic while the lock is held")
     }
-}
-
-fn absent(to: To, group: &GroupName) -> Rejection {
-    let message = match to {
-        To::Member(member) => format!("member {member} is not, or no longer, in group `{group}`"),
-        To::Leader => format!("nobody leads group `{group}` at the moment"),
-    };
-    Rejection::new(ErrorCode::MemberUnknown, message)
-}
-
-fn in_doubt(member: MemberId, why: &str) -> Rejection {
-    let message = format!("member {member} may have got the message: {why}; one that is sent again is another message");
-    Rejection::new(ErrorCode::Unknown, message)
-}
-
-fn unreached(sidecar: &MemberName, member: MemberId, why: &str) -> Rejection {
-    let message = format!("sidecar {sidecar} of member {member} cannot be reached, nothing was delivered: {why}");
-    Rejection::new(ErrorCode::MemberUnreachable, message)
-}
-
-fn not_receiving(Address { group, member, connection, .. }: &Address) -> Rejection {
-    let message = format!("member {member} of group `{group}` takes no messages under `{connection}` at the moment");
-    Rejection::new(ErrorCode::NotReceiving, message)
-}
-
-fn busy(what: &str) -> Rejection {
-    Rejection::new(ErrorCode::Overloaded, format!("{what}; send it again when some are answered"))
-}
-
-/// Whether nobody got a message because of where it was sent.
-fn is_elsewhere(code: ErrorCode) -> bool {
-    matches!(code, ErrorCode::MemberUnknown | ErrorCode::MemberUnreachable | ErrorCode::GroupUnknown)
-}
-
-/// Whether it says that nobody got the message, and no more.
-fn is_undelivered(code: ErrorCode) -> bool {
-    is_elsewhere(code) || matches!(code, ErrorCode::NoQuorum | ErrorCode::DeadlineExceeded)
 }
 
 /// As many permits as there are bytes.

@@ -39,7 +39,8 @@ fn mix(mut hash: u64) -> u64 {
     hash ^ (hash >> 33)
 }
 
-/// The partition group that a request means (D15): the one it asks for; else the cluster's default; else the only one.
+/// The partition group that a request means (D15): the one it asks for; else the recorded default; else `default`,
+/// from this sidecar's file; else the only one.
 ///
 /// # Errors
 /// `invalid_argument` for `system`; `partition_group_unknown` if there is none of the name, or none at all (S99);
@@ -49,7 +50,7 @@ pub fn resolve(
     default: Option<&PartitionGroupName>,
     asked: Option<&PartitionGroupName>,
 ) -> Result<PartitionGroupName, Rejection> {
-    if let Some(name) = asked.or(default) {
+    if let Some(name) = asked.or(directory.default_group.as_ref()).or(default) {
         if name.is_system() {
             return Err(reserved("partition_group"));
         }
@@ -64,7 +65,7 @@ pub fn resolve(
         (None, _) => Err(no_partition_groups()),
         (Some(_), Some(_)) => Err(Rejection::new(
             ErrorCode::PartitionGroupAmbiguous,
-            format!("partition_group: name one of {}, or configure default-partition-group", list(directory)),
+            format!("partition_group: name one of {}, or run `coterie default-partition-group NAME`", list(directory)),
         )),
     }
 }

@@ -28,7 +28,10 @@ pub(crate) fn unmade<'a>(node: &'a Node, directory: &machine::Directory) -> Opti
 pub(super) async fn declare_partition_groups(node: &Node) {
     let Ok(view) = node.directory().view() else { return };
     let unknown = view.directory.unknown_generations;
-    for (name, group) in &node.config().partition_groups {
+    let mut declared: Vec<_> = node.config().partition_groups.iter().collect();
+    // The default comes first: until it is recorded, a sidecar whose file names none uses the only group that exists.
+    declared.sort_by_key(|(name, _)| Some(*name) != node.config().default_partition_group.as_ref());
+    for (name, group) in declared {
         if let Some(recorded) = view.directory.partition_groups.get(name) {
             if node.seen_groups().insert(name.clone(), unknown).is_none()
                 && let Some(problem) = differs(name, group, recorded)
@@ -104,6 +107,7 @@ pub(crate) async fn create_partition_group(
     record: PartitionGroupRecord,
     deadline: Deadline,
 ) -> Result<PartitionGroupRecord, Rejection> {
+    super::default_group::pin(node, &record.name, deadline).await?;
     let router = node.router();
     let command = Command::Directory(DirectoryOp::CreatePartitionGroup(record));
     match router.write(router.mint(), &PartitionId::system(), command, deadline).await? {

@@ -255,6 +255,7 @@ impl Admin for Service {
         operator_only(&request)?;
         let of = status::of(&self.node);
         let records = self.node.directory().view().ok();
+        let default_group = records.as_ref().and_then(|view| view.directory.default_group.clone());
         let members = of.members.into_iter().map(|member| {
             let name = MemberName(member.name);
             let node_id =
@@ -279,6 +280,7 @@ impl Admin for Service {
             reason: of.reason,
             partition_groups: of.partition_groups.into_iter().map(|group| self.group(group)).collect(),
             certificate_expires_s: self.node.certificate_expires_s().unwrap_or_default(),
+            default_partition_group: default_group.unwrap_or_default().0,
             now_ms: self.node.env().clock.wall_ms(),
             leading_applications: u32::try_from(self.node.presences().leading()).unwrap_or(u32::MAX),
         }))
@@ -319,6 +321,16 @@ impl Admin for Service {
             .await
             .map_err(crate::api::error::to_status)?;
         Ok(Response::new(admin::DeletePartitionGroupResponse { existed }))
+    }
+
+    async fn set_default_partition_group(
+        &self,
+        request: Request<admin::SetDefaultPartitionGroupRequest>,
+    ) -> Result<Response<admin::SetDefaultPartitionGroupResponse>, Status> {
+        operator_only(&request)?;
+        let admin::SetDefaultPartitionGroupRequest { name, force } = request.into_inner();
+        let set = cluster::default_group::set(&self.node, &PartitionGroupName(name), force, self.deadline()).await;
+        set.map(|()| Response::new(admin::SetDefaultPartitionGroupResponse {})).map_err(crate::api::error::to_status)
     }
 
     async fn retire_member(

@@ -27,7 +27,7 @@ use super::link::{CallError, Lane, Link};
 use super::order::MessageOrder;
 use super::route::{Destination, Monitor, Route};
 use super::tls::{self, Tls};
-use super::{failover, tunnel};
+use super::{failover, shared_name, tunnel};
 use crate::limits;
 use crate::versions::Wire;
 
@@ -78,8 +78,8 @@ struct Inner {
     sender: Sender,
     side: Side,
     known: Mutex<BTreeMap<MemberName, Known>>,
-    /// Ways that sidecars have opened, the newest last: a process that is replaced may be there for a while.
-    reaching: Mutex<BTreeMap<MemberName, Vec<Link>>>,
+    /// Ways that sidecars have opened, each with the run of its process, the newest last. Several processes may have one name.
+    reaching: Mutex<BTreeMap<MemberName, Vec<(u64, Link)>>>,
     /// How many routes were opened.
     routes: AtomicU64,
     order: MessageOrder,
@@ -164,7 +164,7 @@ impl Peers {
         self.0.known.lock().expect("no panic while the lock is held")
     }
 
-    pub(super) fn spawn_until_stop(&self, name: &'static str, task: BoxFuture) {
+    pub(crate) fn spawn_until_stop(&self, name: &'static str, task: BoxFuture) {
         let stopping = self.0.stopping.clone();
         self.0.env.spawn.spawn(name, Box::pin(async move { stopping.run_until_cancelled(task).await.unwrap_or(()) }));
     }
@@ -264,11 +264,11 @@ impl Peers {
 
     fn link(&self, member: &MemberName) -> Result<Link, CallError> {
         let dialled = self.known().get(member).map(|known| known.route.link.clone());
-        let link = dialled.or_else(|| self.reaching().get(member)?.last().cloned());
+        let link = dialled.or_else(|| self.reaching().get(member)?.last().map(|(_, link)| link.clone()));
         link.ok_or_else(|| CallError::NeverSent(no_address(member)))
     }
 
-    fn reaching(&self) -> MutexGuard<'_, BTreeMap<MemberName, Vec<Link>>> {
+    fn reaching(&self) -> MutexGuard<'_, BTreeMap<MemberName, Vec<(u64, Link)>>> {
         self.0.reaching.lock().expect("no panic while the lock is held")
     }
 
@@ -291,17 +291,18 @@ impl Peers {
     pub(super) fn call_over(
         &self,
         member: MemberName,
+        run: u64,
         answers: Streaming<peer::Frames>,
     ) -> impl Stream<Item = peer::Frames> + Send + use<> {
         let link = Link::new(self.0.side.clone());
         let calls = link.outbound();
-        self.reaching().entry(member.clone()).or_default().push(link.clone());
+        self.reaching().entry(member.clone()).or_default().push((run, link.clone()));
         let peers = self.clone();
         let answered = async move {
             link.clone().answered_by(answers).await;
             let mut reaching = peers.reaching();
             if let Some(links) = reaching.get_mut(&member) {
-                links.retain(|other| !other.is(&link));
+                links.retain(|(_, other)| !other.is(&link));
             }
             if reaching.get(&member).is_some_and(Vec::is_empty) {
                 reaching.remove(&member);
@@ -314,6 +315,22 @@ impl Peers {
     /// Sends one request over the link to a peer and waits for its answer.
     pub async fn call(&self, member: &MemberName, request: Body, timeout: Duration) -> Result<Body, CallError> {
         self.link(member)?.call(request, timeout).await
+    }
+
+    /// Sends an application's message to every process that runs as `member`, and waits for the answer of the one that holds the receiver.
+    pub async fn call_with_message(
+        &self,
+        member: &MemberName,
+        message: peer::Message,
+        timeout: Duration,
+    ) -> Result<Body, CallError> {
+        // One link for each process, its newest, so that none gets the message twice.
+        let links: BTreeMap<u64, Link> = self.reaching().get(member).into_iter().flatten().cloned().collect();
+        if links.len() < 2 || self.route(member).is_some() {
+            return self.call(member, Body::Message(message), timeout).await;
+        }
+        let calls = links.values().map(|link| link.call(Body::Message(message.clone()), timeout)).collect();
+        shared_name::answer_of_holder(calls).await
     }
 
     fn channel(&self, to: Destination, monitor: Monitor) -> Channel {

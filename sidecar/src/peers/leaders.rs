@@ -24,7 +24,8 @@ pub(super) fn watch(
     validate::name("group", group)?;
     let group = GroupName::from(group);
     let partition = node.router().locate(Some(partition_group), &(&group).into())?.partition;
-    let watching = Watching { node, partition, group, watch: None, told: None };
+    let watching =
+        Watching { node, partition_group: partition_group.to_owned(), partition, group, watch: None, told: None };
     Ok(unfold(watching, |mut watching| async move {
         let stop = watching.node.stopping();
         let next = tokio::select! {
@@ -37,6 +38,8 @@ pub(super) fn watch(
 
 struct Watching {
     node: Node,
+    /// As requested; empty for the default, which may change.
+    partition_group: String,
     partition: PartitionId,
     group: GroupName,
     watch: Option<Watch>,
@@ -46,6 +49,12 @@ struct Watching {
 impl Watching {
     async fn next(&mut self) -> Leader {
         loop {
+            let default = self.node.directory().view().ok().and_then(|view| view.directory.default_group.clone());
+            if let Ok(home) = self.node.router().locate(Some(&self.partition_group), &(&self.group).into())
+                && home.partition != self.partition
+            {
+                (self.partition, self.watch) = (home.partition, None);
+            }
             // What may have changed is read anew from who knows: a replica that is watched may lag.
             let read = current(self.node.env(), self.node.router(), &self.partition, &self.group).await;
             let is_known = matches!(read, Ok(Some(_)));
@@ -56,7 +65,13 @@ impl Watching {
                     return leader;
                 }
             }
-            if !(is_known && self.changed().await) {
+            let directory = self.node.directory().clone();
+            let is_changed = is_known
+                && tokio::select! {
+                    is_changed = self.changed() => is_changed,
+                    _ = directory.wait_for(|view| view.directory.default_group != default) => true,
+                };
+            if !is_changed {
                 self.watch = None;
                 sleep(Duration::from_millis(limits::GREETING_MS)).await;
             }

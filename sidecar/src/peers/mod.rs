@@ -10,7 +10,7 @@
 //! | `tunnel` | a connection that a third member carries |
 //! | `link` | the stream to one peer that carries all that is small and frequent; `queue` is what waits for it |
 //! | `linked` | the same stream at the side that answers |
-//! | [`reach`] | the same link the other way round, for sidecars that nobody dials |
+//! | [`reach`] | the same link the other way round, for sidecars that nobody dials; `shared_name` is for several with one name |
 //! | [`admission`] | whether a data directory is the one that is known (D14): decides, does no I/O |
 //! | [`server`] | the service that peers call; `rights` is what client sidecars may propose there |
 //! | [`admin`] | the service that the operator calls; `leaders` is what it watches |
@@ -30,6 +30,7 @@ pub mod reach;
 mod rights;
 mod route;
 pub mod server;
+mod shared_name;
 pub mod tls;
 mod tunnel;
 

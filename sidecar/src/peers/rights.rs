@@ -59,6 +59,7 @@ fn is_own(
             | DirectoryOp::Spread { .. }
             | DirectoryOp::Place(_)
             | DirectoryOp::Locate { .. }
+            | DirectoryOp::SetDefaultGroup { .. }
             | DirectoryOp::Reconfigure { .. } => false,
         },
         Command::OpenSession { member, .. } => may_be(&member),

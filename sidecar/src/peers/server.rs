@@ -54,6 +54,7 @@ pub async fn serve(node: Node, listener: Box<dyn Listener>, tls: Option<Arc<Tls>
         .initial_connection_window_size(4 << 20)
         .http2_keepalive_interval(Some(Duration::from_millis(limits::PEER_KEEP_ALIVE_MS)))
         .http2_keepalive_timeout(Some(Duration::from_millis(limits::PEER_KEEP_ALIVE_MS)))
+        .http2_max_pending_accept_reset_streams(Some(coterie_core::limits::WATCHES_MAX))
         .add_service(peers)
         .add_service(admin)
         .serve_with_incoming_shutdown(ReceiverStream::new(accepted), stop.cancelled())
@@ -489,7 +490,7 @@ impl Peer for Service {
         if self.node.is_dialled(&member) {
             return Err(Status::permission_denied(format!("{member} is a member that others dial")));
         }
-        let calls = self.node.peers().call_over(member, answers);
+        let calls = self.node.peers().call_over(member, opening.from_run, answers);
         Ok(Response::new(calls.map(Ok).boxed()))
     }
 
@@ -592,6 +593,7 @@ impl Peer for Service {
             revision: view.revision.0,
             machine_version: view.machine_version,
             reign: view.reign.map(grid::reign_to_wire),
+            default_partition_group: view.directory.default_group.clone().map(|name| name.0),
         }))
     }
 }

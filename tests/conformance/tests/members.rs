@@ -288,3 +288,6 @@ fn s79_s88_a_dedicated_member_has_the_groups_alone_that_name_it() {
         assert_eq!(made.partition_group, "fast");
     });
 }
+
+#[path = "members/clients.rs"]
+mod clients;

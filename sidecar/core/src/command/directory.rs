@@ -109,6 +109,13 @@ pub enum DirectoryOp {
         /// The generation of the default partition that took [`super::LockOp::Reserve`].
         reserved_in: Option<u64>,
     },
+    /// Records the partition group of requests that name none. It need not exist yet. Idempotent.
+    SetDefaultGroup {
+        /// The partition group.
+        name: PartitionGroupName,
+        /// Has no effect unless [`crate::machine::Directory::accepts_initial_default`].
+        is_initial: bool,
+    },
 }
 
 /// Replicas of a partition that are to be elsewhere.

@@ -390,6 +390,11 @@ fn directory(hash: &mut Hash, op: &DirectoryOp) {
             hash.text(member.as_str());
             hash.text(zone);
         }
+        DirectoryOp::SetDefaultGroup { name, is_initial } => {
+            hash.word(15);
+            hash.text(name.as_str());
+            hash.word((*is_initial).into());
+        }
         DirectoryOp::DropSide { run, led: _ } => {
             hash.word(14);
             hash.word(run.0);

@@ -21,6 +21,7 @@ use crate::limits::{CLUSTER_MEMBERS_MAX, LOST_DIRECTORIES_MAX, PARTITION_GROUPS_
 use crate::placement::zone;
 use crate::primary_backup::{Asked, Change, Configuration};
 
+mod default_group;
 mod locks;
 mod primitives;
 mod registry;
@@ -71,6 +72,7 @@ impl Machine {
             }
             DirectoryOp::Place(moved) => directory.place(moved),
             DirectoryOp::Locate { member, zone } => directory.locate(member, zone),
+            DirectoryOp::SetDefaultGroup { name, is_initial } => directory.set_default_group(name, *is_initial),
         }
     }
 }
@@ -421,6 +423,7 @@ impl Directory {
         if !force {
             self.check_empty(name)?;
         }
+        self.default_group.take_if(|default| default == name);
         self.primitives.retain(|address, _| address.partition_group != *name);
         if let Some(group) = self.partition_groups.remove(name)
             && self.is_unsure(group.generation)

@@ -120,6 +120,10 @@ pub struct Directory {
     /// The partition groups of these generations that were deleted since, with how many partitions they had: what there is of them is
     /// needed no more.
     pub known_ended: BTreeMap<(PartitionGroupName, u64), u32>,
+    /// The partition group of requests that name none. Programs of earlier machine versions decode this struct, so the field travels
+    /// beside its encoding and is absent from a remote answer to `Query::Directory`.
+    #[serde(skip)]
+    pub default_group: Option<PartitionGroupName>,
 }
 
 impl Directory {

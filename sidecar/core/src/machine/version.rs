@@ -14,7 +14,7 @@
 //! | version | what came with it |
 //! |---|---|
 //! | 2 | only begun tasks use attempts and hold time; requeued tasks pause; unread results are kept; waiting tasks can be cancelled; lock names are not recorded; brief joins; replicas report shortages by write class |
-//! | 3 | the unread result of a task that asks for a reply is protected at any size |
+//! | 3 | the unread result of a task that asks for a reply is protected at any size; the directory records the default partition group |
 //!
 //! It is never lowered. A program that does not know the version, because its member said otherwise before it was put back,
 //! applies nothing from there on: it must stop, since whatever it did, others would do something else.

@@ -17,7 +17,7 @@
 //! | sessions | |
 //! | groups | members |
 //! | clients | results |
-//! | the directory's members, partition groups, primitives | |
+//! | the directory's members, partition groups, primitives, default partition group | |
 //! | maps | entries |
 //! | locks | places |
 //! | reservations of locks | |
@@ -102,6 +102,8 @@ enum Part<'a> {
     ReservedLock(Cow<'a, Option<LockName>>),
     /// An unread result of a task that asked for a reply. Machine version 3.
     RequestedResult(Revision, TaskId, Cow<'a, TaskResult>, u64),
+    /// Machine version 3.
+    DefaultGroup(Cow<'a, PartitionGroupName>),
 }
 
 /// What there is once.
@@ -204,6 +206,7 @@ impl Image {
             ended_generations: _,
             unknown_generations: _,
             known_ended: _,
+            default_group,
         } = &self.directory;
         let head = std::iter::once(Part::Head(self.head.clone()));
         let sessions = self.sessions.iter().map(|(id, session)| Part::Session(*id, Ref(session)));
@@ -219,6 +222,7 @@ impl Image {
         let partition_groups = management.iter().chain(partition_groups.values());
         let directory = directory.chain(partition_groups.map(|group| Part::PartitionGroup(Ref(group))));
         let directory = directory.chain(primitives.iter().map(|(address, at)| Part::Primitive(Ref(address), *at)));
+        let directory = directory.chain(default_group.iter().map(|name| Part::DefaultGroup(Ref(name))));
         let maps = self.maps.iter().flat_map(|(name, map)| {
             let cut = usize::from(is_on(Mutant::CutSnapshotShort));
             let entries = map.entries().iter().take(map.entries().len().saturating_sub(cut));

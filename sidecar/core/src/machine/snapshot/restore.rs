@@ -148,6 +148,9 @@ impl Restorer {
             (Part::Primitive(address, at), _) => {
                 machine.directory.primitives.push(address.into_owned(), at).then_some(())?;
             }
+            (Part::DefaultGroup(name), _) => {
+                machine.directory.default_group.replace(name.into_owned()).is_none().then_some(())?;
+            }
             (Part::Map(name, map), open) => *open = Open::Map(name.into_owned(), map.into_owned()),
             (Part::Entry(key, entry), Open::Map(_, map)) => map.restore(key.into_owned(), entry.into_owned())?,
             (Part::ReservedLock(name), _) => machine.reserved_locks.push(name.into_owned(), ()).then_some(())?,

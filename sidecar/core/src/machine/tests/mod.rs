@@ -17,6 +17,7 @@ use witness::Witness;
 
 mod attempts;
 mod dedup;
+mod default_group;
 mod directory;
 mod elections;
 mod foreign;

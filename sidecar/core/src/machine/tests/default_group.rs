@@ -1,0 +1,30 @@
+//! The record of the default partition group.
+
+use super::directory::{first_use, of_one_replica};
+use super::*;
+
+fn set(name: &str, is_initial: bool) -> Command {
+    directory(DirectoryOp::SetDefaultGroup { name: name.into(), is_initial })
+}
+
+#[test]
+fn an_initial_default_replaces_no_record_and_hides_no_primitive() {
+    let (mut management, _) = of_one_replica();
+    management.ok(first_use("data", "workers"));
+    assert_eq!(management.refused(set("data", true)).code, ErrorCode::NotInThisVersion);
+    management.ok(Command::RaiseVersion(version::THIRD));
+    assert_eq!(management.refused(set("system", false)).code, ErrorCode::InvalidArgument);
+    let delete = directory(DirectoryOp::DeletePartitionGroup { name: "data".into(), force: true });
+    for (command, default) in [
+        (set("fast", true), None),
+        (set("data", true), Some("data")),
+        (set("fast", false), Some("fast")),
+        (set("data", true), Some("fast")),
+        (set("data", false), Some("data")),
+        (delete, None),
+    ] {
+        management.ok(command);
+        assert_eq!(management.machine.directory().default_group, default.map(Into::into));
+        assert_eq!(restore(&pieces(&management.machine)).unwrap(), management.machine);
+    }
+}

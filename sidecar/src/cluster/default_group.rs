@@ -1,0 +1,112 @@
+//! Who records the default partition group. The record wins over every file: sidecars that disagreed would give one name two leaders.
+//!
+//! | when | what is recorded |
+//! |---|---|
+//! | a persistent member's file names a default, and there is no record | that group |
+//! | a second partition group is added, and there is no record | the first group |
+//! | an administrator sets it | that group, if the present default is unused or by force |
+
+use std::time::Duration;
+
+use coterie_core::command::{Command, DirectoryOp};
+use coterie_core::config::Security;
+use coterie_core::machine::{Directory, version};
+use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Rejection, routing};
+
+use crate::deadline::Deadline;
+use crate::limits;
+use crate::node::Node;
+
+/// Records the default of this sidecar's file when the cluster accepts it, and warns when the cluster has another.
+pub(super) async fn follow(node: Node) {
+    let Some(configured) = &node.config().default_partition_group else { return };
+    let mut known = None;
+    loop {
+        let changed = node.directory().wait_for(|view| {
+            let may_record = view.machine_version >= version::THIRD && initial(&node, &view.directory).is_some();
+            may_record || view.directory.default_group != known
+        });
+        let view = changed.await;
+        known.clone_from(&view.directory.default_group);
+        if let Some(recorded) = known.as_ref().filter(|recorded| *recorded != configured) {
+            tracing::warn!(
+                file = %configured,
+                cluster = %recorded,
+                "default-partition-group of the file is ignored, the cluster has another; change it with `coterie default-partition-group`"
+            );
+        }
+        if let Some(name) = initial(&node, &view.directory) {
+            let deadline = Deadline::after_ms(node.env(), limits::TRY_MS_MAX);
+            if let Err(rejection) = record(&node, name, true, deadline).await {
+                tracing::debug!(%rejection, "default partition group not recorded, retrying");
+            }
+            tokio::time::sleep(Duration::from_millis(limits::DIRECTORY_POLL_MS)).await;
+        }
+    }
+}
+
+/// The default of this member's file, if it can be recorded. A name that nobody declares may be a typo, unless the operator wrote it.
+fn initial<'a>(node: &'a Node, directory: &Directory) -> Option<&'a PartitionGroupName> {
+    let config = node.config();
+    let name = config.default_partition_group.as_ref()?;
+    let is_known = config.partition_groups.contains_key(name)
+        || directory.partition_groups.contains_key(name)
+        || matches!(config.security, Security::Issued(_));
+    (node.store().is_some() && is_known && directory.accepts_initial_default(name)).then_some(name)
+}
+
+/// Records the present default before the partition group `added` would make it ambiguous.
+pub(super) async fn pin(node: &Node, added: &PartitionGroupName, deadline: Deadline) -> Result<(), Rejection> {
+    let view = node.directory().view()?;
+    if view.machine_version < version::THIRD || view.directory.default_group.is_some() {
+        return Ok(());
+    }
+    let directory = super::directory_now(node).await?;
+    if let Some(name) = initial(node, &directory) {
+        return record(node, name, true, deadline).await;
+    }
+    let Some(only) = routing::resolve(&directory, None, None).ok().filter(|only| only != added) else { return Ok(()) };
+    // The groups in the files of a new cluster are created in any order, so none of them is the first.
+    let config = node.config();
+    let is_bootstrap = config.partition_groups.contains_key(added)
+        && config.members.get(&config.local.name).is_some_and(|member| member.is_initial)
+        && node.identity().start_counter <= 1;
+    let awaits_default = config.default_partition_group.is_some();
+    if (is_bootstrap || awaits_default) && directory.primitives_of(&only) == 0 {
+        return Ok(());
+    }
+    record(node, &only, true, deadline).await
+}
+
+/// Sets the default partition group for an administrator.
+pub(crate) async fn set(
+    node: &Node,
+    name: &PartitionGroupName,
+    force: bool,
+    deadline: Deadline,
+) -> Result<(), Rejection> {
+    let view = node.directory().view()?;
+    version::require("setting the default partition group", version::THIRD, view.machine_version)?;
+    let present = routing::resolve(&view.directory, node.config().default_partition_group.as_ref(), None);
+    if let Some(present) = present.ok().filter(|present| present != name && !force)
+        && let Err(mut rejection) = node.router().check_unused(&present, deadline).await
+    {
+        if rejection.code == ErrorCode::NotEmpty {
+            rejection.message = format!(
+                "the default partition group `{present}` holds groups, maps or locks, which do not move to `{name}`, so one name \
+                 could have two leaders; delete them, or stop the applications and force the change"
+            );
+        }
+        return Err(rejection);
+    }
+    record(node, name, false, deadline).await?;
+    if view.directory.default_group.as_ref() != Some(name) {
+        tracing::info!(partition_group = %name, force, "default partition group set");
+    }
+    Ok(())
+}
+
+async fn record(node: &Node, name: &PartitionGroupName, is_initial: bool, deadline: Deadline) -> Result<(), Rejection> {
+    let command = Command::Directory(DirectoryOp::SetDefaultGroup { name: name.clone(), is_initial });
+    node.router().write(node.router().mint(), &PartitionId::system(), command, deadline).await.map(drop)
+}

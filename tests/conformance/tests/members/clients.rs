@@ -1,0 +1,168 @@
+//! What members and client sidecars agree on, and what they report.
+
+use coterie_cli::local::LocalCluster;
+use coterie_client::{Client, JoinOptions};
+use coterie_conformance::harness::{cluster, names, prepared, start};
+use coterie_conformance::{Grpc, Wire as _, eventually, run};
+use coterie_core::config::builder::{Group, Profile};
+use coterie_proto::admin::{PartitionGroupSpec, SetDefaultPartitionGroupRequest};
+
+async fn add_client(cluster: &LocalCluster, label: &str) -> usize {
+    let place = cluster.add(label, "client", |_, builder| builder.profile(Profile::Client)).expect("add");
+    start(cluster, [place]).await;
+    place
+}
+
+fn connect(cluster: &LocalCluster, place: usize) -> Client {
+    Client::connect(&cluster.endpoint(place)).expect("a valid endpoint")
+}
+
+async fn logged_once(cluster: &LocalCluster, places: &[usize], words: &str) {
+    eventually(&format!("`{words}` is logged once"), || async {
+        let log: String = places.iter().map(|place| cluster.logs(*place)).collect();
+        if log.matches(words).count() == 1 { Ok(()) } else { Err(log) }
+    })
+    .await;
+}
+
+/// Waits until every sidecar knows the partition group `fast`, and uses `default` for a request that names none.
+async fn all_default_to(cluster: &LocalCluster, default: &str) {
+    for seat in cluster.seats() {
+        let wire = Grpc::<false>::connect(&seat.endpoint());
+        eventually(&format!("{} uses {default}", seat.name), || async {
+            let status = wire.status().await.map_err(|failure| failure.to_string())?;
+            status.partition_groups.iter().find(|group| group.name == "fast").ok_or("`fast` is not known")?;
+            let group = wire.create("workers", None).await.map_err(|failure| failure.to_string())?;
+            if group.partition_group == default { Ok(()) } else { Err(group.partition_group) }
+        })
+        .await;
+    }
+}
+
+#[test]
+fn the_default_partition_group_stays_when_a_second_is_added_and_changes_only_by_force_while_in_use() {
+    run(async {
+        let cluster = prepared(|_, builder| builder.profile(Profile::Consensus));
+        start(&cluster, [0, 1, 2]).await;
+        add_client(&cluster, "client").await;
+        let mut admin = cluster.access(0).connect().await.expect("connect");
+        let fast = PartitionGroupSpec {
+            name: "fast".into(),
+            r#type: "raft".into(),
+            partitions: 1,
+            replicas: 3,
+            ..Default::default()
+        };
+        admin.apply_partition_group(fast).await.expect("apply");
+        all_default_to(&cluster, "raft").await;
+
+        let change = |force| SetDefaultPartitionGroupRequest { name: "fast".into(), force };
+        let refused = admin.set_default_partition_group(change(false)).await.expect_err("`raft` is in use");
+        assert!(refused.message().contains("two leaders"), "{refused}");
+        admin.set_default_partition_group(change(true)).await.expect("forced");
+        all_default_to(&cluster, "fast").await;
+    });
+}
+
+#[test]
+fn clients_use_the_default_partition_group_of_the_members_whatever_their_files_say() {
+    run(async {
+        let cluster = prepared(|_, builder| {
+            let fast = Group::raft(names()).partitions(1);
+            builder.profile(Profile::Consensus).partition_group("fast", fast).default_partition_group("raft")
+        });
+        start(&cluster, [0, 1, 2]).await;
+        add_client(&cluster, "client").await;
+        let other = cluster
+            .add("other", "other", |_, builder| builder.profile(Profile::Client).default_partition_group("fast"));
+        let other = other.expect("add");
+        start(&cluster, [other]).await;
+        all_default_to(&cluster, "raft").await;
+        logged_once(&cluster, &[other], "default-partition-group of the file is ignored").await;
+    });
+}
+
+/// Joins beside the sidecar at `place`, and is sent a message from each of `senders`.
+async fn receives(cluster: &LocalCluster, place: usize, senders: &[usize]) {
+    let group = connect(cluster, place).group("crew");
+    let member = group.join(JoinOptions::default()).await.expect("join");
+    let mut inbox = group.messages("line").receive(member.id());
+    let receiving = async {
+        while let Some(message) = inbox.next().await {
+            message.expect("a message").ack().await.expect("ack");
+        }
+    };
+    let sending = async {
+        for sender in senders {
+            let line = connect(cluster, *sender).group("crew").messages("line");
+            eventually("the receiver is open", || async {
+                line.send(member.id(), "hello").await.map_err(|error| error.to_string())
+            })
+            .await;
+        }
+    };
+    tokio::select! {
+        () = receiving => panic!("the receiver has ended"),
+        () = sending => {}
+    }
+}
+
+#[test]
+fn two_clients_of_one_name_both_get_messages_also_after_a_restart() {
+    run(async {
+        let cluster = cluster().await;
+        let (first, second) = (add_client(&cluster, "first").await, add_client(&cluster, "second").await);
+        receives(&cluster, second, &[0, first, second]).await;
+        receives(&cluster, first, &[0, first, second]).await;
+        logged_once(&cluster, &[first, second], "another sidecar has the same name").await;
+        cluster.kill(first).expect("kill");
+        start(&cluster, [first]).await;
+        receives(&cluster, first, &[1, second]).await;
+        cluster.stop(first).await.expect("stop");
+        receives(&cluster, second, &[2]).await;
+        eventually("the remaining one is listed", || async {
+            let status = Grpc::<false>::connect(&cluster.endpoint(0)).status().await.expect("status");
+            status.members.iter().any(|member| member.name == "client").then_some(()).ok_or(format!("{status:?}"))
+        })
+        .await;
+    });
+}
+
+#[test]
+fn leaders_and_a_lost_quorum_are_logged_once_and_the_loss_shows_in_metrics() {
+    run(async {
+        let cluster = cluster().await;
+        let client = add_client(&cluster, "client").await;
+        let member = connect(&cluster, client).group("crew").join(JoinOptions::default()).await.expect("join");
+        member.leave().await.expect("leave");
+        let metrics = async |place| {
+            let url = format!("http://127.0.0.1:{}/metrics", cluster.seat(place).health_port);
+            reqwest::get(url).await.expect("metrics").text().await.expect("text")
+        };
+        (0..2).for_each(|place| cluster.kill(place).expect("kill"));
+        for place in [2, client] {
+            logged_once(&cluster, &[place], "quorum lost").await;
+            let text = metrics(place).await;
+            assert!(
+                text.contains("\ncoterie_has_quorum 0") && text.contains("\ncoterie_members_unreachable 2"),
+                "{text}"
+            );
+            let is_claim = |line: &&str| {
+                line.starts_with("coterie_partition_leader") || line.starts_with("coterie_partition_has_quorum")
+            };
+            assert!(text.lines().filter(is_claim).all(|line| line.ends_with(" 0")), "{text}");
+        }
+        start(&cluster, [0, 1]).await;
+        for place in [2, client] {
+            logged_once(&cluster, &[place], "quorum restored").await;
+            assert!(metrics(place).await.contains("\ncoterie_has_quorum 1"));
+        }
+        logged_once(
+            &cluster,
+            &[0, 1, 2],
+            r#"group leader elected group="crew" partition_group="data" leader="client""#,
+        )
+        .await;
+        logged_once(&cluster, &[0, 1, 2], "group has no leader").await;
+    });
+}
