@@ -34,7 +34,7 @@ use crate::retry::Pauses;
 impl Router {
     /// Where to acquire a lock. [`Router::locate_granted_lock`] confirms the grant.
     pub async fn place_lock(&self, home: &Home, deadline: Deadline) -> Result<Home, Rejection> {
-        self.check_name(home, deadline).await?;
+        // The rule for new names does not apply: a free lock has no record, so an application may have used its name for years.
         self.retry_while_outdated(deadline, || async {
             let view = self.0.directory.view()?;
             let (home, group) = self.lock_in(&view, home)?;

@@ -24,7 +24,6 @@ async fn every_request_that_creates_a_name_applies_the_rule() {
         ("PUT", "maps/*"),
         ("PUT", "maps/*/entries/k"),
         ("PUT", "locks/*"),
-        ("POST", "locks/*/acquire"),
         ("POST", "groups/g/queues/*/tasks?detached=true"),
         ("GET", "groups/g/queues/*/tasks"),
     ] {
@@ -34,11 +33,10 @@ async fn every_request_that_creates_a_name_applies_the_rule() {
         }
     }
     let mut operations = Operations::open(&sidecar).await;
-    for request in [Request::Put(put(DECOMPOSED, "k", "v")), Request::Acquire(acquire(DECOMPOSED, 0, 0))] {
-        assert!(
-            matches!(operations.call(1, request).await, Response::Failure(failure) if failure.code == "invalid_argument")
-        );
-    }
+    let refused = operations.call(1, Request::Put(put(DECOMPOSED, "k", "v"))).await;
+    assert!(matches!(refused, Response::Failure(failure) if failure.code == "invalid_argument"));
+    let granted = operations.call(2, Request::Acquire(acquire(DECOMPOSED, 0, 0))).await;
+    assert!(matches!(granted, Response::Acquire(_)), "the name of a free lock may be an old one");
     succeed(&sidecar, "PUT", "/v1/maps/%C3%BC/entries/u%CC%88").await;
 }
 
