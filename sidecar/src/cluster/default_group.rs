@@ -20,11 +20,11 @@ use crate::node::Node;
 /// Records the default of this sidecar's file when the cluster accepts it, and warns when the cluster has another.
 pub(super) async fn follow(node: Node) {
     let Some(configured) = &node.config().default_partition_group else { return };
-    let mut known = None;
+    let (mut known, mut is_refused) = (None, false);
     loop {
         let changed = node.directory().wait_for(|view| {
             let may_record = view.machine_version >= version::THIRD && initial(&node, &view.directory).is_some();
-            may_record || view.directory.default_group != known
+            (may_record && !is_refused) || view.directory.default_group != known
         });
         let view = changed.await;
         known.clone_from(&view.directory.default_group);
@@ -35,10 +35,12 @@ pub(super) async fn follow(node: Node) {
                 "default-partition-group of the file is ignored, the cluster has another; change it with `coterie default-partition-group`"
             );
         }
-        if let Some(name) = initial(&node, &view.directory) {
+        if let Some(name) = initial(&node, &view.directory).filter(|_| !is_refused) {
             let deadline = Deadline::after_ms(node.env(), limits::TRY_MS_MAX);
-            if let Err(rejection) = record(&node, name, true, deadline).await {
-                tracing::debug!(%rejection, "default partition group not recorded, retrying");
+            match record_initial(&node, &view.directory, name, deadline).await {
+                // A later moment without a holder would not show that the locks are out of use.
+                Ok(is_recorded) => is_refused = !is_recorded,
+                Err(rejection) => tracing::debug!(%rejection, "default partition group not recorded, retrying"),
             }
             tokio::time::sleep(Duration::from_millis(limits::DIRECTORY_POLL_MS)).await;
         }
@@ -62,17 +64,24 @@ pub(super) async fn pin(node: &Node, added: &PartitionGroupName, deadline: Deadl
         return Ok(());
     }
     let directory = super::directory_now(node).await?;
-    if let Some(name) = initial(node, &directory) {
-        return record(node, name, true, deadline).await;
-    }
-    let Some(only) = routing::resolve(&directory, None, None).ok().filter(|only| only != added) else { return Ok(()) };
-    // The groups in the files of a new cluster are created in any order, so none of them is the first.
     let config = node.config();
     let is_bootstrap = config.partition_groups.contains_key(added)
         && config.members.get(&config.local.name).is_some_and(|member| member.is_initial)
         && node.identity().start_counter <= 1;
+    match initial(node, &directory) {
+        // The partitions of a new cluster may not be open yet, and hold no lock.
+        Some(name) if is_bootstrap => return record(node, name, true, deadline).await,
+        Some(name) if record_initial(node, &directory, name, deadline).await? => return Ok(()),
+        _ => {}
+    }
+    let Some(only) = routing::resolve(&directory, None, None).ok().filter(|only| only != added) else { return Ok(()) };
+    // The groups in the files of a new cluster are created in any order, so none of them is the first.
     let awaits_default = config.default_partition_group.is_some();
-    if (is_bootstrap || awaits_default) && directory.primitives_of(&only) == 0 {
+    let is_unused = match is_bootstrap {
+        true => directory.primitives_of(&only) == 0,
+        false => awaits_default && !is_in_use(node, &only, deadline).await?,
+    };
+    if is_unused {
         return Ok(());
     }
     record(node, &only, true, deadline).await
@@ -88,22 +97,53 @@ pub(crate) async fn set(
     let view = node.directory().view()?;
     version::require("setting the default partition group", version::THIRD, view.machine_version)?;
     let present = routing::resolve(&view.directory, node.config().default_partition_group.as_ref(), None);
-    if let Some(present) = present.ok().filter(|present| present != name && !force)
-        && let Err(mut rejection) = node.router().check_unused(&present, deadline).await
-    {
-        if rejection.code == ErrorCode::NotEmpty {
-            rejection.message = format!(
-                "the default partition group `{present}` holds groups, maps or locks, which do not move to `{name}`, so one name \
-                 could have two leaders; delete them, or stop the applications and force the change"
+    // Without a record any group may be the default of some file, unless the operator writes all files.
+    let files_may_differ =
+        view.directory.default_group.is_none() && !matches!(node.config().security, Security::Issued(_));
+    let defaults = view
+        .directory
+        .partition_groups
+        .keys()
+        .filter(|group| files_may_differ || present.as_ref().ok() == Some(*group));
+    let replaced: Vec<_> = defaults.filter(|group| *group != name && !force).collect();
+    for present in replaced {
+        if is_in_use(node, present, deadline).await? {
+            let message = format!(
+                "the partition group `{present}` holds groups, maps or locks, which do not move to `{name}`, so one name could \
+                 have two leaders; delete them, or stop the applications and force the change"
             );
+            return Err(Rejection::new(ErrorCode::NotEmpty, message));
         }
-        return Err(rejection);
     }
     record(node, name, false, deadline).await?;
     if view.directory.default_group.as_ref() != Some(name) {
         tracing::info!(partition_group = %name, force, "default partition group set");
     }
     Ok(())
+}
+
+/// Records the first default. False if another group is in use: the directory cannot see held locks, which have no record.
+async fn record_initial(
+    node: &Node,
+    directory: &Directory,
+    name: &PartitionGroupName,
+    deadline: Deadline,
+) -> Result<bool, Rejection> {
+    for other in directory.partition_groups.keys() {
+        if other != name && is_in_use(node, other, deadline).await? {
+            tracing::warn!(file = %name, in_use = %other, "default-partition-group of the file is not recorded, another group is in use");
+            return Ok(false);
+        }
+    }
+    record(node, name, true, deadline).await.map(|()| true)
+}
+
+async fn is_in_use(node: &Node, group: &PartitionGroupName, deadline: Deadline) -> Result<bool, Rejection> {
+    match node.router().check_unused(group, deadline).await {
+        Ok(_) => Ok(false),
+        Err(rejection) if rejection.code == ErrorCode::NotEmpty => Ok(true),
+        Err(rejection) => Err(rejection),
+    }
 }
 
 async fn record(node: &Node, name: &PartitionGroupName, is_initial: bool, deadline: Deadline) -> Result<(), Rejection> {

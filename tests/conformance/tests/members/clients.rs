@@ -82,6 +82,22 @@ fn clients_use_the_default_partition_group_of_the_members_whatever_their_files_s
     });
 }
 
+#[test]
+fn a_held_lock_keeps_another_partition_group_from_becoming_the_first_default() {
+    run(async {
+        let group = || Group::raft(names()).partitions(1);
+        let cluster = prepared(|_, builder| builder.profile(Profile::Consensus).partition_group("fast", group()));
+        start(&cluster, [0, 1, 2]).await;
+        let url = format!("{}/v1/locks/nightly/acquire?partition-group=raft", cluster.endpoint(0));
+        let request = reqwest::Client::new().post(url).body(r#"{"ttl_ms": 60000}"#);
+        request.send().await.expect("send").error_for_status().expect("acquire");
+        let mut admin = cluster.access(0).connect().await.expect("connect");
+        let change = SetDefaultPartitionGroupRequest { name: "fast".into(), force: false };
+        let refused = admin.set_default_partition_group(change).await.expect_err("`raft` is in use");
+        assert!(refused.message().contains("`raft` holds"), "{refused}");
+    });
+}
+
 /// Joins beside the sidecar at `place`, and is sent a message from each of `senders`.
 async fn receives(cluster: &LocalCluster, place: usize, senders: &[usize]) {
     let group = connect(cluster, place).group("crew");
