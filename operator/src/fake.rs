@@ -42,6 +42,7 @@ impl Server {
         let identity = Arc::new(Identity::read("system", "coterie", SECRET.clone()).expect("it can be used"));
         let defaults = Defaults {
             sidecar_image: "coterie:test".to_owned(),
+            is_sidecar_pinned: false,
             issuer: identity.issuer(),
             version: "0.1.0",
             namespace: None,

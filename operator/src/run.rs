@@ -36,6 +36,9 @@ pub(crate) struct Options {
     /// The sidecar's image where a Cluster names none.
     #[arg(long, env = "COTERIE_SIDECAR_IMAGE")]
     sidecar_image: String,
+    /// That image may be older than the operator.
+    #[arg(long, env = "COTERIE_SIDECAR_PINNED")]
+    sidecar_pinned: bool,
     /// Where `/livez` and `/readyz` are served. `[::]` is IPv4 as well, and IPv4 alone where there is no IPv6.
     #[arg(long, env = "COTERIE_HEALTH_ADDRESS", default_value = "[::]:8080")]
     health_address: SocketAddr,
@@ -72,6 +75,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let Options {
         namespace,
         sidecar_image,
+        sidecar_pinned,
         health_address,
         lease,
         service,
@@ -105,6 +109,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         client: client.clone(),
         defaults: Defaults {
             sidecar_image,
+            is_sidecar_pinned: sidecar_pinned,
             issuer: identity.issuer(),
             version: env!("CARGO_PKG_VERSION"),
             namespace: namespace.clone(),

@@ -45,6 +45,10 @@ spec:
           env:
             - name: COTERIE_SIDECAR_IMAGE
               value: {{ include "coterie.sidecarImage" . | quote }}
+            {{- if .Values.sidecar.image.tag }}
+            - name: COTERIE_SIDECAR_PINNED
+              value: "true"
+            {{- end }}
             - name: COTERIE_LEASE
               value: {{ include "coterie.fullname" . }}
             - name: COTERIE_SERVICE

@@ -25,6 +25,7 @@ fn cluster(json: &[u8]) {
     let Ok(cluster) = serde_json::from_slice::<Cluster>(json) else { return };
     let defaults = Defaults {
         sidecar_image: "coterie:test".to_owned(),
+        is_sidecar_pinned: false,
         issuer: Default::default(),
         version: "0.1.0",
         namespace: None,

@@ -14,46 +14,61 @@ type Container = Map<String, Value>;
 
 const STARTUP: &str = "startupProbe";
 const LIVENESS: &str = "livenessProbe";
-const ALL: [&str; 3] = [STARTUP, LIVENESS, "readinessProbe"];
+const READINESS: &str = "readinessProbe";
+const ALL: [&str; 3] = [STARTUP, LIVENESS, READINESS];
 /// Added to a probe's timeout for starting a process in the container.
 const EXEC_SECONDS: i32 = 2;
 
 /// The template of a Cluster's pods with wrapped probes.
 pub(super) fn of_member(cluster: &Validated, template: &Template) -> Template {
-    wrap_template(cluster, template, &ALL)
+    wrap_template(cluster, template, |_| &ALL)
 }
 
-/// The same for another workload's pod. A readiness probe alone stays: it kills nothing, and routes a Service to the leader.
+/// The same for another workload's pod. A readiness probe with a target of its own stays: it kills nothing, and may route a
+/// Service to the leader.
 pub(super) fn of_client(cluster: &Validated, template: &Template) -> Template {
-    wrap_template(cluster, template, &[STARTUP, LIVENESS])
+    wrap_template(cluster, template, |container| {
+        let is_shared = [STARTUP, LIVENESS].iter().any(|kind| target(container, kind) == target(container, READINESS));
+        if is_shared { &ALL } else { &[STARTUP, LIVENESS] }
+    })
+}
+
+/// The port or the command that a probe checks.
+fn target<'a>(container: &'a Container, kind: &str) -> Option<&'a Value> {
+    let probe = container.get(kind)?;
+    ["/httpGet/port", "/tcpSocket/port", "/grpc/port", "/exec/command"].iter().find_map(|path| probe.pointer(path))
 }
 
 /// Warns of probes that stay unwrapped because a pinned sidecar image may lack `coterie probe`.
 pub(super) fn advice(cluster: &Validated) -> Option<Advice> {
-    let template = cluster.template.as_ref().filter(|it| !cluster.sidecar.is_default_image && setting(it).is_none())?;
+    let template = cluster.template.as_ref().filter(|it| cluster.sidecar.is_pinned && setting(it).is_none())?;
     let container = template.containers.iter().find(|it| runs_lead(it) && has_any(it, &ALL))?;
     let message = format!(
-        "the probes of container {} fail while `coterie lead` waits: remove spec.sidecar.image, or annotate spec.template with {}: \"true\" if that image has `coterie probe`",
+        "the probes of container {} fail while `coterie lead` waits: remove spec.sidecar.image and the chart's sidecar.image.tag, or annotate spec.template with {}: \"true\" if that image has `coterie probe`",
         name(container),
         names::LEAD_PROBES_ANNOTATION
     );
     Some(("LeadProbesNotWrapped", message))
 }
 
-fn wrap_template(cluster: &Validated, template: &Template, triggers: &[&str]) -> Template {
+fn wrap_template(
+    cluster: &Validated,
+    template: &Template,
+    by_default: fn(&Container) -> &'static [&'static str],
+) -> Template {
     // `coterie lead` may be inside a script. Without a lead, `coterie probe` only makes the check.
     let is_hidden = !template.containers.iter().chain(&template.init_containers).any(runs_lead);
-    let is_wanted = |container: &Container| match setting(template) {
-        Some(is_on) => is_on && (is_hidden || runs_lead(container)) && has_any(container, &ALL),
-        None => cluster.sidecar.is_default_image && runs_lead(container) && has_any(container, triggers),
-    };
     let mut wrapped = template.clone();
-    wrapped
-        .containers
-        .iter_mut()
-        .chain(&mut wrapped.init_containers)
-        .filter(|it| is_wanted(it))
-        .for_each(wrap_container);
+    for container in wrapped.containers.iter_mut().chain(&mut wrapped.init_containers) {
+        let kinds: &[&str] = match setting(template) {
+            Some(true) if is_hidden || runs_lead(container) => &ALL,
+            None if !cluster.sidecar.is_pinned && runs_lead(container) => by_default(container),
+            _ => &[],
+        };
+        if has_any(container, kinds) {
+            wrap_container(container, kinds);
+        }
+    }
     wrapped
 }
 
@@ -80,8 +95,8 @@ fn calls<'a>(arguments: impl Iterator<Item = &'a str>, subcommand: &str) -> bool
     words.any(|word| word.rsplit('/').next() == Some("coterie")) && words.any(|word| word == subcommand)
 }
 
-fn wrap_container(container: &mut Container) {
-    for kind in ALL {
+fn wrap_container(container: &mut Container, kinds: &[&str]) {
+    for &kind in kinds {
         if let Some(probe) = wrap_probe(container, kind) {
             container.insert(kind.to_owned(), json!(probe));
         }

@@ -24,6 +24,8 @@ use crate::quantity;
 pub struct Defaults {
     /// The sidecar's image where a spec names none.
     pub sidecar_image: String,
+    /// Whether that image may be older than the operator.
+    pub is_sidecar_pinned: bool,
     /// Where sidecars ask for their certificates.
     pub issuer: Issuer,
     /// The operator's version.
@@ -144,6 +146,8 @@ pub struct Container {
     pub image: String,
     /// Whether that is the operator's choice, and so of its version.
     pub is_default_image: bool,
+    /// Whether the spec or the chart chooses the image, so that it may be older than the operator.
+    pub is_pinned: bool,
     /// When the image is pulled.
     pub image_pull_policy: Option<String>,
     /// Its requests and limits.
@@ -357,6 +361,7 @@ fn container(sidecar: &Sidecar, defaults: &Defaults) -> Container {
     Container {
         image: image.clone().unwrap_or_else(|| defaults.sidecar_image.clone()),
         is_default_image: image.is_none(),
+        is_pinned: image.is_some() || defaults.is_sidecar_pinned,
         image_pull_policy: image_pull_policy.clone(),
         resources: amounts(resources),
         log_level: log_level.clone(),

@@ -21,7 +21,13 @@ pub fn cluster(spec: Value) -> Cluster {
 
 pub fn defaults() -> Defaults {
     let issuer = Issuer { address: "coterie.system.svc:443".to_owned(), authority: "the operator's".to_owned() };
-    Defaults { sidecar_image: "coterie:test".to_owned(), issuer, version: "0.1.0", namespace: None }
+    Defaults {
+        sidecar_image: "coterie:test".to_owned(),
+        is_sidecar_pinned: false,
+        issuer,
+        version: "0.1.0",
+        namespace: None,
+    }
 }
 
 pub fn validated(spec: Value) -> Validated {

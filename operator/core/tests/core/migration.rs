@@ -153,7 +153,17 @@ fn probes_stay_where_wrapping_could_break_a_pod_that_works() {
         let patch = inject::patch(&validated(json!({})), "shop", &leading(kind, &probe)["template"]).unwrap();
         assert_eq!(patch[1]["value"]["containers"][0][kind] != probe, is_wrapped);
     }
+    for (port, is_wrapped) in [(1, true), (2, false)] {
+        let mut spec = leading("livenessProbe", &json!({"tcpSocket": {"port": port}}));
+        spec["template"]["spec"]["containers"][0]["readinessProbe"] = probe.clone();
+        let patch = inject::patch(&validated(json!({})), "shop", &spec["template"]).unwrap();
+        assert_eq!(patch[1]["value"]["containers"][0]["readinessProbe"] != probe, is_wrapped);
+    }
     let mut pinned = leading("livenessProbe", &probe);
+    let mut by_chart = fixtures::defaults();
+    by_chart.is_sidecar_pinned = true;
+    let cluster = validate(&fixtures::cluster(pinned.clone()), &by_chart).unwrap();
+    assert_eq!(pod::template(&cluster)["spec"]["containers"][0]["livenessProbe"], probe);
     pinned["sidecar"] = json!({"image": "coterie:old"});
     assert_eq!(arguments(&pinned, "livenessProbe"), "");
     assert_eq!(warning(pinned.clone(), &observed()), "LeadProbesNotWrapped");
