@@ -29,6 +29,8 @@ say "building ${binaries[*]} ($profile)"
 release=(); [ "$profile" = debug ] || release=(--release)
 flags=("${release[@]}")
 for binary in "${binaries[@]}"; do [ "$binary" = coterie ] || flags+=(--bin "$binary"); done
+# The build of the Makefile: with fewer targets the dependencies have other features, and are compiled once more.
+[ "$profile" != debug ] || flags=(--workspace --bins --examples)
 cargo build --quiet "${flags[@]}"
 # As in the Dockerfile: it also runs in containers that have no libraries.
 cargo rustc --quiet "${release[@]}" --package coterie-cli --bin coterie -- -C target-feature=+crt-static
