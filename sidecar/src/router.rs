@@ -64,6 +64,8 @@ struct Inner {
 pub struct Declared {
     /// Where primitives go that name none.
     pub default: Option<PartitionGroupName>,
+    /// The same, if it wins over the cluster's default.
+    pub own_default: Option<PartitionGroupName>,
     /// Those that the management group's leader makes by itself.
     pub names: BTreeSet<PartitionGroupName>,
 }

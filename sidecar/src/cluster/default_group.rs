@@ -1,4 +1,5 @@
-//! Who records the default partition group. The record wins over every file: sidecars that disagreed would give one name two leaders.
+//! Who records the default partition group. Every sidecar without an [`own`] default follows the record: sidecars that disagreed
+//! would give one name two leaders.
 //!
 //! | when | what is recorded |
 //! |---|---|
@@ -9,13 +10,18 @@
 use std::time::Duration;
 
 use coterie_core::command::{Command, DirectoryOp};
-use coterie_core::config::Security;
+use coterie_core::config::{Config, Security};
 use coterie_core::machine::{Directory, version};
 use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Rejection, routing};
 
 use crate::deadline::Deadline;
 use crate::limits;
 use crate::node::Node;
+
+/// The default that a person has chosen for this sidecar. The operator's files yield to the record, since they differ during a rollout.
+pub(crate) fn own(config: &Config) -> Option<&PartitionGroupName> {
+    config.default_partition_group.as_ref().filter(|_| !matches!(config.security, Security::Issued(_)))
+}
 
 /// Records the default of this sidecar's file when the cluster accepts it, and warns when the cluster has another.
 pub(super) async fn follow(node: Node) {
@@ -32,7 +38,8 @@ pub(super) async fn follow(node: Node) {
             tracing::warn!(
                 file = %configured,
                 cluster = %recorded,
-                "default-partition-group of the file is ignored, the cluster has another; change it with `coterie default-partition-group`"
+                used = %own(node.config()).unwrap_or(recorded),
+                "default-partition-group of the file differs from the cluster's; sidecars that use different ones share no leaders or locks"
             );
         }
         if let Some(name) = initial(&node, &view.directory).filter(|_| !is_refused) {

@@ -73,6 +73,7 @@ pub(super) fn assemble(assembly: Assembly) -> Inner {
         config.local.name.clone(),
         Declared {
             default: config.default_partition_group.clone(),
+            own_default: crate::cluster::default_group::own(&config).cloned(),
             names: config.partition_groups.keys().cloned().collect(),
         },
         partitions.clone(),

@@ -65,7 +65,7 @@ fn the_default_partition_group_stays_when_a_second_is_added_and_changes_only_by_
 }
 
 #[test]
-fn clients_use_the_default_partition_group_of_the_members_whatever_their_files_say() {
+fn clients_use_the_default_partition_group_of_the_members_unless_their_files_name_one() {
     run(async {
         let cluster = prepared(|_, builder| {
             let fast = Group::raft(names()).partitions(1);
@@ -73,12 +73,14 @@ fn clients_use_the_default_partition_group_of_the_members_whatever_their_files_s
         });
         start(&cluster, [0, 1, 2]).await;
         add_client(&cluster, "client").await;
+        all_default_to(&cluster, "raft").await;
         let other = cluster
             .add("other", "other", |_, builder| builder.profile(Profile::Client).default_partition_group("fast"));
         let other = other.expect("add");
         start(&cluster, [other]).await;
-        all_default_to(&cluster, "raft").await;
-        logged_once(&cluster, &[other], "default-partition-group of the file is ignored").await;
+        logged_once(&cluster, &[other], "default-partition-group of the file differs").await;
+        let group = Grpc::<false>::connect(&cluster.endpoint(other)).create("workers", None).await.expect("create");
+        assert_eq!(group.partition_group, "fast");
     });
 }
 
