@@ -197,7 +197,11 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
 }
 
 /// Every path of the application's API over HTTP, as the tests of both wires use it.
-const PATHS: [&str; 39] = [
+const PATHS: [&str; 43] = [
+    "/v1/maps",
+    "/v1/locks",
+    "/v1/queues",
+    "/v1/groups/{group}/queues",
     "/openapi.json",
     "/v1/groups",
     "/v1/groups/{group}",
