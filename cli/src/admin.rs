@@ -1,5 +1,4 @@
-//! `coterie drain`, `coterie transfer`, `coterie voters` and `coterie delete-partition-group`: what only those may do who have an
-//! operator's certificate.
+//! The commands that need an operator's certificate, such as `coterie drain`.
 //!
 //! They speak to the members' port for peers, not to the application's API, which anybody beside a sidecar may use.
 
@@ -10,12 +9,13 @@ use anyhow::Context as _;
 use coterie_proto::admin::admin_client::AdminClient;
 use coterie_proto::admin::{
     DeletePartitionGroupRequest, PartitionGroupSpec, PartitionGroupState, PartitionState, RetireMemberRequest,
-    StatusRequest, StatusResponse, TransferPartitionRequest,
+    SetDefaultPartitionGroupRequest, StatusRequest, StatusResponse, TransferPartitionRequest,
 };
+use serde_json::json;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 use crate::local::certificates::MEMBER;
-use crate::output::line;
+use crate::output::Format;
 
 /// The partition group that records all others.
 const MANAGEMENT: &str = "system";
@@ -71,6 +71,18 @@ pub struct Voters {
     access: Access,
 }
 
+/// Sets the partition group of requests that name none.
+#[derive(clap::Args, Debug)]
+pub struct DefaultPartitionGroup {
+    /// Its name.
+    name: String,
+    /// Also if the current default holds something. That does not move, so a group's name can have a leader in both.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    access: Access,
+}
+
 /// Deletes a partition group. Take it out of the members' files as well: one that starts later makes it again.
 #[derive(clap::Args, Debug)]
 pub struct DeletePartitionGroup {
@@ -96,6 +108,7 @@ impl Access {
             .identity(Identity::from_pem(file("tls.pem")?, file("tls.key")?))
             // Every member verifies as this, wherever it is.
             .domain_name(MEMBER);
+        let address = address.trim_start_matches("https://").trim_end_matches('/');
         let endpoint = Endpoint::from_shared(format!("https://{address}"))
             .with_context(|| format!("`{address}` is no `host:port`"))?
             .tls_config(tls)?;
@@ -109,13 +122,14 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 }
 
 /// `coterie drain`.
-pub async fn drain(args: Drain) -> anyhow::Result<()> {
+pub async fn drain(args: Drain, format: Format) -> anyhow::Result<()> {
     let Drain { name, undo, access } = args;
     let mut client = access.connect().await?;
     let request = RetireMemberRequest { member: name.clone(), retired: !undo };
     client.retire_member(request).await.map_err(said)?;
     if undo {
-        return Ok(line(format_args!("{name} is given its share again"))?);
+        return Ok(format
+            .result(format_args!("{name} is given its share again"), &json!({"member": name, "retired": false}))?);
     }
     let (mut before, mut is_retired) = (None, false);
     loop {
@@ -129,14 +143,15 @@ pub async fn drain(args: Drain) -> anyhow::Result<()> {
         let left = carried(&status, &name);
         let is_new = before.as_ref() != Some(&left);
         if let Some(why) = nobody_else(&status).filter(|_| is_retired && is_new && !left.is_empty()) {
-            line(why)?;
+            format.progress(why)?;
         }
         // The member that was asked may not have heard of it yet.
         if is_retired && left.is_empty() {
-            return Ok(line(format_args!("{name} carries nothing; it can be stopped"))?);
+            let result = json!({"member": name, "retired": true});
+            return Ok(format.result(format_args!("{name} carries nothing; it can be stopped"), &result)?);
         }
         if is_new && !left.is_empty() {
-            line(format_args!("{name} still has a part in {}", left.join(", ")))?;
+            format.progress(format_args!("{name} still has a part in {}", left.join(", ")))?;
             before = Some(left);
         }
         tokio::time::sleep(LOOK).await;
@@ -171,7 +186,7 @@ pub fn carried(status: &StatusResponse, member: &str) -> Vec<String> {
 }
 
 /// `coterie transfer`.
-pub async fn transfer(args: Transfer) -> anyhow::Result<()> {
+pub async fn transfer(args: Transfer, format: Format) -> anyhow::Result<()> {
     let Transfer { partition, to, access } = args;
     let (group, index) = partition
         .rsplit_once('/')
@@ -188,11 +203,12 @@ pub async fn transfer(args: Transfer) -> anyhow::Result<()> {
     // Only the one that leads can give the lead away.
     let mut client = access.connect_to(&address.with_context(|| format!("{partition} has no leader now"))?).await?;
     let next = client.transfer_partition(request).await.map_err(said)?.into_inner().leader;
-    Ok(line(format_args!("{next} leads {partition} instead of {leader}"))?)
+    let result = json!({"partition": partition, "leader": next, "previous_leader": leader});
+    Ok(format.result(format_args!("{next} leads {partition} instead of {leader}"), &result)?)
 }
 
 /// `coterie voters`.
-pub async fn voters(args: Voters) -> anyhow::Result<()> {
+pub async fn voters(args: Voters, format: Format) -> anyhow::Result<()> {
     let Voters { count, access } = args;
     let mut client = access.connect().await?;
     let group = |status: StatusResponse| status.partition_groups.into_iter().find(|group| group.name == MANAGEMENT);
@@ -208,27 +224,48 @@ pub async fn voters(args: Voters) -> anyhow::Result<()> {
         let state = group.and_then(|group| group.partition_states.into_iter().next()).unwrap_or_default();
         let is_done = state.replicas.len() == count as usize && state.leaving.is_empty() && state.coming.is_empty();
         let now = format!("{} vote{}", state.replicas.join(", "), if state.replicas.len() == 1 { "s" } else { "" });
-        if before.as_ref() != Some(&now) {
-            line(&now)?;
-            before = Some(now);
-        }
         if is_done {
-            return Ok(());
+            return Ok(format.result(now, &json!({"voters": state.replicas}))?);
+        }
+        if before.as_ref() != Some(&now) {
+            format.progress(&now)?;
+            before = Some(now);
         }
         tokio::time::sleep(LOOK).await;
     }
 }
 
+/// `coterie default-partition-group`.
+pub async fn default_partition_group(args: DefaultPartitionGroup, format: Format) -> anyhow::Result<()> {
+    let DefaultPartitionGroup { name, force, access } = args;
+    let mut client = access.connect().await?;
+    // The cluster accepts a partition group that is yet to be created. From a person, that is a typo.
+    let status = client.status(StatusRequest {}).await.map_err(said)?.into_inner();
+    let exists = status.partition_groups.iter().any(|group| group.name == name);
+    anyhow::ensure!(exists, "there is no partition group `{name}`; `coterie partitions` lists them");
+    client
+        .set_default_partition_group(SetDefaultPartitionGroupRequest { name: name.clone(), force })
+        .await
+        .map_err(said)?;
+    let result = json!({"default_partition_group": name});
+    Ok(format.result(format_args!("{name} is the default partition group"), &result)?)
+}
+
 /// `coterie delete-partition-group`.
-pub async fn delete_partition_group(args: DeletePartitionGroup) -> anyhow::Result<()> {
+pub async fn delete_partition_group(args: DeletePartitionGroup, format: Format) -> anyhow::Result<()> {
     let DeletePartitionGroup { name, force, access } = args;
     let request = DeletePartitionGroupRequest { name: name.clone(), force };
     let deleted = access.connect().await?.delete_partition_group(request).await.map_err(said)?.into_inner();
     anyhow::ensure!(deleted.existed, "there is no partition group `{name}`");
-    Ok(line(format_args!("{name} is deleted"))?)
+    Ok(format.result(format_args!("{name} is deleted"), &json!({"partition_group": name, "deleted": true}))?)
 }
 
 /// What a member answered, without what tonic says around it.
 fn said(status: tonic::Status) -> anyhow::Error {
-    anyhow::anyhow!(status.message().to_owned())
+    match status.code() {
+        tonic::Code::Unimplemented if status.message().is_empty() => {
+            anyhow::anyhow!("the member is too old for this; upgrade it")
+        }
+        _ => anyhow::anyhow!(status.message().to_owned()),
+    }
 }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use coterie_client::{Client, Consistency, Event, EventKind, Group, GroupInfo, MemberId, MemberInfo, Presence};
 
-use crate::output::line;
+use crate::output::Format;
 use crate::table::{or_dash, table};
+
+pub(crate) mod json;
 
 /// Shows a group: its members, leader and term; after a change of who leads, if one is asked for.
 #[derive(clap::Args, Debug)]
@@ -35,42 +37,53 @@ struct Change {
     /// Asks the leader to release: it is told first, then the next one leads.
     #[arg(long)]
     step_down: bool,
-    /// This member leads next.
+    /// This member leads next. MEMBER is an id, or the name of its sidecar.
     #[arg(long, value_name = "MEMBER")]
-    promote: Option<u64>,
+    promote: Option<String>,
     /// Removes this member; one that leads is asked to release first.
     #[arg(long, value_name = "MEMBER")]
-    evict: Option<u64>,
+    evict: Option<String>,
 }
 
 /// Prints to standard output.
-pub async fn run(client: &Client, args: Args) -> anyhow::Result<()> {
+pub async fn run(client: &Client, args: Args, format: Format) -> anyhow::Result<()> {
     let mut group = client.group(args.name);
     if let Some(partition_group) = &args.partition_group {
         group = group.in_partition_group(partition_group);
     }
     if args.watch {
-        return watch(&group).await;
+        return watch(&group, format).await;
     }
-    let changed = match args.change {
-        Change { step_down: true, .. } => Some(group.step_down(None, &args.reason).await?),
-        Change { promote: Some(member), .. } => Some(group.promote(MemberId(member), &args.reason).await?),
-        Change { evict: Some(member), .. } => Some(group.evict(MemberId(member), &args.reason).await?),
-        Change { step_down: false, promote: None, evict: None } => None,
+    let info = match &args.change {
+        Change { step_down: true, .. } => group.step_down(None, &args.reason).await?,
+        Change { promote: Some(member), .. } => group.promote(find_member(&group, member).await?, &args.reason).await?,
+        Change { evict: Some(member), .. } => group.evict(find_member(&group, member).await?, &args.reason).await?,
+        _ if args.stale => group.get(Consistency::Stale).await?,
+        _ => group.get(Consistency::Linearizable).await?,
     };
-    if let Some(info) = changed {
-        line(render(&info).trim_end())?;
-        return Ok(());
-    }
-    let consistency = if args.stale { Consistency::Stale } else { Consistency::Linearizable };
-    line(render(&group.get(consistency).await?).trim_end())?;
-    Ok(())
+    Ok(format.result(render(&info).trim_end(), &json::group(&info))?)
 }
 
-async fn watch(group: &Group) -> anyhow::Result<()> {
+/// Finds a member by its id, or by the name of its sidecar, which in Kubernetes is the name of its pod.
+async fn find_member(group: &Group, name: &str) -> anyhow::Result<MemberId> {
+    if let Ok(id) = name.parse() {
+        return Ok(MemberId(id));
+    }
+    let mut members = group.members().await?;
+    members.retain(|member| member.sidecar == name);
+    let (count, group) = (members.len(), group.name());
+    anyhow::ensure!(
+        count == 1,
+        "{count} members of {group} have the sidecar `{name}`; use an ID from `coterie group {group}`"
+    );
+    Ok(members[0].id)
+}
+
+async fn watch(group: &Group, format: Format) -> anyhow::Result<()> {
     let mut watch = group.watch();
     while let Some(event) = watch.next().await {
-        line(change(&event?))?;
+        let event = event?;
+        format.event(change(&event), &json::event(&event))?;
     }
     Ok(())
 }

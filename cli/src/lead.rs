@@ -1,269 +1,308 @@
 //! `coterie lead`: a command that runs in one place at a time.
 //!
 //! ```text
-//!  joins ─► waits ─► leads, the command runs ─► the command ends ─► leaves, and ends as it did
-//!             ▲                 │
-//!             │                 ├─ asked to release: SIGTERM, in the end SIGKILL, then the next one leads
-//!             └─────────────────┴─ leads no more: SIGKILL
+//!  join ─► wait ─► lead, the command runs ─► it exits ─► record the run (--once) ─► leave, exit with its status
+//!           ▲                 │
+//!           │                 ├─ asked to release: SIGTERM, SIGKILL after the grace period, release
+//!           └─────────────────┴─ leadership lost: SIGKILL
 //! ```
 
-use std::collections::HashSet;
 use std::ffi::OsString;
-use std::process::{ExitCode, ExitStatus};
-use std::time::Duration;
+use std::os::unix::process::ExitStatusExt as _;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use coterie_client::{Client, Group, JoinOptions, Member, Retry, Term};
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
-use tokio::process::{Child, Command};
-use tokio::signal::unix::{SignalKind, signal};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::watch;
 
-use crate::local::reaper::{self, Reaper};
+use crate::output::log;
+use crate::parse;
+use crate::signals::{self, SHUTDOWN, Signals};
+use once::RunRecord;
+
+pub(crate) mod state;
+pub mod supervisor;
 
 mod descendants;
+mod once;
+mod program;
+mod terminal;
 
-/// Between two tries to join.
-const PAUSE: Duration = Duration::from_millis(500);
-/// Between two looks whether anything is left of what the command has started.
-const LOOK: Duration = Duration::from_millis(10);
-/// The hidden command of the process that ends what [`run`] has started, if it cannot do that itself.
-pub const REAP: &str = "reap";
-/// What a shell adds to the number of the signal that ended a program.
-const SIGNALLED: i32 = 128;
+/// The pause before a failed call is repeated.
+const BACKOFF: Duration = Duration::from_millis(500);
+/// How long `--no-wait` tries to learn who leads. It outlasts the failover of a partition.
+const NO_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a finished run tries to record itself. It outlasts the restart of a sidecar.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
+/// `EX_TEMPFAIL` of sysexits.h: with `--no-wait`, the cluster was unavailable or leadership ended early.
+const TEMPORARY_FAILURE: u8 = 75;
 
-/// Joins a group and runs a command whenever this member leads, and only then. The command finds its term in COTERIE_TERM: have
-/// whatever it writes to refuse a lower one than it has seen. Ends when the command ends, with its status; what that has started
-/// and left behind is ended first.
+/// Runs a command in one place at a time: where this member leads a group.
+///
+/// The command finds its term in COTERIE_TERM, for use as a fencing token. When it exits, the processes that it left behind are
+/// stopped, and `coterie lead` exits with its status.
 #[derive(clap::Args, Debug)]
+#[command(override_usage = "coterie lead [OPTIONS] <GROUP> -- <COMMAND>...")]
 pub struct Args {
     /// The group.
     group: String,
-    /// How long the command may take to end after SIGTERM, in seconds.
-    #[arg(long, default_value_t = 4)]
-    grace: u64,
-    /// The command with its arguments, after `--`.
-    #[arg(last = true, required = true)]
+    /// The partition group. Default: the cluster's.
+    #[arg(long)]
+    partition_group: Option<String>,
+    /// How long the command may take to exit after SIGTERM.
+    #[arg(long, default_value = "4s", value_parser = parse::duration, value_name = "DURATION")]
+    grace: Duration,
+    /// Skips the command if another member leads.
+    #[arg(long, short)]
+    no_wait: bool,
+    /// Skips the command if a run with this key has finished, for example "$(date +%F)".
+    #[arg(long, group = "due", value_parser = once::parse_key, value_name = "KEY")]
+    once: Option<String>,
+    /// Like --once, with the start of the current period in UTC as key: 5m, 1h, 1d.
+    #[arg(long, group = "due", value_parser = once::parse_period, value_name = "PERIOD")]
+    once_per: Option<Duration>,
+    /// Repeats a run that finished with a status other than 0.
+    #[arg(long, requires = "due")]
+    retry_failed: bool,
+    /// The exit status when the command is skipped. Default: 0, or the status of the finished run.
+    #[arg(long, value_name = "STATUS")]
+    skip_status: Option<u8>,
+    /// The command with its arguments.
+    #[arg(required = true, trailing_var_arg = true)]
     command: Vec<OsString>,
 }
 
-/// How a time of waiting and leading ended.
-enum Ended {
-    /// The command, by itself.
-    Command(ExitStatus),
-    /// This program was told to end, by this signal.
-    Told(i32),
-    /// The leadership.
-    Leadership,
-    /// The membership.
-    Membership,
-}
-
-/// The signal by which this program was told to end.
-struct Told(watch::Receiver<Option<i32>>);
-
-impl Told {
-    fn listen() -> anyhow::Result<Self> {
-        let (teller, told) = watch::channel(None);
-        for (kind, number) in [(SignalKind::interrupt(), Signal::INT), (SignalKind::terminate(), Signal::TERM)] {
-            let mut signals = signal(kind).context("listen for signals")?;
-            let teller = teller.clone();
-            tokio::spawn(async move {
-                signals.recv().await;
-                teller.send_replace(Some(number.as_raw()));
-            });
-        }
-        Ok(Self(told))
+/// Runs until the command has exited or is skipped, or a shutdown signal arrives. Returns the exit status.
+pub async fn run(client: &Client, args: Args) -> anyhow::Result<u8> {
+    // In `coterie lead -- sudo backup`, clap takes `sudo` for the group.
+    let lacks_group = std::env::args_os().nth_back(args.command.len() + 1).is_some_and(|word| word == "--");
+    anyhow::ensure!(!lacks_group, "the group is missing; use `coterie lead GROUP -- COMMAND`");
+    if let Err(error) = program::check(&args.command[0]) {
+        return Ok(program::report(&args.command[0], &error));
     }
-
-    async fn signal(&mut self) -> i32 {
-        match self.0.wait_for(Option::is_some).await {
-            Ok(signal) => signal.unwrap_or_default(),
-            // The tasks that listen never end without a signal.
-            Err(_) => std::future::pending().await,
+    let mut shutdown = Signals::listen(&SHUTDOWN)?;
+    let mut others = Signals::listen(&[&supervisor::FORWARDED[..], &[Signal::TSTP]].concat())?;
+    tokio::spawn(async move {
+        loop {
+            if others.next().await == Signal::TSTP {
+                log(supervisor::NOT_SUSPENDED);
+            }
         }
-    }
-}
-
-/// Runs until the command has ended, or this program is told to end.
-pub async fn run(client: &Client, args: Args) -> anyhow::Result<ExitCode> {
-    let (mut told, group) = (Told::listen()?, client.group(&args.group));
+    });
     descendants::adopt();
-    // Whatever happens to this program, the command does not outlive it.
-    let reaper = Reaper::of_this_program(REAP).context("start the process that cleans up after this one")?;
-    loop {
-        let member = tokio::select! {
-            member = join(&group) => member?,
-            signal = told.signal() => return Ok(code(SIGNALLED + signal)),
-        };
+
+    let partition_group = args.partition_group.as_deref().unwrap_or_default();
+    let group = client.group(&args.group).in_partition_group(partition_group);
+    let map = client.map(once::MAP).in_partition_group(partition_group);
+    let key = args.once_per.map(|period| once::period_key(jiff::Timestamp::now(), period)).or(args.once.clone());
+    let record = key.map(|key| RunRecord { map, group: args.group.clone(), key });
+    let candidate = Candidate { args, group, record, started: watch::Sender::new(None) };
+    state::serve(candidate.started.subscribe()).await?;
+
+    let mut membership = None;
+    let status = candidate.run(&mut membership, &mut shutdown).await;
+    if let Some(member) = membership {
+        // If this fails, the membership ends with the connection.
+        let _ = member.leave().await;
+    }
+    status
+}
+
+/// How the wait for leadership ended.
+enum Election {
+    Won(Term),
+    Skipped { status: u8 },
+}
+
+/// Why the command was stopped before it finished.
+#[derive(Clone, Copy)]
+enum Interruption {
+    Shutdown(Signal),
+    Release,
+    LeadershipLost,
+}
+
+struct Candidate {
+    args: Args,
+    group: Group,
+    record: Option<RunRecord>,
+    /// When the command started; `None` unless it should pass its probes.
+    started: watch::Sender<Option<Instant>>,
+}
+
+impl Candidate {
+    async fn run(&self, membership: &mut Option<Member>, shutdown: &mut Signals) -> anyhow::Result<u8> {
+        let Args { group, no_wait, skip_status, .. } = &self.args;
+        let action = format!("join group {group}");
         loop {
-            let status = match lead(&member, &args, &reaper, &mut told).await? {
-                Ended::Leadership => continue,
-                Ended::Membership => break,
-                Ended::Command(status) => status_of(status),
-                Ended::Told(signal) => SIGNALLED + signal,
+            let term = tokio::select! {
+                biased;
+                signal = shutdown.next() => return Ok(signals::exit_status(signal.as_raw())),
+                election = retry(&action, async || self.campaign(membership).await) => match election? {
+                    Election::Won(term) => term,
+                    Election::Skipped { status } => return Ok(skip_status.unwrap_or(status)),
+                },
+                () = tokio::time::sleep(NO_WAIT_TIMEOUT), if *no_wait => {
+                    log(format_args!("the command did not run: the cluster was unavailable for {NO_WAIT_TIMEOUT:?}"));
+                    return Ok(TEMPORARY_FAILURE);
+                }
             };
-            // If this is not heard, the membership ends with the connection.
-            let _ = member.leave().await;
-            return Ok(code(status));
-        }
-    }
-}
-
-/// Runs as [`REAP`].
-pub fn reap() -> anyhow::Result<()> {
-    // Whoever ends all at once does not mean it: it ends by itself.
-    for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
-        drop(signal(kind).context("listen for signals")?);
-    }
-    reaper::reap();
-    Ok(())
-}
-
-async fn join(group: &Group) -> anyhow::Result<Member> {
-    let mut said = String::new();
-    loop {
-        match group.join(JoinOptions::default()).await {
-            Ok(member) => return Ok(member),
-            Err(error) if error.retry() == Retry::Never => return Err(error.into()),
-            Err(error) => {
-                let error = error.to_string();
-                if error != said {
-                    eprintln!("coterie: join group {}: {error}; trying on", group.name());
-                    said = error;
+            let member = membership.as_ref().expect("only a member wins an election");
+            let (status, interruption) = self.run_command(member, term, shutdown).await?;
+            match interruption {
+                None => {
+                    self.record(member, status, shutdown).await;
+                    return Ok(status);
                 }
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
-    }
-}
-
-/// Waits for the leadership, and runs the command while it lasts.
-async fn lead(member: &Member, args: &Args, reaper: &Reaper, told: &mut Told) -> anyhow::Result<Ended> {
-    let mut leadership = member.leadership();
-    let term = loop {
-        let is_releasing = leadership.borrow_and_update().releasing;
-        if let Some(term) = member.guard().filter(|_| !is_releasing) {
-            break term;
-        }
-        tokio::select! {
-            changed = leadership.changed() => if changed.is_err() { return Ok(Ended::Membership) },
-            signal = told.signal() => return Ok(Ended::Told(signal)),
-        }
-    };
-    let (mut command, grace) = (Running::start(args, term, reaper)?, Duration::from_secs(args.grace));
-    let mut children = signal(SignalKind::child()).context("listen for signals")?;
-    loop {
-        tokio::select! {
-            // Else those that the command leaves while it goes on would stay in the list of processes.
-            _ = children.recv() => drop(command.left_behind()),
-            status = command.child.wait() => {
-                let status = status.context("wait for the command")?;
-                command.end(member, term, grace).await?;
-                return Ok(Ended::Command(status));
-            }
-            signal = told.signal() => {
-                command.end(member, term, grace).await?;
-                return Ok(Ended::Told(signal));
-            }
-            changed = leadership.changed() => {
-                if changed.is_err() || member.guard() != Some(term) {
-                    eprintln!("coterie: this member leads no more in term {term}; the command is killed");
-                    command.kill().await?;
-                    return Ok(if changed.is_err() { Ended::Membership } else { Ended::Leadership });
+                Some(Interruption::Shutdown(signal)) => {
+                    // A command that SIGTERM killed has no status of its own. The caller expects 130 after Ctrl-C.
+                    let was_terminated = status == signals::exit_status(Signal::TERM.as_raw());
+                    return Ok(if was_terminated { signals::exit_status(signal.as_raw()) } else { status });
                 }
-                if leadership.borrow_and_update().releasing {
-                    command.end(member, term, grace).await?;
-                    // If this is not heard, the time for it passes.
+                Some(Interruption::Release) => {
+                    log(format_args!("asked to release {group} in term {term}; stopped the command"));
+                    // If this fails, the release time-out ends the term.
                     let _ = member.release(term).await;
-                    return Ok(Ended::Leadership);
+                }
+                Some(Interruption::LeadershipLost) => {
+                    log(format_args!("lost leadership of {group} in term {term}; killed the command"));
                 }
             }
-        }
-    }
-}
-
-/// The command, with all that it starts.
-struct Running<'a> {
-    child: Child,
-    group: Pid,
-    reaper: &'a Reaper,
-}
-
-impl<'a> Running<'a> {
-    fn start(args: &Args, term: Term, reaper: &'a Reaper) -> anyhow::Result<Self> {
-        let (program, arguments) = args.command.split_first().context("there is no command after `--`")?;
-        let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .env("COTERIE_TERM", term.to_string())
-            .env("COTERIE_GROUP", &args.group)
-            .process_group(0);
-        let child = command.spawn().with_context(|| format!("start {}", program.display()))?;
-        let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        let group = group.context("the command has no process id")?;
-        reaper.add_group(group);
-        Ok(Self { child, group, reaper })
-    }
-
-    /// The number stays the group's own as long as anything of it runs.
-    fn signal(&self, signal: Signal) {
-        // It may have ended by itself.
-        let _ = kill_process_group(self.group, signal);
-    }
-
-    /// What the command has started and is nobody else's child any more.
-    fn left_behind(&self) -> HashSet<Pid> {
-        descendants::left_behind(&[self.group, self.reaper.process()])
-    }
-
-    /// Waits for the command, and for all that it has started; whoever is left behind is sent this signal.
-    async fn ended(&mut self, last: Signal) -> anyhow::Result<()> {
-        self.child.wait().await.context("wait for the command")?;
-        let mut told = HashSet::new();
-        loop {
-            let left = self.left_behind();
-            if left.is_empty() && test_kill_process_group(self.group).is_err() {
-                return Ok(());
+            if *no_wait {
+                return Ok(TEMPORARY_FAILURE);
             }
-            descendants::signal(left.difference(&told), last);
-            told.extend(left);
-            // Nobody is told of the end of another's child.
-            tokio::time::sleep(LOOK).await;
         }
     }
 
-    /// SIGTERM; SIGKILL after the time that it has, or as soon as the member does not lead any more. Nothing that the command has
-    /// started goes on when this returns: the next one may begin.
-    async fn end(&mut self, member: &Member, term: Term, grace: Duration) -> anyhow::Result<()> {
-        self.signal(Signal::TERM);
-        let mut leadership = member.leadership();
-        let lost = async { while member.guard() == Some(term) && leadership.changed().await.is_ok() {} };
-        tokio::select! {
-            ended = self.ended(Signal::TERM) => return ended,
-            () = tokio::time::sleep(grace) => {}
-            () = lost => {}
+    /// Joins if necessary, and waits until the command may run or must be skipped.
+    async fn campaign(&self, membership: &mut Option<Member>) -> anyhow::Result<Election> {
+        loop {
+            // Read before the record, so that no other leader can finish the run in between.
+            let term = membership.as_ref().and_then(active_term);
+            if let Some(status) = self.finished_status().await? {
+                return Ok(Election::Skipped { status });
+            }
+            let member = match membership {
+                Some(member) => member,
+                None => membership.insert(self.group.join(JoinOptions::default()).await?),
+            };
+            let mut leadership = member.leadership();
+            leadership.mark_unchanged();
+            match active_term(member) {
+                Some(current) if term == Some(current) => return Ok(Election::Won(current)),
+                Some(_) => continue,
+                None => {}
+            }
+            if self.args.no_wait
+                && let Some(leader) = self.group.leader().await?.filter(|leader| leader.id != member.id())
+            {
+                log(format_args!("skipped: member {} on {} leads {}", leader.id, leader.sidecar, self.args.group));
+                return Ok(Election::Skipped { status: 0 });
+            }
+            if leadership.changed().await.is_err() {
+                *membership = None;
+            }
         }
-        self.kill().await
     }
 
-    async fn kill(&mut self) -> anyhow::Result<()> {
-        self.signal(Signal::KILL);
-        self.ended(Signal::KILL).await
+    /// The exit status of the due run, if it has finished and is not to be repeated.
+    async fn finished_status(&self) -> anyhow::Result<Option<u8>> {
+        let Some(record) = &self.record else { return Ok(None) };
+        let Some(run) = record.read().await?.filter(|run| run.status == 0 || !self.args.retry_failed) else {
+            return Ok(None);
+        };
+        let hint = if run.status == 0 { "" } else { "; --retry-failed repeats it" };
+        log(format_args!("skipped: run {} finished on {} with status {}{hint}", record.key, run.sidecar, run.status));
+        Ok(Some(run.status))
+    }
+
+    async fn record(&self, member: &Member, status: u8, shutdown: &mut Signals) {
+        let Some(record) = &self.record else { return };
+        let write = retry("record the run", async || record.write(status, &member.info().sidecar).await);
+        let deadline = async {
+            if tokio::time::timeout(RECORD_TIMEOUT, shutdown.next()).await.is_ok() {
+                tokio::time::sleep(self.args.grace).await;
+            }
+        };
+        let written = tokio::select! {
+            written = write => written,
+            () = deadline => Err(anyhow::anyhow!("the cluster is unavailable")),
+        };
+        if let Err(error) = written {
+            log(format_args!("run {} finished but is not recorded, so it may be repeated: {error:#}", record.key));
+        }
+    }
+
+    /// Runs the command while the term lasts. When this returns, none of its processes is left.
+    async fn run_command(
+        &self,
+        member: &Member,
+        term: Term,
+        shutdown: &mut Signals,
+    ) -> anyhow::Result<(u8, Option<Interruption>)> {
+        let (mut forwarded, mut exits) = (Signals::listen(&supervisor::FORWARDED)?, Signals::listen(&[Signal::CHILD])?);
+        let mut command = supervisor::command(&self.args.command, self.args.grace)?;
+        command.env("COTERIE_TERM", term.to_string()).env("COTERIE_GROUP", &self.args.group);
+        command.envs(self.record.as_ref().map(|record| ("COTERIE_RUN", &record.key)));
+        let mut child = command.spawn().context("start the command's supervisor")?;
+        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("it has not been waited for");
+        self.started.send_replace(Some(Instant::now()));
+
+        let (mut leadership, mut interruption, mut is_killed) = (member.leadership(), None, false);
+        leadership.mark_changed();
+        let status = loop {
+            tokio::select! {
+                biased;
+                // First, since systemd signals all processes at once: the command may have exited without finishing.
+                signal = shutdown.next() => {
+                    interruption = Some(Interruption::Shutdown(signal));
+                    let _ = kill_process(pid, Signal::TERM);
+                }
+                status = child.wait() => break status.context("wait for the command")?,
+                changed = leadership.changed(), if !is_killed => {
+                    if changed.is_err() || member.guard() != Some(term) {
+                        interruption.get_or_insert(Interruption::LeadershipLost);
+                        is_killed = true;
+                        let _ = kill_process(pid, supervisor::KILL);
+                    } else if leadership.borrow().releasing {
+                        interruption.get_or_insert(Interruption::Release);
+                        self.started.send_replace(None);
+                        let _ = kill_process(pid, Signal::TERM);
+                    }
+                }
+                signal = forwarded.next() => { let _ = kill_process(pid, signal); }
+                // The first process of a container inherits the orphans of probes and of `kubectl exec`.
+                _ = exits.next() => { let _ = descendants::reap(Some(pid)); }
+            }
+        };
+        self.started.send_replace(None);
+        if let Some(signal) = status.signal() {
+            descendants::stop(Signal::KILL).await;
+            return Ok((signals::exit_status(signal), interruption));
+        }
+        Ok((status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX), interruption))
     }
 }
 
-impl Drop for Running<'_> {
-    fn drop(&mut self) {
-        self.reaper.remove_group(self.group);
+/// The term in which the member leads and was not asked to release.
+fn active_term(member: &Member) -> Option<Term> {
+    member.guard().filter(|_| !member.leadership().borrow().releasing)
+}
+
+/// Repeats a call while the cluster is unavailable, and logs each new cause.
+async fn retry<T>(action: &str, mut call: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let is_transient = |error: &coterie_client::Error| error.retry() != Retry::Never;
+    let mut logged = String::new();
+    loop {
+        let cause = match call().await {
+            Err(error) if error.downcast_ref().is_some_and(is_transient) => error.to_string(),
+            result => return result,
+        };
+        if cause != logged {
+            log(format_args!("{action}: {cause}; retrying"));
+            logged = cause;
+        }
+        tokio::time::sleep(BACKOFF).await;
     }
-}
-
-fn status_of(status: ExitStatus) -> i32 {
-    use std::os::unix::process::ExitStatusExt as _;
-    status.code().unwrap_or_else(|| SIGNALLED + status.signal().unwrap_or_default())
-}
-
-fn code(status: i32) -> ExitCode {
-    ExitCode::from(u8::try_from(status).unwrap_or(u8::MAX))
 }

@@ -7,14 +7,21 @@
 //! | [`admin`] | `coterie drain`, `coterie transfer`, `coterie voters` |
 //! | [`group`] | `coterie group` |
 //! | [`lead`] | `coterie lead` |
+//! | [`probe`] | `coterie probe` |
+//! | [`list`] | `coterie groups`, `coterie maps`, `coterie locks`, `coterie queues` |
 //! | [`status`] | `coterie status`, `coterie members`, `coterie partitions` |
 
 pub mod admin;
 pub mod group;
 pub mod lead;
+pub mod list;
 pub mod local;
+pub mod output;
+pub mod parse;
+pub mod probe;
 pub mod status;
 pub mod up;
 
-mod output;
+mod http;
+mod signals;
 mod table;

@@ -1,10 +1,55 @@
-//! Lines on standard output, whose reader may go away (`coterie group g --watch | head`).
+//! Results go to standard output, as text or JSON. Diagnostics go to standard error.
 
+use std::fmt::Display;
 use std::io::{self, Write as _};
 
-/// Prints one line at once.
-pub(crate) fn line(text: impl std::fmt::Display) -> io::Result<()> {
+use serde_json::Value;
+
+/// The value of `--output`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Format {
+    /// Tables and sentences.
+    #[value(alias = "table", alias = "wide")]
+    Text,
+    /// JSON; 64-bit numbers are strings, as in the HTTP API.
+    Json,
+}
+
+impl Format {
+    /// Prints a command's only result.
+    pub(crate) fn result(self, text: impl Display, json: &Value) -> io::Result<()> {
+        match self {
+            Self::Text => line(text),
+            Self::Json => line(format_args!("{json:#}")),
+        }
+    }
+
+    /// Prints one event of a stream. In JSON it takes one line.
+    pub(crate) fn event(self, text: impl Display, json: &Value) -> io::Result<()> {
+        match self {
+            Self::Text => line(text),
+            Self::Json => line(json),
+        }
+    }
+
+    /// Reports progress where it does not disturb a JSON parser.
+    pub(crate) fn progress(self, text: impl Display) -> io::Result<()> {
+        match self {
+            Self::Text => line(text)?,
+            Self::Json => log(text),
+        }
+        Ok(())
+    }
+}
+
+/// Fails if the reader has gone away, as in `coterie group g --watch | head`.
+fn line(text: impl Display) -> io::Result<()> {
     let mut output = io::stdout().lock();
     writeln!(output, "{text}")?;
     output.flush()
+}
+
+/// Prints a diagnostic. Unlike `eprintln!`, it does not panic after the terminal was closed.
+pub fn log(text: impl Display) {
+    let _ = io::stderr().write_all(format!("coterie: {text}\n").as_bytes());
 }

@@ -1,27 +1,10 @@
 //! `coterie status`, `members` and `partitions`: the cluster as one sidecar sees it, and its parts.
 
-use coterie_client::{Client, Status, StatusPartition};
+use coterie_client::{Client, LookAlikeNames, Status, StatusPartition};
 use serde_json::{Value, json};
 
-use crate::output::line;
+use crate::output::Format;
 use crate::table::{or_dash, table};
-
-/// Shows the cluster: members, partition groups, partitions, leaders and terms.
-#[derive(clap::Args, Debug)]
-pub struct Args {
-    /// `text` or `json`.
-    #[arg(long, short, default_value = "text")]
-    output: Output,
-}
-
-/// How to print.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub enum Output {
-    /// Tables.
-    Text,
-    /// JSON; numbers of 64 bits are strings, as in the HTTP API.
-    Json,
-}
 
 /// What of it is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,19 +18,21 @@ pub enum Part {
 }
 
 /// Prints to standard output.
-pub async fn run(client: &Client, args: Args, part: Part) -> anyhow::Result<()> {
+pub async fn run(client: &Client, part: Part, format: Format) -> anyhow::Result<()> {
     let status = client.status().await?;
-    let text = match (args.output, part) {
-        (Output::Text, Part::All) => {
-            format!("{}\n\n{}\n\n{}", headline(&status), members(&status), partitions(&status))
+    let mut json = to_json(&status);
+    let (text, json) = match part {
+        Part::All => {
+            let (names, default) = tokio::try_join!(client.look_alike_names(), client.default_partition_group())?;
+            let headline = format!("{}\ndefault partition group: {}", headline(&status), or_dash(&default));
+            json["default_partition_group"] = default.into();
+            json["look_alike_names"] = names.iter().map(look_alike_json).collect();
+            ([headline, members(&status), partitions(&status), look_alikes(&names)].join("\n\n"), &json)
         }
-        (Output::Text, Part::Members) => members(&status),
-        (Output::Text, Part::Partitions) => partitions(&status),
-        (Output::Json, Part::All) => format!("{:#}", to_json(&status)),
-        (Output::Json, Part::Members) => format!("{:#}", to_json(&status)["members"]),
-        (Output::Json, Part::Partitions) => format!("{:#}", to_json(&status)["partition_groups"]),
+        Part::Members => (members(&status), &json["members"]),
+        Part::Partitions => (partitions(&status), &json["partition_groups"]),
     };
-    Ok(line(text.trim_end())?)
+    Ok(format.result(text.trim_end(), json)?)
 }
 
 fn members(status: &Status) -> String {
@@ -105,6 +90,18 @@ fn partitions(status: &Status) -> String {
     partitions.trim_fmt()
 }
 
+/// Empty if there are none.
+fn look_alikes(names: &[LookAlikeNames]) -> String {
+    if names.is_empty() {
+        return String::new();
+    }
+    let mut table = table(&["KIND", "PARTITION GROUP", "GROUP", "NAMES"]);
+    for alike in names {
+        table.add_row([&alike.kind, &alike.partition_group, or_dash(&alike.group), &alike.escaped.join(", ")]);
+    }
+    format!("names that look like another name but differ in their bytes (percent-encoded):\n{}", table.trim_fmt())
+}
+
 fn headline(status: &Status) -> String {
     let id = or_dash(&status.cluster_id);
     let head = format!("cluster {} ({id}) as seen by {}: {}", status.cluster, status.member, status.state);
@@ -117,6 +114,10 @@ fn applied(partition: &StatusPartition) -> String {
 
 fn yes(flag: bool) -> &'static str {
     if flag { "yes" } else { "no" }
+}
+
+fn look_alike_json(LookAlikeNames { kind, partition_group, group, names, escaped, .. }: &LookAlikeNames) -> Value {
+    json!({"kind": kind, "partition_group": partition_group, "group": group, "names": names, "escaped": escaped})
 }
 
 fn to_json(status: &Status) -> Value {
@@ -147,4 +148,20 @@ fn to_json(status: &Status) -> Value {
         "reason": status.reason, "version": status.version, "start_counter": status.start_counter.to_string(),
         "members": members.collect::<Vec<_>>(), "partition_groups": groups.collect::<Vec<_>>(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_proto::v1;
+
+    use super::*;
+
+    #[test]
+    fn look_alike_names_are_shown_so_that_they_differ() {
+        let escaped = vec!["%C3%BC".to_owned(), "u%CC%88".to_owned()];
+        let names = [v1::LookAlikeNames { escaped, ..Default::default() }.into()];
+        assert!(look_alikes(&names).ends_with("%C3%BC, u%CC%88"));
+        assert_eq!(look_alike_json(&names[0])["escaped"][1], "u%CC%88");
+        assert_eq!(look_alikes(&[]), "");
+    }
 }

@@ -1,16 +1,21 @@
 //! `coterie up`: a local cluster in the foreground.
 
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use tokio::signal::unix::{SignalKind, signal};
+use coterie_core::config::log_level;
+use serde_json::json;
 
 use crate::local::{ApiPorts, Home, LocalCluster, Plan, STOP_GRACE};
-use crate::output::line;
+use crate::output::Format;
+use crate::parse;
+use crate::signals::{SHUTDOWN, Signals};
 use crate::table::table;
 
-/// Starts a cluster of real member processes on this machine, and stops it on Ctrl-C.
+mod restart;
+
+/// Starts a cluster of real member processes on this machine, restarts members that exit, and stops on Ctrl-C.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// How many members; the first of them vote, an odd number and at most five.
@@ -28,14 +33,21 @@ pub struct Args {
     /// The sidecar program. Default: the one beside this program, else the one in PATH.
     #[arg(long)]
     sidecar: Option<PathBuf>,
+    /// How long a member stays down after it was killed.
+    #[arg(long, default_value = "3s", value_parser = parse::duration, value_name = "DURATION")]
+    restart_delay: Duration,
+    /// The members' log level: off, error, warn, info, debug or trace, or a list of TARGET=LEVEL.
+    #[arg(long, alias = "log", env = "COTERIE_LOG", value_name = "LEVEL")]
+    log_level: Option<String>,
 }
 
-/// Runs until Ctrl-C, SIGTERM, or until a member ends by itself.
-pub async fn run(args: Args) -> anyhow::Result<()> {
-    let mut interrupt = signal(SignalKind::interrupt()).context("listen for Ctrl-C")?;
-    let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
+/// Runs until a shutdown signal arrives.
+pub async fn run(args: Args, format: Format) -> anyhow::Result<()> {
+    args.log_level.as_deref().map_or(Ok(()), log_level::check).context("--log-level or COTERIE_LOG")?;
+    let mut shutdown = Signals::listen(&SHUTDOWN)?;
     let begun = Instant::now();
-    let cluster = LocalCluster::prepare(&plan(&args))?;
+    let mut cluster = LocalCluster::prepare(&plan(&args))?;
+    cluster.set_log_level(args.log_level.clone());
     let started = async {
         for place in 0..cluster.seats().len() {
             cluster.spawn(place)?;
@@ -44,20 +56,14 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
     };
     tokio::select! {
         started = started => started?,
-        _ = interrupt.recv() => return stop(&cluster).await,
-        _ = terminate.recv() => return stop(&cluster).await,
+        _ = shutdown.next() => return stop(&cluster, format).await,
     }
-    print(&cluster, &args, begun)?;
+    print(&cluster, &args, begun, format)?;
     tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-        place = ended(&cluster) => {
-            let (name, log) = (cluster.seat(place).name.clone(), cluster.logs(place));
-            stop(&cluster).await?;
-            anyhow::bail!("{name} ended by itself; it said:\n{log}");
-        }
+        _ = shutdown.next() => {}
+        () = restart::run(&cluster, args.restart_delay, format) => {}
     }
-    stop(&cluster).await
+    stop(&cluster, format).await
 }
 
 fn plan(args: &Args) -> Plan {
@@ -70,49 +76,42 @@ fn plan(args: &Args) -> Plan {
     Plan { home, api_ports, sidecar: args.sidecar.clone(), ..Plan::new(args.members.into()) }
 }
 
-fn print(cluster: &LocalCluster, args: &Args, begun: Instant) -> std::io::Result<()> {
-    let mut table = table(&["MEMBER", "API", "SOCKET", "PEERS", "HEALTH", "DATA"]);
-    for seat in cluster.seats() {
-        table.add_row(vec![
-            seat.name.clone(),
-            seat.endpoint(),
-            seat.socket().display().to_string(),
-            seat.peer_address(),
-            format!("http://127.0.0.1:{}", seat.health_port),
-            seat.data_directory().display().to_string(),
-        ]);
+fn print(cluster: &LocalCluster, args: &Args, begun: Instant, format: Format) -> std::io::Result<()> {
+    let mut table = table(&["MEMBER", "API", "SOCKET", "PEERS", "HEALTH", "DATA", "PID"]);
+    let mut members = Vec::new();
+    for (place, seat) in cluster.seats().iter().enumerate() {
+        let (api, peers, pid) = (seat.endpoint(), seat.peer_address(), cluster.pid(place).unwrap_or_default());
+        let [socket, data, log] =
+            [seat.socket(), seat.data_directory(), seat.log_file()].map(|path| path.display().to_string());
+        let health = format!("http://127.0.0.1:{}", seat.health_port);
+        members.push(json!({
+            "name": seat.name, "api": api, "socket": socket, "peers": peers, "health": health, "data": data,
+            "log": log, "pid": pid,
+        }));
+        table.add_row([seat.name.clone(), api, socket, peers, health, data, pid.to_string()]);
     }
-    line(table.trim_fmt())?;
-    if args.keep || args.dir.is_some() {
-        line(format_args!("data stays in {}", cluster.home().display()))?;
-    }
-    line(format_args!("try: curl -s {}/v1/status", cluster.endpoint(0)))?;
-    let access = cluster.access(0);
-    line(format_args!(
-        "for `coterie drain`, `transfer` and `voters`: export COTERIE_ADMIN_MEMBER={} COTERIE_ADMIN_IDENTITY={}",
-        access.member,
-        access.identity.display()
-    ))?;
-    line(format_args!("ready after {} ms", begun.elapsed().as_millis()))
+    let (home, access) = (cluster.home().to_string_lossy(), cluster.access(0));
+    let (member, identity) = (&access.member, access.identity.to_string_lossy());
+    let mut lines = vec![table.trim_fmt()];
+    lines.extend((args.keep || args.dir.is_some()).then(|| format!("data stays in {home}")));
+    lines.extend([
+        format!("try: curl -s {}/v1/status", cluster.endpoint(0)),
+        format!("for `coterie drain`, `transfer` and `voters`: export COTERIE_ADMIN_MEMBER={member} COTERIE_ADMIN_IDENTITY={identity}"),
+        format!("ready after {} ms", begun.elapsed().as_millis()),
+    ]);
+    let ready = json!({
+        "event": "ready", "members": members, "directory": home, "admin_member": member, "admin_identity": identity,
+    });
+    format.event(lines.join("\n"), &ready)
 }
 
-/// The first member whose process ends.
-async fn ended(cluster: &LocalCluster) -> usize {
-    loop {
-        let places = 0..cluster.seats().len();
-        if let Some(place) = places.into_iter().find(|&place| cluster.exit_status(place).is_some()) {
-            return place;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
-}
-
-async fn stop(cluster: &LocalCluster) -> anyhow::Result<()> {
-    // Nobody may be there to read it any more; the members are stopped all the same.
-    let _ = line("stopping");
+async fn stop(cluster: &LocalCluster, format: Format) -> anyhow::Result<()> {
+    // The members are stopped even if nobody reads the output.
+    let _ = format.event("stopping", &json!({"event": "stopping"}));
     let begun = Instant::now();
-    let ended = cluster.stop_all().await?;
+    let count = cluster.stop_all().await?.len();
     let forced = if begun.elapsed() > STOP_GRACE { " (killed what did not stop by itself)" } else { "" };
-    let _ = line(format_args!("stopped {} members after {} ms{forced}", ended.len(), begun.elapsed().as_millis()));
+    let text = format!("stopped {count} members after {} ms{forced}", begun.elapsed().as_millis());
+    let _ = format.event(text, &json!({"event": "stopped"}));
     Ok(())
 }

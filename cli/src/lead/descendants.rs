@@ -1,37 +1,67 @@
-//! What a command has started, also where that has a process group of its own and its parent is gone: on Linux such processes
-//! become children of this one, as they do of the first process of a container.
+//! Tracks the processes that a command starts. On Linux a subreaper becomes the parent of its orphaned descendants, whatever
+//! their process group or session.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait, waitpid};
 
-/// Asks the kernel for that.
+/// No signal announces an adopted child, so children are polled while they are being stopped.
+pub(super) const POLL: Duration = Duration::from_millis(10);
+
+/// Makes this process a subreaper.
 pub(super) fn adopt() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
-        eprintln!("coterie: processes that the command leaves behind may outlive it: {error}");
+        crate::output::log(format_args!("processes that the command leaves behind may outlive it: {error}"));
     }
 }
 
-/// Children of this process, but for some that others wait for. Of those that have ended this is the last that is heard.
-pub(super) fn left_behind(but: &[Pid]) -> HashSet<Pid> {
-    let Ok(processes) = std::fs::read_dir("/proc") else { return HashSet::new() };
-    let own = std::process::id();
-    let numbers = processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<i32>().ok());
-    let children = numbers.filter(|process| parent(*process) == Some(own)).filter_map(Pid::from_raw);
-    let left = children.filter(|child| !but.contains(child));
-    left.filter(|child| matches!(waitpid(Some(*child), WaitOptions::NOHANG), Ok(None))).collect()
+/// Reaps the children that have exited, and returns the others. It leaves `except` alone.
+pub(super) fn reap(except: Option<Pid>) -> Vec<Pid> {
+    let own = rustix::process::getpid();
+    let children = processes().filter(|process| process.parent == Some(own)).map(|process| process.pid);
+    let others = children.filter(|child| Some(*child) != except);
+    others.filter(|child| matches!(waitpid(Some(*child), WaitOptions::NOHANG), Ok(None))).collect()
 }
 
-/// From the file that proc(5) describes: the number, the name in parentheses, the state, the parent.
-fn parent(process: i32) -> Option<u32> {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()
+/// Whether a signal has stopped a process of this group.
+pub(super) fn any_stopped(group: Pid) -> bool {
+    processes().any(|process| process.group == Some(group) && process.is_stopped)
 }
 
-/// Sends a signal to processes that may have ended.
-pub(super) fn signal<'a>(processes: impl IntoIterator<Item = &'a Pid>, signal: Signal) {
-    for process in processes {
-        let _ = kill_process(*process, signal);
+struct ProcessStat {
+    pid: Pid,
+    is_stopped: bool,
+    parent: Option<Pid>,
+    group: Option<Pid>,
+}
+
+/// Reads the `stat` files of proc(5): the id, the name in parentheses, the state, the parent, the process group.
+fn processes() -> impl Iterator<Item = ProcessStat> {
+    std::fs::read_dir("/proc").into_iter().flatten().filter_map(|entry| {
+        let id = |text: &str| text.parse::<i32>().ok().filter(|id| *id > 0).and_then(Pid::from_raw);
+        let pid = id(entry.ok()?.file_name().to_str()?)?;
+        let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+        Some(ProcessStat {
+            pid,
+            is_stopped: fields.next()? == "T",
+            parent: id(fields.next()?),
+            group: id(fields.next()?),
+        })
+    })
+}
+
+/// Sends `signal` once to each child, and to each orphan of those, until no child is left.
+pub(super) async fn stop(signal: Signal) {
+    let mut signalled = HashSet::new();
+    // Only ECHILD proves that none is left: a scan of /proc can miss a process that forks.
+    while wait(WaitOptions::NOHANG).is_ok() {
+        for child in reap(None).into_iter().filter(|child| signalled.insert(*child)) {
+            let _ = kill_process(child, signal);
+        }
+        tokio::time::sleep(POLL).await;
     }
 }

@@ -18,7 +18,7 @@ pub(crate) mod certificates;
 mod ports;
 mod process;
 mod ready;
-pub(crate) mod reaper;
+mod reaper;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -230,6 +230,7 @@ pub struct LocalCluster {
     /// Removes the temporary directory; `None` if the directory stays.
     temporary: Option<tempfile::TempDir>,
     sidecar: PathBuf,
+    log_level: Option<String>,
     authority: Authority,
     declared: Vec<Member>,
     seats: Mutex<Vec<Arc<Seat>>>,
@@ -267,6 +268,7 @@ impl LocalCluster {
             home,
             temporary,
             sidecar,
+            log_level: None,
             authority,
             declared,
             processes: Mutex::new(seats.iter().map(|_| None).collect()),
@@ -299,6 +301,16 @@ impl LocalCluster {
         locked(&self.seats).push(Arc::new(seat));
         locked(&self.processes).push(None);
         Ok(place)
+    }
+
+    /// Sets the log level of members that start afterwards. `None`: they inherit `COTERIE_LOG`.
+    pub fn set_log_level(&mut self, level: Option<String>) {
+        self.log_level = level;
+    }
+
+    /// The process id of a member; `None` if it was not started.
+    pub fn pid(&self, place: usize) -> Option<u32> {
+        locked(&self.processes)[place].as_ref().map(Process::pid)
     }
 
     /// All places.
@@ -351,7 +363,7 @@ impl LocalCluster {
 
     /// As [`LocalCluster::spawn`], with another sidecar program.
     pub fn spawn_with(&self, place: usize, sidecar: &Path) -> Result<(), Error> {
-        let process = Process::spawn(sidecar, self.seat(place), self.reaper.clone())?;
+        let process = Process::spawn(sidecar, self.log_level.as_deref(), self.seat(place), self.reaper.clone())?;
         locked(&self.processes)[place] = Some(process);
         Ok(())
     }

@@ -24,7 +24,12 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn spawn(sidecar: &Path, seat: Arc<Seat>, reaper: Arc<Reaper>) -> Result<Self, Error> {
+    pub(super) fn spawn(
+        sidecar: &Path,
+        log_level: Option<&str>,
+        seat: Arc<Seat>,
+        reaper: Arc<Reaper>,
+    ) -> Result<Self, Error> {
         let failed = |source| Error::Process { what: "start", member: seat.name.clone(), source };
         let log = OpenOptions::new().create(true).append(true).open(seat.log_file()).map_err(failed)?;
         let log_of_errors = log.try_clone().map_err(failed)?;
@@ -36,11 +41,16 @@ impl Process {
         for name in said.filter(|name| name.to_string_lossy().starts_with("COTERIE_") && !is_kept(name)) {
             command.env_remove(name);
         }
+        command.envs(log_level.map(|level| ("COTERIE_LOG", level)));
         // A group of its own, so that Ctrl-C in a terminal reaches the launcher alone, which then stops it in order.
         command.process_group(0).stdin(Stdio::null()).stdout(log).stderr(log_of_errors);
         let child = command.spawn().map_err(failed)?;
         reaper.add(child.id());
         Ok(Self { child, seat, reaper })
+    }
+
+    pub(super) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     pub(super) fn signal(&self, signal: Signal) -> Result<(), Error> {

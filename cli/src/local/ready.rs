@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use coterie_client::{Client, ClientOptions, Status};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::{Error, LocalCluster};
@@ -66,13 +65,8 @@ fn leaderless(status: &Status, groups: &BTreeSet<String>) -> Option<String> {
 /// The status of a GET on a loopback port.
 async fn get(port: u16, path: &str) -> std::io::Result<u16> {
     let exchange = async {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-        let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        let status = String::from_utf8_lossy(&answer).split(' ').nth(1).and_then(|word| word.parse().ok());
-        status.ok_or_else(|| std::io::Error::other("no HTTP status"))
+        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
+        crate::http::status(stream, path, &["Host: localhost".to_owned()]).await
     };
     tokio::time::timeout(Duration::from_secs(2), exchange).await?
 }

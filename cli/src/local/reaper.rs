@@ -4,14 +4,11 @@
 //! pipe ends it kills those that are left and removes the temporary directory. That works on every Unix, also when this
 //! process is killed, and does not depend on which of its threads started what.
 
-use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::Mutex;
-
-use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::{Error, locked};
 
@@ -32,7 +29,7 @@ fi
 "#;
 
 /// The shell process.
-pub(crate) struct Reaper {
+pub(super) struct Reaper {
     pipe: Mutex<Option<ChildStdin>>,
     child: Mutex<Child>,
 }
@@ -44,27 +41,11 @@ impl Reaper {
         command.args(["-c", SCRIPT, "coterie-reaper"]).args(directory);
         let failed =
             |source| Error::Process { what: "start sh to clean up after", member: "the cluster".into(), source };
-        Self::spawn(command).map_err(failed)
-    }
-
-    /// The same as another process of this program, which has to call [`reap`]: containers may have no shell.
-    pub(crate) fn of_this_program(argument: &str) -> std::io::Result<Self> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.arg(argument);
-        Self::spawn(command)
-    }
-
-    fn spawn(mut command: Command) -> std::io::Result<Self> {
         // A group of its own, so that Ctrl-C in a terminal does not reach it.
         let spawned =
             command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let mut child = spawned?;
+        let mut child = spawned.map_err(failed)?;
         Ok(Self { pipe: Mutex::new(child.stdin.take()), child: Mutex::new(child) })
-    }
-
-    /// Which process it is.
-    pub(crate) fn process(&self) -> Pid {
-        Pid::from_child(&locked(&self.child))
     }
 
     /// To be killed if this process ends.
@@ -77,38 +58,11 @@ impl Reaper {
         self.tell(&format!("- {pid}\n"));
     }
 
-    /// The same of a process group.
-    pub(crate) fn add_group(&self, group: Pid) {
-        self.tell(&format!("+ -{group}\n"));
-    }
-
-    /// The same of a process group.
-    pub(crate) fn remove_group(&self, group: Pid) {
-        self.tell(&format!("- -{group}\n"));
-    }
-
     fn tell(&self, line: &str) {
         if let Some(pipe) = locked(&self.pipe).as_mut() {
             // If the reaper itself was killed, dropping the cluster still cleans up.
             let _ = pipe.write_all(line.as_bytes());
         }
-    }
-}
-
-/// Is told of process groups until whoever tells is gone, and then kills those that are left.
-pub(crate) fn reap() {
-    let mut groups = BTreeSet::new();
-    for line in std::io::stdin().lines().map_while(Result::ok) {
-        let told = line.split_once(" -").and_then(|(what, group)| Some((what, group.parse::<i32>().ok()?)));
-        match told {
-            Some(("+", group)) => _ = groups.insert(group),
-            Some((_, group)) => _ = groups.remove(&group),
-            None => {}
-        }
-    }
-    for group in groups.into_iter().filter_map(Pid::from_raw) {
-        // It may have ended by itself.
-        let _ = kill_process_group(group, Signal::KILL);
     }
 }
 

@@ -6,6 +6,13 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
 use coterie_conformance::{Grpc, Http, Wire as _, eventually, run};
 
+#[path = "command_line/lead.rs"]
+mod lead;
+#[path = "command_line/output.rs"]
+mod output;
+#[path = "command_line/shell.rs"]
+mod shell;
+
 /// The program, beside the sidecar.
 fn program() -> PathBuf {
     let test = std::env::current_exe().expect("this program has a path");
@@ -55,9 +62,12 @@ impl Up {
     }
 
     fn signal(&self, signal: &str) {
-        let status = Command::new("kill").args([signal, &self.child.id().to_string()]).status().expect("run kill");
-        assert!(status.success());
+        kill(signal, self.child.id());
     }
+}
+
+fn kill(signal: &str, process: impl ToString) {
+    assert!(Command::new("kill").args([signal, &process.to_string()]).status().expect("run kill").success());
 }
 
 impl Drop for Up {
@@ -87,7 +97,7 @@ fn a_local_cluster_starts_shows_itself_and_stops_without_a_trace() {
     run(async {
         let mut up = Up::start(&["--members", "3"]);
         let status = up.text(&["status"]);
-        for word in ["member-1", "member-3", "system/1", "data/3", "running"] {
+        for word in ["member-1", "member-3", "system/1", "data/3", "running", "default partition group: data"] {
             assert!(status.contains(word), "{word} is not in:\n{status}");
         }
         let status: serde_json::Value = serde_json::from_str(&up.text(&["status", "-o", "json"])).expect("JSON");

@@ -1,0 +1,52 @@
+//! Finds out before the election whether the command can start, so that a standby does not fail when it is needed.
+
+use std::ffi::OsStr;
+use std::io::{self, ErrorKind, Read as _};
+use std::path::Path;
+
+use rustix::fs::{Access, access};
+
+use crate::output::log;
+
+/// Linux reads this much of a script to find its interpreter.
+const SHEBANG_BYTES_MAX: u64 = 256;
+
+/// Looks for the program as execvp(3) does.
+pub(super) fn check(program: &OsStr) -> io::Result<()> {
+    if program.as_encoded_bytes().contains(&b'/') {
+        return check_file(program.as_ref());
+    }
+    let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
+    let files = std::env::split_paths(&path).map(|directory| directory.join(program)).filter(|file| file.is_file());
+    files.map(|file| check_file(&file)).reduce(Result::or).unwrap_or_else(|| {
+        Err(io::Error::new(
+            ErrorKind::NotFound,
+            "not found in PATH; give its path, or use `sh -c '...'` for a shell line",
+        ))
+    })
+}
+
+fn check_file(file: &Path) -> io::Result<()> {
+    if !file.metadata()?.is_file() || access(file, Access::EXEC_OK).is_err() {
+        return Err(io::Error::new(ErrorKind::PermissionDenied, "not an executable file; a script needs `chmod +x`"));
+    }
+    match interpreter(file) {
+        Some(name) if !Path::new(&name).exists() => {
+            Err(io::Error::new(ErrorKind::NotFound, format!("interpreter {name:?} not found; correct the `#!` line")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn interpreter(script: &Path) -> Option<String> {
+    let mut head = Vec::new();
+    std::fs::File::open(script).ok()?.take(SHEBANG_BYTES_MAX).read_to_end(&mut head).ok()?;
+    let line = head.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
+    str::from_utf8(line).ok()?.split([' ', '\t']).find(|word| !word.is_empty()).map(str::to_owned)
+}
+
+/// Logs why the program cannot start, and returns the exit status that a shell has for it.
+pub(super) fn report(program: &OsStr, error: &io::Error) -> u8 {
+    log(format_args!("cannot run `{}`: {error}", program.display()));
+    if error.kind() == ErrorKind::NotFound { 127 } else { 126 }
+}

@@ -1,0 +1,166 @@
+//! The process between `coterie lead` and the command. It exits with the command's status once all descendants are gone.
+//!
+//! | event | the command and its descendants get |
+//! |---|---|
+//! | the command exits, or a shutdown signal arrives | SIGTERM, and SIGKILL after the grace period |
+//! | [`KILL`] arrives, or `coterie lead` dies | SIGKILL |
+//! | the supervisor dies | SIGKILL from `coterie lead` |
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt as _;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, getppid, kill_process, kill_process_group, test_kill_process_group, waitid,
+};
+
+use super::terminal::TerminalLoan;
+use super::{descendants, program};
+use crate::output::log;
+use crate::parse;
+use crate::signals::{self, SHUTDOWN, Signals};
+
+/// The name of the hidden subcommand.
+pub const NAME: &str = "supervise";
+/// Tells the supervisor to kill the command at once.
+pub(super) const KILL: Signal = Signal::ALARM;
+/// The signals that are passed on to the command.
+pub(super) const FORWARDED: [Signal; 2] = [Signal::USR1, Signal::USR2];
+/// The answer to Ctrl-Z.
+pub(super) const NOT_SUSPENDED: &str = "not suspended, since that would block the group; Ctrl-C stops it";
+/// The interval of checks for what no signal announces.
+const POLL: Duration = Duration::from_millis(250);
+
+/// Runs a command for `coterie lead`.
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    lead: i32,
+    #[arg(value_parser = parse::duration)]
+    grace: Duration,
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+/// Prepares a supervisor for `command`, as a child of this process.
+pub(super) fn command(command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
+    // The link also works after an upgrade has replaced the file.
+    let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
+    let mut supervisor = tokio::process::Command::new(program);
+    supervisor.arg0("coterie").args([NAME, &std::process::id().to_string(), &grace.as_secs_f64().to_string(), "--"]);
+    // In its own process group it survives a SIGKILL to the group of `coterie lead`.
+    supervisor.args(command).process_group(0);
+    Ok(supervisor)
+}
+
+/// Returns the command's exit status.
+pub async fn run(args: Args) -> anyhow::Result<u8> {
+    let lead = Pid::from_raw(args.lead).context("0 is not a process id")?;
+    let (mut shutdown, mut kill) = (Signals::listen(&SHUTDOWN)?, Signals::listen(&[KILL])?);
+    let signals = Signals::listen(&[&FORWARDED[..], &[Signal::CHILD]].concat())?;
+    descendants::adopt();
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(KILL)).context("watch `coterie lead`")?;
+    let pid = match std::process::Command::new(&args.command[0]).args(&args.command[1..]).process_group(0).spawn() {
+        Ok(child) => Pid::from_child(&child),
+        Err(error) => return Ok(program::report(&args.command[0], &error)),
+    };
+    let mut tree = ProcessTree { pid, lead, signals, terminal: None, status: None };
+    let graceful = async {
+        tokio::select! {
+            _ = tree.wait() => {}
+            _ = shutdown.next() => {}
+        }
+        tokio::time::timeout(args.grace, tree.stop(Signal::TERM)).await
+    };
+    tokio::select! {
+        stopped = graceful => if let Ok(status) = stopped { return status },
+        _ = kill.next() => {}
+        () = orphaned(lead) => {}
+    }
+    tree.stop(Signal::KILL).await
+}
+
+/// Covers a parent that died before its death signal was set, and systems without one.
+async fn orphaned(parent: Pid) {
+    while getppid() == Some(parent) {
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// The command and its descendants.
+struct ProcessTree {
+    /// The id of the command and of its process group.
+    pid: Pid,
+    lead: Pid,
+    signals: Signals,
+    terminal: Option<TerminalLoan>,
+    /// Set once the command is reaped.
+    status: Option<u8>,
+}
+
+impl ProcessTree {
+    /// Waits for the command itself. Cancel safe.
+    async fn wait(&mut self) -> anyhow::Result<u8> {
+        let (has_terminal, mut needs_terminal) = (std::fs::File::open("/dev/tty").is_ok(), false);
+        loop {
+            if let Some(status) = self.status {
+                return Ok(status);
+            }
+            let peek = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+            let may_lend = has_terminal && self.terminal.is_none();
+            let is_blocked = match waitid(WaitId::Pid(self.pid), peek).context("wait for the command")? {
+                Some(state) if state.stopped() => self.resume(state.stopping_signal().and_then(Signal::from_named_raw)),
+                Some(state) => {
+                    // If `coterie lead` is dead, its shell has taken the terminal back. A closed terminal fails.
+                    let _ = self.terminal.take().filter(|_| getppid() == Some(self.lead)).map(TerminalLoan::end);
+                    waitid(WaitId::Pid(self.pid), WaitIdOptions::EXITED).context("reap the command")?;
+                    let exited = state.exit_status().and_then(|status| u8::try_from(status).ok());
+                    self.status = exited.or(state.terminating_signal().map(signals::exit_status));
+                    continue;
+                }
+                // A wrapper such as timeout(1) ignores SIGTTIN, so only its child stops.
+                None => may_lend && descendants::any_stopped(self.pid) && self.resume(Some(Signal::TTIN)),
+            };
+            if is_blocked && !needs_terminal {
+                log("the command waits for the terminal; use `fg`, or start it with `< /dev/null`");
+            }
+            needs_terminal = is_blocked;
+            tokio::select! {
+                signal = self.signals.next() => match signal {
+                    Signal::CHILD => _ = descendants::reap(Some(self.pid)),
+                    forwarded => _ = kill_process(self.pid, forwarded),
+                },
+                () = tokio::time::sleep(POLL), if may_lend || needs_terminal => {}
+            }
+        }
+    }
+
+    /// Continues a command that job control has stopped. Returns true if it needs the terminal and cannot have it yet.
+    fn resume(&mut self, stopped_by: Option<Signal>) -> bool {
+        match stopped_by {
+            Some(Signal::TTIN | Signal::TTOU) => match TerminalLoan::new(self.lead, self.pid) {
+                Some(loan) => self.terminal = Some(loan),
+                None => return true,
+            },
+            Some(Signal::TSTP) => log(NOT_SUSPENDED),
+            // Whoever sends SIGSTOP also sends SIGCONT.
+            _ => return false,
+        }
+        let _ = kill_process_group(self.pid, Signal::CONT);
+        false
+    }
+
+    /// Sends `signal` to the process group, then to the descendants outside it, and waits until all are gone.
+    async fn stop(&mut self, signal: Signal) -> anyhow::Result<u8> {
+        // The group may be empty. A stopped process handles no signal until it continues.
+        let _ = kill_process_group(self.pid, signal).and(kill_process_group(self.pid, Signal::CONT));
+        let status = self.wait().await?;
+        descendants::stop(signal).await;
+        // Without subreapers, the process group is all that can be tracked.
+        while test_kill_process_group(self.pid).is_ok() {
+            tokio::time::sleep(descendants::POLL).await;
+        }
+        Ok(status)
+    }
+}

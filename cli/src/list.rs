@@ -1,0 +1,84 @@
+//! `coterie groups`, `maps`, `locks` and `queues`. JSON fields are named as in the HTTP API.
+
+use std::time::SystemTime;
+
+use coterie_client::{Client, ListOptions, LockSummary, MapSummary, QueueSummary};
+use serde_json::{Value, json};
+
+use crate::output::Format;
+use crate::table::table;
+
+/// What to list.
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    /// Only this partition group. Default: all.
+    #[arg(long)]
+    partition_group: Option<String>,
+    /// Only names that begin with this.
+    #[arg(long)]
+    prefix: Option<String>,
+}
+
+impl From<Args> for ListOptions {
+    fn from(Args { partition_group, prefix }: Args) -> Self {
+        Self { partition_group: partition_group.unwrap_or_default(), prefix: prefix.unwrap_or_default() }
+    }
+}
+
+/// `coterie groups`.
+pub async fn groups(client: &Client, args: Args, format: Format) -> anyhow::Result<()> {
+    let groups = client.list_groups(&args.into()).await?;
+    let mut table = table(&["NAME", "PARTITION GROUP", "MEMBERS", "LEADER", "TERM"]);
+    for group in &groups {
+        let leader = group.leading().map_or("-".to_owned(), |leader| format!("{} on {}", leader.id, leader.sidecar));
+        let (members, term) = (group.members.len().to_string(), group.term.to_string());
+        table.add_row([&group.name, &group.partition_group, &members, &leader, &term]);
+    }
+    Ok(format.result(table.trim_fmt(), &groups.iter().map(crate::group::json::group).collect())?)
+}
+
+/// `coterie maps`.
+pub async fn maps(client: &Client, args: Args, format: Format) -> anyhow::Result<()> {
+    let maps = client.list_maps(&args.into()).await?;
+    let items = maps.iter().map(|MapSummary { name, partition_group, entries, .. }| {
+        json!({"name": name, "partition_group": partition_group, "entries": entries.to_string()})
+    });
+    print(format, &["NAME", "PARTITION GROUP", "ENTRIES"], items.collect())
+}
+
+/// `coterie locks`.
+pub async fn locks(client: &Client, args: Args, format: Format) -> anyhow::Result<()> {
+    let locks = client.list_locks(&args.into()).await?;
+    let items = locks.iter().map(|LockSummary { name, partition_group, info, .. }| {
+        json!({
+            "name": name, "partition_group": partition_group, "sidecar": info.sidecar,
+            "token": info.token.unwrap_or_default().to_string(), "waiting": info.waiting,
+        })
+    });
+    print(format, &["NAME", "PARTITION GROUP", "SIDECAR", "TOKEN", "WAITING"], items.collect())
+}
+
+/// `coterie queues`.
+pub async fn queues(client: &Client, group: Option<String>, args: Args, format: Format) -> anyhow::Result<()> {
+    let queues = client.list_queues(group.as_deref(), &args.into()).await?;
+    let items = queues.iter().map(|QueueSummary { name, group, partition_group, info, .. }| {
+        let oldest = info.oldest.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok()).unwrap_or_default();
+        json!({
+            "name": name, "group": group, "partition_group": partition_group, "ready": info.ready.to_string(),
+            "delayed": info.delayed.to_string(), "held": info.held.to_string(), "dead": info.dead.to_string(),
+            "consumers": info.consumers.to_string(), "oldest_ms": oldest.as_millis().to_string(),
+        })
+    });
+    let header = ["NAME", "GROUP", "PARTITION GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS"];
+    print(format, &header, items.collect())
+}
+
+/// Each column shows the JSON field of the same name.
+fn print(format: Format, header: &[&str], items: Vec<Value>) -> anyhow::Result<()> {
+    let mut table = table(header);
+    for item in &items {
+        let fields = header.iter().map(|column| &item[column.to_lowercase().replace(' ', "_")]);
+        table.add_row(fields.map(|field| field.as_str().map_or_else(|| field.to_string(), str::to_owned)));
+    }
+    Ok(format.result(table.trim_fmt(), &items.into())?)
+}
