@@ -152,7 +152,11 @@ impl Candidate {
             let (status, interruption) = self.run_command(member, term, shutdown).await?;
             match interruption {
                 None => {
-                    self.record(member, status, shutdown).await;
+                    // Ctrl-C goes to a command that has the terminal, and the out-of-memory killer picks the command too.
+                    let mut interrupts = SHUTDOWN.into_iter().chain([Signal::KILL]);
+                    if interrupts.all(|signal| status != signals::exit_status(signal.as_raw())) {
+                        self.record(member, status, shutdown).await;
+                    }
                     return Ok(status);
                 }
                 Some(Interruption::Shutdown(signal)) => {

@@ -131,7 +131,10 @@ impl ProcessTree {
                     Signal::CHILD => _ = descendants::reap(Some(self.pid)),
                     forwarded => _ = kill_process(self.pid, forwarded),
                 },
-                () = tokio::time::sleep(POLL), if may_lend || needs_terminal => {}
+                () = tokio::time::sleep(POLL), if has_terminal || needs_terminal => if self.terminal.is_some() {
+                    // A pager that reads the lent terminal stops its whole pipeline, and a stopped lead cannot end the command.
+                    let _ = kill_process(self.lead, Signal::CONT);
+                },
             }
         }
     }

@@ -112,6 +112,7 @@ fn a_due_run_finishes_once() {
             let line = format!("for i in 1 2 3 4; do coterie lead g {due} -- printenv COTERIE_RUN & done; wait");
             assert_eq!(shell.exits(0, &line).await, runs);
         }
+        shell.exits(137, "coterie lead g --once wed -- sh -c 'kill -9 $$'").await;
         let mut interrupted = shell.spawn("coterie lead g --once wed -- sh -c 'echo started; sleep 600'");
         interrupted.wait_for("started").await;
         let standby = shell.spawn("coterie lead g --once wed -- sh -c 'exit 7'");
