@@ -17,7 +17,7 @@ pub fn of(node: &Node) -> v1::StatusResponse {
     let identity = node.identity();
     let cluster_id = view.as_ref().map(|view| view.cluster_id).or(identity.cluster_id);
     let configured = node.config().default_partition_group.as_ref();
-    let own_default = crate::cluster::default_group::own(node.config());
+    let own_default = cluster::default_group::own(node.config());
     let default_group = view.as_ref().and_then(|view| routing::resolve(&view.directory, configured, own_default).ok());
     v1::StatusResponse {
         member: node.config().local.name.0.clone(),
