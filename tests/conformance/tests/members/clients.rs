@@ -88,7 +88,7 @@ fn clients_use_the_default_partition_group_of_the_members_unless_their_files_nam
 fn a_held_lock_keeps_another_partition_group_from_becoming_the_first_default() {
     run(async {
         let group = || Group::raft(names()).partitions(1);
-        let cluster = prepared(|_, builder| builder.profile(Profile::Consensus).partition_group("fast", group()));
+        let cluster = prepared(move |_, builder| builder.profile(Profile::Consensus).partition_group("fast", group()));
         start(&cluster, [0, 1, 2]).await;
         let url = format!("{}/v1/locks/nightly/acquire?partition-group=raft", cluster.endpoint(0));
         let request = reqwest::Client::new().post(url).body(r#"{"ttl_ms": 60000}"#);
