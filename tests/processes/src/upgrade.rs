@@ -48,8 +48,11 @@ pub(crate) async fn run(seed: u64, released: &Path, folder: &Path) -> Result<()>
 }
 
 async fn upgrade(cluster: &LocalCluster, clients: &Clients) -> Result<()> {
-    let raised = || (0..MEMBERS).map(|member| cluster.logs(member).matches(RAISED).count()).sum::<usize>();
+    let logged = || (0..MEMBERS).map(|member| cluster.logs(member).matches(RAISED).count()).sum::<usize>();
     clients.until_changed().await?;
+    // A new cluster begins at the first version, and rises to that of the released program.
+    let at_start = logged();
+    let raised = || logged() - at_start;
     for member in 0..MEMBERS {
         let ended = cluster.stop(member).await?;
         ensure!(ended.is_some_and(|status| status.success()), "a released member ended with {ended:?}");
