@@ -146,6 +146,8 @@ fn kill_primary(context: &Context<'_>, world: &World<'_>, runtime: &Runtime, cli
     let primary = Api::open(&context.kube, &world.pods()?[0].name)?.partition_leader(PARTITION_GROUP, 1)?;
     let primary = world.pod(&primary)?;
     let others = world.others(&primary.name)?;
+    // The first write of a map also records it in the management group, which is no part of a failover.
+    (0..MAPS).try_for_each(|map| write(&others[0], map))?;
     let what = format!("kill {}, where {} and a primary are", primary.node, primary.name);
     clients.history().note("all", &what);
     context.step(&what);
