@@ -341,8 +341,8 @@ kill_node() { # kill_node I: the cable first, so that no socket says goodbye; th
   local i=$1 dir=$RUN/node$1 proc child name
   ip link set "v-node$i" down 2>/dev/null || true
   for name in kubelet proxy containerd; do stop KILL "$name-$i"; done
-  for proc in /proc/[0-9]*; do # a shim names its node's socket; the containers are its children
-    grep -q '^containerd-shim' "$proc/comm" 2>/dev/null && grep -qzxF "$dir/containerd.sock" "$proc/cmdline" 2>/dev/null || continue
+  for proc in $(pgrep containerd-shim | sed 's|^|/proc/|'); do # a shim names its node's socket; the containers are its children
+    grep -qzxF "$dir/containerd.sock" "$proc/cmdline" 2>/dev/null || continue
     for child in $(pgrep -P "${proc#/proc/}" || true); do kill -9 "$child" 2>/dev/null || true; done
     kill -9 "${proc#/proc/}" 2>/dev/null || true
   done
