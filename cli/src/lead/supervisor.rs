@@ -147,7 +147,7 @@ impl ProcessTree {
                 None => return true,
             },
             Some(Signal::TSTP) => log(NOT_SUSPENDED),
-            // Whoever sends SIGSTOP also sends SIGCONT.
+            // The process that sent SIGSTOP also sends SIGCONT.
             _ => return false,
         }
         let _ = kill_process_group(self.pid, Signal::CONT);

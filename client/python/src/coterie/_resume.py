@@ -64,7 +64,7 @@ class Resumed(ABC, Generic[A, T]):
             async with self._turn:
                 return await self._next()
         except asyncio.CancelledError as cancelled:
-            # Whoever keeps the exception or the task must not keep this object, and with it the stream.
+            # A caller that keeps the exception or the task must not keep this object, and with it the stream.
             traceback.clear_frames(cancelled.__traceback__)
             del self, task
             raise
