@@ -5,13 +5,16 @@
 //! partition's leader decides.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use coterie_core::machine;
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection, Revision};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::grid::view::Reign;
+use crate::limits;
 use crate::lineage::Lineage;
 
 /// The directory at one revision.
@@ -46,16 +49,12 @@ pub struct Leading {
 }
 
 /// What is known. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Directory {
     view: Arc<watch::Sender<Option<Arc<View>>>>,
     leaders: Arc<watch::Sender<BTreeMap<PartitionId, Leading>>>,
-}
-
-impl Default for Directory {
-    fn default() -> Self {
-        Self { view: Arc::new(watch::Sender::new(None)), leaders: Arc::new(watch::Sender::new(BTreeMap::new())) }
-    }
+    /// The previous leader of each partition, and until when requests avoid it.
+    deposed: Arc<Mutex<BTreeMap<PartitionId, (MemberName, Instant)>>>,
 }
 
 impl Directory {
@@ -100,6 +99,7 @@ impl Directory {
             }
             // Terms of a partition that is made again begin anew. The management group never is.
             let is_same = |id: &PartitionId| id.group.is_system() || before.generation(id) == view.generation(id);
+            self.deposed().retain(|id, _| is_same(id));
             self.leaders.send_if_modified(|leaders| {
                 let count = leaders.len();
                 leaders.retain(|id, _| is_same(id));
@@ -125,14 +125,33 @@ impl Directory {
             let present = leaders.get(partition);
             let is_news = present.is_none_or(|present| leading.term >= present.term && leading != *present);
             if is_news {
+                let previous =
+                    present.filter(|present| present.term < leading.term && present.member != leading.member);
+                if let Some(previous) = previous {
+                    let until = Instant::now() + Duration::from_millis(limits::DEPOSED_MS);
+                    self.deposed().insert(partition.clone(), (previous.member.clone(), until));
+                }
                 leaders.insert(partition.clone(), leading);
             }
             is_news
         });
     }
 
+    /// Whether a member has just lost the lead of a partition. Members that have not heard of that still name it, even its successor,
+    /// and a request to a dead member waits for [`limits::TRY_MS_MAX`].
+    pub fn is_just_deposed(&self, partition: &PartitionId, member: &MemberName) -> bool {
+        self.deposed().get(partition).is_some_and(|(deposed, until)| deposed == member && Instant::now() < *until)
+    }
+
+    fn deposed(&self) -> MutexGuard<'_, BTreeMap<PartitionId, (MemberName, Instant)>> {
+        self.deposed.lock().expect("no panic while the lock is held")
+    }
+
     /// Takes a hint from a member that does not lead.
     pub fn note_leader(&self, partition: &PartitionId, member: &MemberName) {
+        if self.is_just_deposed(partition, member) {
+            return;
+        }
         self.leaders.send_if_modified(|leaders| {
             let term = leaders.get(partition).map_or(0, |present| present.term);
             let leading = Leading { member: member.clone(), term };
@@ -201,7 +220,8 @@ impl Directory {
         {
             return leading.member;
         }
-        let replicas = self.replicas(partition);
+        let mut replicas = self.replicas(partition);
+        replicas.retain(|member| !self.is_just_deposed(partition, member));
         if replicas.is_empty() {
             return own.clone();
         }
@@ -221,8 +241,6 @@ fn primaries(directory: &machine::Directory) -> impl Iterator<Item = (PartitionI
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use coterie_core::command::{MemberKind, MemberRecord, PartitionGroupRecord, PartitionRecord, Protocol};
     use coterie_core::primary_backup::Configuration;
     use coterie_core::{NodeId, Run};
@@ -256,8 +274,8 @@ mod tests {
         assert_eq!(directory.leader(&partition), Some(leading("c", 2)), "an earlier one changes nothing");
     }
 
-    #[test]
-    fn s115_whom_the_management_group_records_as_primary_is_asked() {
+    /// A directory with one partition on `a` and `b`, whose primary is `b`; the partition; its epoch.
+    fn in_memory() -> (Directory, PartitionId, u64) {
         let member = |name: &str, run| MemberRecord {
             name: name.into(),
             kind: MemberKind::Persistent,
@@ -276,7 +294,10 @@ mod tests {
         let mut known = machine::Directory { members, ..machine::Directory::default() };
         let recorded = Configuration::first(0, Run(2), [Run(1), Run(2)]);
         let epoch = recorded.epoch;
-        let partition = PartitionRecord { configuration: Some(recorded), ..PartitionRecord::on(Vec::new()) };
+        let partition = PartitionRecord {
+            configuration: Some(recorded),
+            ..PartitionRecord::on(vec![("a".into(), NodeId(1)), ("b".into(), NodeId(2))])
+        };
         let (protocol, partitions) = (Protocol::PrimaryBackup, vec![partition]);
         let group = PartitionGroupRecord {
             name: "data".into(),
@@ -292,7 +313,25 @@ mod tests {
         known.partition_groups.insert(group.name.clone(), group);
         let directory = Directory::default();
         directory.update(View { directory: known, revision: Revision(5), ..View::default() });
-        let partition = PartitionId { group: "data".into(), index: 1 };
+        (directory, PartitionId { group: "data".into(), index: 1 }, epoch)
+    }
+
+    #[test]
+    fn s115_whom_the_management_group_records_as_primary_is_asked() {
+        let (directory, partition, epoch) = in_memory();
         assert_eq!(directory.leader(&partition), Some(Leading { member: "b".into(), term: epoch }));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deposed_leader_is_not_asked_until_the_other_members_can_know_its_successor() {
+        let (directory, partition, epoch) = in_memory();
+        let asked = || [0, 1, 2, 3].map(|round| directory.candidate(&partition, &"client".into(), round).0);
+        directory.lead(&partition, Leading { member: "a".into(), term: epoch + 1 });
+        directory.note_leader(&partition, &"b".into());
+        assert_eq!(asked(), ["a"; 4]);
+
+        tokio::time::advance(Duration::from_millis(limits::DEPOSED_MS)).await;
+        directory.note_leader(&partition, &"b".into());
+        assert_eq!(asked(), ["b", "a", "b", "b"]);
     }
 }

@@ -75,6 +75,8 @@ pub const RETRY_PAUSE_MS_MAX: u64 = 100;
 pub const WAY_PAUSE_MS_MAX: u64 = 2_000;
 /// The longest time that one try of a forwarded request may take, so that a dead peer does not eat the whole deadline.
 pub const TRY_MS_MAX: u64 = 1_000;
+/// How long requests avoid the previous leader of a partition: by then every member has asked for the directory again.
+pub const DEPOSED_MS: u64 = DIRECTORY_POLL_MS;
 /// How often the leader of a partition looks for sessions and releases that have run out.
 pub const EXPIRY_TICK_MS: u64 = 50;
 /// Task queues of one partition whose times it sees to in one such look.

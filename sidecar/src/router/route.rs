@@ -133,7 +133,7 @@ impl Router {
                 match open.fate.judge(tried) {
                     Verdict::Answer(answer) => answers[open.index] = Some(answer),
                     Verdict::Again(member) => {
-                        hint = hint.or(member);
+                        hint = hint.or(member.filter(|member| !self.0.directory.is_just_deposed(partition, member)));
                         again.push(open);
                     }
                 }
