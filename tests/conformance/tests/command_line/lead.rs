@@ -48,6 +48,19 @@ fn a_command_handles_its_signals_and_keeps_its_exit_status() {
     });
 }
 
+/// A pager that reads the terminal stops its whole pipeline. Only a running `lead` forwards SIGUSR1.
+#[test]
+fn a_lead_that_is_stopped_while_its_command_has_the_terminal_continues() {
+    run(async {
+        let shell = Shell::new(1).await;
+        let script = r#"trap "exit 0" USR1; read a; lead=$(ps -o ppid= -p $PPID); kill -STOP $lead; kill -USR1 $lead"#;
+        shell.exits(0, &format!("echo '{script}; while :; do sleep 0.05; done' > stop")).await;
+        let mut terminal = shell.spawn("script -qec 'coterie lead g -- sh stop; echo status $?' /dev/null");
+        terminal.send("1\n").await;
+        terminal.wait_for("status 0").await;
+    });
+}
+
 #[test]
 fn a_command_reads_from_the_terminal_and_gives_it_back() {
     run(async {
