@@ -15,7 +15,7 @@ use serde_json::json;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 use crate::local::certificates::MEMBER;
-use crate::output::Format;
+use crate::output::{Format, log};
 
 /// The partition group that records all others.
 const MANAGEMENT: &str = "system";
@@ -247,6 +247,7 @@ pub async fn default_partition_group(args: DefaultPartitionGroup, format: Format
         .set_default_partition_group(SetDefaultPartitionGroupRequest { name: name.clone(), force })
         .await
         .map_err(said)?;
+    log("a sidecar whose hand-written file sets another default-partition-group keeps it: change that file too");
     let result = json!({"default_partition_group": name});
     Ok(format.result(format_args!("{name} is the default partition group"), &result)?)
 }

@@ -63,9 +63,7 @@ struct Inner {
 #[derive(Clone, Debug, Default)]
 pub struct Declared {
     /// Where primitives go that name none.
-    pub default: Option<PartitionGroupName>,
-    /// The same, if it wins over the cluster's default.
-    pub own_default: Option<PartitionGroupName>,
+    pub default: Option<coterie_core::routing::FileDefault>,
     /// Those that the management group's leader makes by itself.
     pub names: BTreeSet<PartitionGroupName>,
 }

@@ -16,9 +16,8 @@ pub fn of(node: &Node) -> v1::StatusResponse {
     let view = node.directory().view().ok();
     let identity = node.identity();
     let cluster_id = view.as_ref().map(|view| view.cluster_id).or(identity.cluster_id);
-    let configured = node.config().default_partition_group.as_ref();
-    let own_default = cluster::default_group::own(node.config());
-    let default_group = view.as_ref().and_then(|view| routing::resolve(&view.directory, configured, own_default).ok());
+    let file = cluster::default_group::of_file(node.config());
+    let default_group = view.as_ref().and_then(|view| routing::resolve(&view.directory, file.as_ref(), None).ok());
     v1::StatusResponse {
         member: node.config().local.name.0.clone(),
         cluster: node.config().cluster.clone(),

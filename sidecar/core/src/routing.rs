@@ -39,18 +39,35 @@ fn mix(mut hash: u64) -> u64 {
     hash ^ (hash >> 33)
 }
 
-/// The partition group that a request means (D15): the one it asks for; else the recorded default; else `default`,
-/// from this sidecar's file; else the only one.
+/// The default partition group in a sidecar's file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileDefault {
+    /// Its name.
+    pub name: PartitionGroupName,
+    /// Whether the operator wrote the file. Such files differ during a rollout, so they yield to the recorded default.
+    pub is_generated: bool,
+}
+
+/// A sidecar's default partition group, which may not exist: that of a hand-written file, else the recorded one, else that of a
+/// generated file.
+pub fn default_group<'a>(directory: &'a Directory, file: Option<&'a FileDefault>) -> Option<&'a PartitionGroupName> {
+    match file {
+        Some(file) if !file.is_generated || directory.default_group.is_none() => Some(&file.name),
+        _ => directory.default_group.as_ref(),
+    }
+}
+
+/// The partition group that a request means (D15): the one it asks for, else the [`default_group`], else the only one.
 ///
 /// # Errors
 /// `invalid_argument` for `system`; `partition_group_unknown` if there is none of the name, or none at all (S99);
 /// `partition_group_ambiguous` if several could be meant. Both list those that are.
 pub fn resolve(
     directory: &Directory,
-    default: Option<&PartitionGroupName>,
+    file: Option<&FileDefault>,
     asked: Option<&PartitionGroupName>,
 ) -> Result<PartitionGroupName, Rejection> {
-    if let Some(name) = asked.or(directory.default_group.as_ref()).or(default) {
+    if let Some(name) = asked.or(default_group(directory, file)) {
         if name.is_system() {
             return Err(reserved("partition_group"));
         }
@@ -126,7 +143,8 @@ mod tests {
     }
 
     fn check(names: &[&str], default: Option<&str>, asked: Option<&str>) -> Result<String, (ErrorCode, String)> {
-        let (default, asked) = (default.map(PartitionGroupName::from), asked.map(PartitionGroupName::from));
+        let default = default.map(|name| FileDefault { name: name.into(), is_generated: false });
+        let asked = asked.map(PartitionGroupName::from);
         resolve(&directory(names), default.as_ref(), asked.as_ref())
             .map(|name| name.0)
             .map_err(|rejection| (rejection.code, rejection.message))
@@ -169,6 +187,15 @@ mod tests {
     fn d15_the_partition_group_asked_for_wins_over_the_default() {
         assert_eq!(check(&["a", "b"], Some("a"), Some("b")), Ok("b".to_owned()));
         assert_eq!(check(&["a", "b"], Some("a"), None), Ok("a".to_owned()));
+    }
+
+    #[test]
+    fn the_recorded_default_wins_over_a_generated_file_and_not_over_a_hand_written_one() {
+        for (recorded, is_generated, expected) in [(Some("b"), true, "b"), (Some("b"), false, "a"), (None, true, "a")] {
+            let directory = Directory { default_group: recorded.map(Into::into), ..directory(&["a", "b"]) };
+            let file = FileDefault { name: "a".into(), is_generated };
+            assert_eq!(resolve(&directory, Some(&file), None), Ok(expected.into()));
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Who records the default partition group. Every sidecar without an [`own`] default follows the record: sidecars that disagreed
+//! Who records the default partition group. Sidecars follow the record ([`routing::default_group`]): sidecars that disagreed
 //! would give one name two leaders.
 //!
 //! | when | what is recorded |
@@ -12,20 +12,26 @@ use std::time::Duration;
 use coterie_core::command::{Command, DirectoryOp};
 use coterie_core::config::{Config, Security};
 use coterie_core::machine::{Directory, version};
-use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Rejection, routing};
+use coterie_core::routing::{self, FileDefault};
+use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Rejection};
 
 use crate::deadline::Deadline;
 use crate::limits;
 use crate::node::Node;
 
-/// The default that a person has chosen for this sidecar. The operator's files yield to the record, since they differ during a rollout.
-pub(crate) fn own(config: &Config) -> Option<&PartitionGroupName> {
-    config.default_partition_group.as_ref().filter(|_| !matches!(config.security, Security::Issued(_)))
+/// The default in this sidecar's file.
+pub(crate) fn of_file(config: &Config) -> Option<FileDefault> {
+    config.default_partition_group.clone().map(|name| FileDefault { name, is_generated: is_generated(config) })
+}
+
+/// Whether the operator writes the files of this cluster: only it issues certificates.
+fn is_generated(config: &Config) -> bool {
+    matches!(config.security, Security::Issued(_))
 }
 
 /// Records the default of this sidecar's file when the cluster accepts it, and warns when the cluster has another.
 pub(super) async fn follow(node: Node) {
-    let Some(configured) = &node.config().default_partition_group else { return };
+    let Some(file) = of_file(node.config()) else { return };
     let (mut known, mut is_refused) = (None, false);
     loop {
         let changed = node.directory().wait_for(|view| {
@@ -34,11 +40,11 @@ pub(super) async fn follow(node: Node) {
         });
         let view = changed.await;
         known.clone_from(&view.directory.default_group);
-        if let Some(recorded) = known.as_ref().filter(|recorded| *recorded != configured) {
+        if let Some(recorded) = known.as_ref().filter(|recorded| **recorded != file.name) {
             tracing::warn!(
-                file = %configured,
+                file = %file.name,
                 cluster = %recorded,
-                used = %own(node.config()).unwrap_or(recorded),
+                used = %routing::default_group(&view.directory, Some(&file)).unwrap_or(recorded),
                 "default-partition-group of the file differs from the cluster's; sidecars that use different ones share no leaders or locks"
             );
         }
@@ -60,7 +66,7 @@ fn initial<'a>(node: &'a Node, directory: &Directory) -> Option<&'a PartitionGro
     let name = config.default_partition_group.as_ref()?;
     let is_known = config.partition_groups.contains_key(name)
         || directory.partition_groups.contains_key(name)
-        || matches!(config.security, Security::Issued(_));
+        || is_generated(config);
     (node.store().is_some() && is_known && directory.accepts_initial_default(name)).then_some(name)
 }
 
@@ -82,9 +88,9 @@ pub(super) async fn pin(node: &Node, added: &PartitionGroupName, deadline: Deadl
         _ => {}
     }
     let Some(only) = routing::resolve(&directory, None, None).ok().filter(|only| only != added) else { return Ok(()) };
-    // The groups in the files of a new cluster are created in any order, so none of them is the first.
     let awaits_default = config.default_partition_group.is_some();
     let is_unused = match is_bootstrap {
+        // The groups in the files of a new cluster are created in any order, so none of them is the first.
         true => directory.primitives_of(&only) == 0,
         false => awaits_default && !is_in_use(node, &only, deadline).await?,
     };
@@ -103,10 +109,10 @@ pub(crate) async fn set(
 ) -> Result<(), Rejection> {
     let view = node.directory().view()?;
     version::require("setting the default partition group", version::THIRD, view.machine_version)?;
-    let present = routing::resolve(&view.directory, node.config().default_partition_group.as_ref(), None);
+    let file = of_file(node.config()).filter(|file| file.is_generated);
+    let present = routing::resolve(&view.directory, file.as_ref(), None);
     // Without a record any group may be the default of some file, unless the operator writes all files.
-    let files_may_differ =
-        view.directory.default_group.is_none() && !matches!(node.config().security, Security::Issued(_));
+    let files_may_differ = view.directory.default_group.is_none() && !is_generated(node.config());
     let defaults = view
         .directory
         .partition_groups

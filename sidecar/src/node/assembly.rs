@@ -72,8 +72,7 @@ pub(super) fn assemble(assembly: Assembly) -> Inner {
         &env,
         config.local.name.clone(),
         Declared {
-            default: config.default_partition_group.clone(),
-            own_default: crate::cluster::default_group::own(&config).cloned(),
+            default: crate::cluster::default_group::of_file(&config),
             names: config.partition_groups.keys().cloned().collect(),
         },
         partitions.clone(),

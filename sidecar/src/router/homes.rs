@@ -41,10 +41,9 @@ impl Router {
         let view = self.0.directory.view()?;
         let asked = partition_group.filter(|name| !name.is_empty()).map(PartitionGroupName::from);
         let declared = &self.0.declared;
-        let asked = asked.or_else(|| declared.own_default.clone());
         let resolved = routing::resolve(&view.directory, declared.default.as_ref(), asked.as_ref());
         let name = resolved.map_err(|rejection| {
-            let default = view.directory.default_group.as_ref().or(declared.default.as_ref());
+            let default = routing::default_group(&view.directory, declared.default.as_ref());
             let wanted = asked.as_ref().or(default).or(declared.names.first());
             match wanted.filter(|wanted| declared.names.contains(wanted)) {
                 Some(wanted) if !view.directory.partition_groups.contains_key(wanted) => Rejection::new(
