@@ -494,7 +494,7 @@ impl Error {
 }
 
 /// The newest version that this program reads in front of an encoded value.
-pub const WIRE_VERSION: u8 = 3;
+pub const WIRE_VERSION: u8 = 4;
 
 const _: () = assert!(WIRE_VERSION as u32 == crate::machine::MACHINE_VERSION);
 

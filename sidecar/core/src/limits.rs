@@ -65,8 +65,12 @@ pub const CANCELLED_AT_ONCE: usize = DEAD_AT_ONCE;
 pub const BACKOFF_MS_FIRST: u64 = 250;
 /// The longest such pause: a task runs this soon after an outage ends.
 pub const BACKOFF_MS_MAX: u64 = 60_000;
-/// Doubtful attempts that a task is spared in a row. A rolling restart rarely stops three consumers right before the same task.
+/// Doubtful attempts in a row after which a task is still delivered at once. The next one parks it.
 pub const DOUBTFUL_ATTEMPTS_MAX: u8 = 2;
+/// How long a parked task waits for a consumer to start: the first pause of a container that Kubernetes restarts again.
+pub const PARKED_MS: u64 = 10_000;
+/// How often a task is parked in a row before all its doubtful attempts count. It may crash consumers that are never idle.
+pub const PARKINGS_MAX: u8 = 20;
 /// Crashes of its consumers after which a task is delivered alone. A single crash costs no parallelism.
 pub const CRASHES_UNTIL_SUSPECT: u8 = 2;
 /// How long it stays alone. Short, because consumers that collect batches or run long tasks in parallel wait meanwhile.

@@ -12,7 +12,7 @@ use coterie_core::machine::{MACHINE_VERSION, version};
 use coterie_replication::Error;
 
 const NEXT: u32 = MACHINE_VERSION + 1;
-const SENTENCE: &str = "partition data/1 acts by machine version 4; this program knows 3: run a newer version";
+const SENTENCE: &str = "partition data/1 acts by machine version 5; this program knows 4: run a newer version";
 
 /// Three replicas that act by the next version, which the third has not heard of; its program does not know it, and has
 /// stopped.

@@ -92,7 +92,7 @@ use queue::Queues;
 use sessions::Sessions;
 
 /// The newest version of the machine's behaviour that this program knows.
-pub const MACHINE_VERSION: u32 = 3;
+pub const MACHINE_VERSION: u32 = 4;
 
 /// How many bits of a term count the elections of one generation of a partition; the bits above hold the generation
 /// (D4).

@@ -183,6 +183,9 @@ pub(super) struct Queue {
     dead: Chunks<TaskId, ()>,
     #[serde(skip)]
     delayed: usize,
+    /// Delayed tasks that wait for a consumer to start.
+    #[serde(skip)]
+    parked: BTreeSet<TaskId>,
     /// Tasks to which something happens by itself, the next one first.
     #[serde(skip)]
     times: Chunks<(u64, TaskId), ()>,
@@ -254,7 +257,10 @@ impl Queue {
                 self.bytes += reason.len();
                 self.dead.insert(number, ());
             }
-            State::Delayed { .. } => self.delayed += 1,
+            State::Delayed { .. } => {
+                self.delayed += 1;
+                self.parked.extend(task.awaits_new_consumer().then_some(number));
+            }
             State::Held { .. } => {}
         }
         if let Some(time) = task.time() {
@@ -276,7 +282,10 @@ impl Queue {
                 self.bytes -= reason.len();
                 self.dead.remove(&number);
             }
-            State::Delayed { .. } => self.delayed -= 1,
+            State::Delayed { .. } => {
+                self.delayed -= 1;
+                self.parked.remove(&number);
+            }
             State::Held { .. } => {}
         }
         if let Some(time) = task.time() {

@@ -15,6 +15,7 @@
 //! |---|---|
 //! | 2 | only begun tasks use attempts and hold time; requeued tasks pause; unread results are kept; waiting tasks can be cancelled; lock names are not recorded; brief joins; replicas report shortages by write class |
 //! | 3 | the unread result of a task that asks for a reply is protected at any size; the directory records the default partition group |
+//! | 4 | a task that keeps going to consumers that stop is parked instead of charged |
 //!
 //! It is never lowered. A program that does not know the version, because its member said otherwise before it was put back,
 //! applies nothing from there on: it must stop, since whatever it did, others would do something else.
@@ -32,6 +33,9 @@ pub const SECOND: u32 = 2;
 
 /// The third version.
 pub const THIRD: u32 = 3;
+
+/// The fourth version.
+pub const FOURTH: u32 = 4;
 
 /// The state is of a version that this program does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

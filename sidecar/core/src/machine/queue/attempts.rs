@@ -3,7 +3,8 @@
 //! `Task::attempts` is a fencing token and rises with every delivery. A delivery that does not count raises `attempts_until` too.
 //!
 //! A consumer that stops after an ack looks like one that crashes on its next task, and a lost session does not say what reached
-//! the consumer. Such an attempt is *doubtful*: it counts only once the task keeps losing consumers.
+//! the consumer. Such an attempt is *doubtful*: it counts only once the task keeps losing consumers. But when many workers stop, each
+//! one's last ack is answered with the same first task. So such a task is *parked* until a consumer starts, which surely begins it.
 //!
 //! A parallel consumer may crash on any task that it holds, while the first one is charged. So tasks that were present at
 //! several crashes are *suspect*: an idle consumer gets one of them alone for [`ISOLATION_MS`].
@@ -15,8 +16,10 @@ use super::{Queue, State, Step, Task, after};
 use crate::ids::{ConsumerId, QueueId, Revision, TaskId};
 use crate::limits::{
     BACKOFF_MS_FIRST, BACKOFF_MS_MAX, CRASHES_UNTIL_SUSPECT, DOUBTFUL_ATTEMPTS_MAX, ISOLATION_LAST_MS, ISOLATION_MS,
+    PARKED_MS, PARKINGS_MAX,
 };
 use crate::machine::recovery::ATTEMPTS_LEAP;
+use crate::machine::version;
 
 /// What a task remembers of consumers that ended while they held it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,13 +62,26 @@ impl Task {
     }
 
     /// The pause after its consumer has ended. The first failover is immediate, and the backoff starts with the second.
-    pub(super) fn crash_backoff_ms(&self) -> u64 {
+    fn crash_backoff_ms(&self) -> u64 {
         if self.losses.crashes >= CRASHES_UNTIL_SUSPECT && self.attempts_used() > 1 { self.backoff_ms() / 2 } else { 0 }
     }
 
-    fn count_loss(&mut self, progress: Progress) {
+    /// Whether a pause of this task ends when a consumer starts.
+    pub(super) fn awaits_new_consumer(&self) -> bool {
+        self.losses.doubtful > DOUBTFUL_ATTEMPTS_MAX
+    }
+
+    fn forget_parkings(&mut self) {
+        self.losses.doubtful = self.losses.doubtful.min(DOUBTFUL_ATTEMPTS_MAX);
+    }
+
+    fn count_loss(&mut self, progress: Progress, may_park: bool) {
+        if progress == Progress::Begun || !may_park {
+            self.forget_parkings();
+        }
+        let spared = DOUBTFUL_ATTEMPTS_MAX + if may_park { PARKINGS_MAX } else { 0 };
         match progress {
-            Progress::Presumed if self.losses.doubtful < DOUBTFUL_ATTEMPTS_MAX => {
+            Progress::Presumed if self.losses.doubtful < spared => {
                 self.losses.doubtful += 1;
                 self.refund_attempt();
             }
@@ -81,7 +97,7 @@ impl Task {
 impl Queue {
     /// Stops deliveries to a consumer that has ended, and counts the attempts of the tasks that it holds. Its sidecar passed on the
     /// deliveries up to `received`; `None` if the session is lost.
-    pub(super) fn end_consumer(&mut self, id: ConsumerId, received: Option<Revision>) {
+    pub(super) fn end_consumer(&mut self, step: &Step, id: ConsumerId, received: Option<Revision>) {
         let mut held: Vec<OpenDelivery> = Vec::new();
         self.change(id, |consumer| {
             consumer.credit = 0;
@@ -89,6 +105,7 @@ impl Queue {
         });
         let may_have_arrived = |open: &OpenDelivery| received.is_none_or(|received| open.revision <= received);
         let is_crash = held.iter().any(|open| open.progress == Progress::Begun && may_have_arrived(open));
+        let may_park = step.version >= version::FOURTH && received.is_some();
         for open in &held {
             let task = self.tasks.get_mut(&open.task).expect("consumers hold tasks that exist");
             if !may_have_arrived(open) {
@@ -99,7 +116,21 @@ impl Queue {
                 task.losses.crashes = task.losses.crashes.saturating_add(1);
             }
             let is_unconfirmed = received.is_none() && open.progress == Progress::Begun;
-            task.count_loss(if is_unconfirmed { Progress::Presumed } else { open.progress });
+            task.count_loss(if is_unconfirmed { Progress::Presumed } else { open.progress }, may_park);
+        }
+    }
+
+    /// The pause of a task whose consumer has ended. An idle consumer is as good as a new one.
+    pub(super) fn pause_after_loss_ms(&self, task: &Task) -> u64 {
+        let least_loaded = self.free.first().and_then(|id| self.consumers.get(&id));
+        let is_one_idle = least_loaded.is_some_and(|consumer| consumer.load() == 0);
+        if task.awaits_new_consumer() && !is_one_idle { PARKED_MS } else { task.crash_backoff_ms() }
+    }
+
+    /// Ends the pause of parked tasks if this consumer is idle and has credit.
+    pub(super) fn unpark_for(&mut self, id: ConsumerId) {
+        if self.consumers.get(&id).is_some_and(|consumer| consumer.load() == 0 && consumer.has_room()) {
+            std::mem::take(&mut self.parked).into_iter().for_each(|number| self.set_state(number, State::Ready));
         }
     }
 
@@ -123,6 +154,9 @@ impl Queue {
 
     /// As [`Queue::try_again`], preferring another consumer than `by`.
     pub(super) fn requeue(&mut self, step: &mut Step, id: &QueueId, number: TaskId, by: ConsumerId, delay_ms: u64) {
+        if let Some(task) = self.tasks.get_mut(&number) {
+            task.forget_parkings();
+        }
         self.try_again(step, id, number, delay_ms);
         // A copy whose member has left is gone.
         if let Some(task) = self.tasks.get_mut(&number) {
@@ -139,6 +173,8 @@ impl Queue {
     /// Restores a task's losses. `None` if there is no such task.
     pub(in crate::machine) fn restore_losses(&mut self, id: TaskId, losses: ConsumerLosses) -> Option<()> {
         self.tasks.get_mut(&id)?.losses = losses;
+        self.exit(id);
+        self.enter(id);
         Some(())
     }
 }

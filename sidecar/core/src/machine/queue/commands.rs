@@ -207,6 +207,7 @@ impl Machine {
         let queue = self.queue(id).filter(|queue| queue.consumers.contains_key(&consumer));
         let queue = queue.ok_or_else(|| consumer_unknown(id, consumer))?;
         queue.change(consumer, |consumer| consumer.credit = credit);
+        queue.unpark_for(consumer);
         queue.give(step, id);
         Ok(Reply::Done)
     }
@@ -254,11 +255,11 @@ impl Machine {
         let queue = self.queue(id).expect("consumers are of queues that exist");
         let mut left = BTreeSet::new();
         for (consumer, received) in leaving {
-            queue.end_consumer(*consumer, *received);
+            queue.end_consumer(step, *consumer, *received);
             left.extend(queue.consumers.get(consumer).into_iter().flat_map(|consumer| consumer.held.iter().copied()));
         }
         for task in left {
-            let pause_ms = queue.tasks.get(&task).map_or(0, |task| task.crash_backoff_ms());
+            let pause_ms = queue.tasks.get(&task).map_or(0, |task| queue.pause_after_loss_ms(task));
             queue.try_again(step, id, task, pause_ms);
         }
         queue.consumers.retain(|consumer, _| !leaving.contains_key(consumer));

@@ -2,13 +2,25 @@
 
 use std::collections::VecDeque;
 
-use super::queues::{id, later, partition, queue, raised, settle, submission};
+use super::queues::{id, later, partition, queue, settle, submission};
 use super::*;
 use crate::command::{Delivery, QueueOp, Settlement, Submission, TaskResult, TaskStatus, Times};
 use crate::ids::{ConsumerId, TaskId};
-use crate::limits::{BACKOFF_MS_MAX, ISOLATION_MS, STRANDED_HOLDS_UNTIL_MOVED, STRANDED_HOLDS_UNTIL_REPEATED};
+use crate::limits::{
+    BACKOFF_MS_MAX, ISOLATION_MS, PARKED_MS, STRANDED_HOLDS_UNTIL_MOVED, STRANDED_HOLDS_UNTIL_REPEATED,
+};
 
 const HOLD_MS: u64 = 1_000;
+
+fn raised() -> (Partition, SessionId) {
+    at_version(MACHINE_VERSION)
+}
+
+fn at_version(version: u32) -> (Partition, SessionId) {
+    let (mut partition, [session, ..]) = partition();
+    partition.ok(Command::RaiseVersion(version));
+    (partition, session)
+}
 
 fn submit(partition: &mut Partition, count: usize, attempts_max: u32, hold_ms: u64) -> Vec<TaskId> {
     let times = Times { hold_ms, ..Times::default() };
@@ -45,6 +57,67 @@ fn orderly_restarts_use_no_attempt() {
         }
         assert_eq!(dead(&partition), []);
     }
+}
+
+/// Starts `count` consumers, and returns the task that each works on.
+fn busy_workers(partition: &mut Partition, session: SessionId, count: usize) -> Vec<Delivery> {
+    submit(partition, count, 1, 0);
+    (0..count).map(|_| start(partition, session, 1).1[0].clone()).collect()
+}
+
+fn finish_and_stop(partition: &mut Partition, working: &[Delivery]) {
+    for delivery in working {
+        ack(partition, delivery);
+        stop(partition, delivery.consumer);
+    }
+}
+
+#[test]
+fn many_workers_that_stop_in_order_make_no_dead_letter_from_version_4_on() {
+    for (version, waiting, expected) in [(version::FOURTH, 1, 0), (version::FOURTH, 40, 0), (version::THIRD, 40, 20)] {
+        let (mut partition, session) = at_version(version);
+        let working = busy_workers(&mut partition, session, 60);
+        submit(&mut partition, waiting, 1, 0);
+        finish_and_stop(&mut partition, &working);
+        assert_eq!(dead(&partition).len(), expected);
+        assert_eq!(restore(&pieces(&partition.machine)).unwrap(), partition.machine);
+        assert_eq!(start(&mut partition, session, 40).1.len(), waiting - expected, "a new consumer does not wait");
+    }
+}
+
+#[test]
+fn a_parked_task_that_crashes_a_new_consumer_becomes_a_dead_letter() {
+    let (mut partition, session) = raised();
+    let working = busy_workers(&mut partition, session, 3);
+    let tasks = submit(&mut partition, 5, 3, 0);
+    finish_and_stop(&mut partition, &working);
+    let (consumer, _) = start(&mut partition, session, 10);
+    stop(&mut partition, consumer);
+    assert_eq!(dead(&partition), tasks[..1]);
+}
+
+#[test]
+fn a_task_that_crashes_only_busy_consumers_becomes_a_dead_letter_in_the_end() {
+    let (mut partition, session) = raised();
+    let working = busy_workers(&mut partition, session, 23);
+    let tasks = submit(&mut partition, 5, 5, 0);
+    for worker in working.chunks(1) {
+        assert_eq!(dead(&partition), []);
+        finish_and_stop(&mut partition, worker);
+        later(&mut partition, PARKED_MS);
+    }
+    assert_eq!(dead(&partition), tasks[..1]);
+}
+
+#[test]
+fn a_new_consumer_does_not_shorten_the_requeue_delay_of_a_task_that_was_parked() {
+    let (mut partition, session) = raised();
+    let working = busy_workers(&mut partition, session, 3);
+    submit(&mut partition, 1, 5, 0);
+    finish_and_stop(&mut partition, &working);
+    let (_, given) = start(&mut partition, session, 1);
+    partition.ok(settle(&given[0], Settlement::Delayed { delay_ms: 400 }));
+    assert_eq!(start(&mut partition, session, 1).1, []);
 }
 
 #[test]

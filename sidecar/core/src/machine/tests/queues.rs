@@ -528,7 +528,7 @@ proptest! {
         let (mut consumers, mut given, mut open) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (index, (step, at)) in steps.into_iter().enumerate() {
             if index == raised_at {
-                partition.ok(Command::RaiseVersion(version::SECOND));
+                partition.ok(Command::RaiseVersion(MACHINE_VERSION));
             }
             let pick = |count: usize| at % count.max(1);
             let command = match step {

@@ -28,7 +28,7 @@ fn a_version_is_raised_once_and_never_lowered() {
     }
     let rejection = partition.refused(Command::RaiseVersion(NEXT - 1));
     assert_eq!(rejection.code, ErrorCode::InvalidArgument);
-    assert_eq!(rejection.message, "machine_version: is 3; the partition acts by 4, and that is never lowered");
+    assert_eq!(rejection.message, "machine_version: is 4; the partition acts by 5, and that is never lowered");
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_version_that_the_program_does_not_know_is_not_applied() {
     let mut machine = Machine::new(0);
     let before = machine.clone();
     let unknown = machine.apply(Revision(1), 1_000, &raise(NEXT)).unwrap_err();
-    assert_eq!(unknown.to_string(), "acts by machine version 4; this program knows 3");
+    assert_eq!(unknown.to_string(), "acts by machine version 5; this program knows 4");
     assert_eq!(machine, before, "nothing changed");
 }
 
@@ -47,7 +47,7 @@ fn the_management_group_is_raised_only_once_every_member_that_is_recorded_knows_
     partition.ok(member("b", MACHINE_VERSION));
     let rejection = partition.refused(Command::RaiseVersion(NEXT));
     assert_eq!(rejection.code, ErrorCode::NotInThisVersion);
-    assert_eq!(rejection.message, "member `b` knows machine version 3, the cluster needs 4: run a newer version");
+    assert_eq!(rejection.message, "member `b` knows machine version 4, the cluster needs 5: run a newer version");
     assert_eq!(partition.machine.version(), version::FIRST);
     partition.ok(member("b", NEXT));
     partition.ok(Command::RaiseVersion(NEXT));
@@ -74,7 +74,7 @@ fn a_snapshot_keeps_the_version_and_is_refused_by_a_program_that_does_not_know_i
     assert_eq!(restorer.finish().unwrap(), partition.machine);
     let error = restore(&pieces).unwrap_err();
     assert!(error.is_of_unknown_version());
-    assert_eq!(error.to_string(), "acts by machine version 4; this program knows 3");
+    assert_eq!(error.to_string(), "acts by machine version 5; this program knows 4");
 }
 
 proptest! {
