@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use coterie_operator_core::cluster::status::{READY, RECONCILE_FAILED};
+use coterie_operator_core::cluster::status::{AVAILABLE, DEGRADED, READY, RECONCILE_FAILED};
 use coterie_operator_core::condition::{self, Claim, Event, Truth};
 use coterie_operator_core::names;
 use jiff::Timestamp;
@@ -103,14 +103,18 @@ where
     let previous = json!(object)["status"].take();
     let is_known = conditions(&previous).iter().any(|condition| condition.reason == RECONCILE_FAILED);
     let events = if is_known { Vec::new() } else { vec![Event::warning(RECONCILE_FAILED, &message)] };
+    let generation = object.meta().generation;
+    let set = |status: &Value, kind, truth| {
+        with_condition(status, Claim::new(kind, truth, RECONCILE_FAILED, &message), generation)
+    };
+    let mut next = set(&previous, READY, Truth::Unknown);
     // A Recovery continues from its phase and its own condition, so those stay.
-    let mut next = with_condition(
-        &previous,
-        Claim::new(READY, Truth::Unknown, RECONCILE_FAILED, message),
-        object.meta().generation,
-    );
     if K::kind(&()) != "Recovery" {
         next["phase"] = json!("Unknown");
+        // Alerts watch these two, and a single failure is no reason for one.
+        if is_known {
+            next = set(&set(&next, AVAILABLE, Truth::Unknown), DEGRADED, Truth::True);
+        }
     }
     if let Err(error) = update(&context, object, &next, events).await {
         tracing::debug!(%error, "report a failed reconciliation");

@@ -104,11 +104,10 @@ pub(crate) async fn set(context: &Context, owner: &Owner, name: &str, running: O
     let claims = context.api::<PersistentVolumeClaim>(&owner.namespace).list(&selected).await.map_err(Error::Claims)?;
     let claims = claims.items.iter().filter_map(|claim| Some((claim.metadata.name.clone()?, Claim::from(claim))));
     let claims: BTreeMap<String, Claim> = claims.filter(|(claim, _)| names::is_claim(name, claim)).collect();
-    let is_short = set
-        .as_ref()
-        .and_then(|set| set.spec.as_ref()?.replicas)
-        .is_some_and(|wanted| usize::try_from(wanted).unwrap_or_default() > running.clone().of(name).pods.len());
-    let uncreated = if is_short { uncreated(context, &owner.namespace, name).await } else { None };
+    let uncreated = match &set {
+        Some(set) => uncreated(context, set, &running.clone().of(name)).await,
+        None => None,
+    };
     let has_unclassed = claims.values().any(|claim| !claim.is_bound && claim.storage_class.is_none());
     Ok(Observed {
         stateful_set: set.filter(is_own).as_ref().map(StatefulSet::from),
@@ -137,8 +136,12 @@ pub(crate) async fn reachable(context: &Context, owner: &Owner) -> Result<(Obser
 }
 
 /// Why a StatefulSet does not get its pods: what its controller was told the last time. `None` as well when nobody says.
-async fn uncreated(context: &Context, namespace: &str, set: &str) -> Option<String> {
-    let about = format!("regarding.kind=StatefulSet,regarding.name={set},reason=FailedCreate");
+async fn uncreated(context: &Context, set: &StatefulSetObject, observed: &Observed) -> Option<String> {
+    if observed.pods.len() >= usize::try_from(set.spec.as_ref()?.replicas?).ok()? {
+        return None;
+    }
+    let (namespace, uid) = (set.metadata.namespace.as_ref()?, set.metadata.uid.as_ref()?);
+    let about = format!("regarding.uid={uid},reason=FailedCreate");
     let events = context.api::<Event>(namespace).list(&ListParams::default().fields(&about).match_any()).await.ok()?;
     let at = |event: &Event| {
         let series = event.series.as_ref().map(|series| series.last_observed_time.0);
@@ -146,7 +149,9 @@ async fn uncreated(context: &Context, namespace: &str, set: &str) -> Option<Stri
             .or(event.deprecated_last_timestamp.as_ref().map(|time| time.0))
             .or(event.event_time.as_ref().map(|it| it.0))
     };
-    events.items.into_iter().max_by_key(at)?.note
+    // Events stay for an hour. A pod that was created since shows that the refusal is over.
+    let last_created = observed.pods.values().filter(|pod| !pod.is_terminating).filter_map(|pod| pod.since).max();
+    events.items.into_iter().filter(|event| at(event) >= last_created).max_by_key(at)?.note
 }
 
 /// What runs, whatever the spec is: the pods, and what the members say.

@@ -7,6 +7,7 @@ use coterie_operator_core::cluster::budget::UserBudget;
 use coterie_operator_core::cluster::observed::Pod;
 use coterie_operator_core::cluster::ownership::{self, Standing};
 use coterie_operator_core::cluster::{Observed, Owner, Validated, default_group, placement};
+use coterie_operator_core::condition;
 use coterie_operator_core::group::group_name;
 use coterie_operator_core::members::View;
 use k8s_openapi::api::core::v1::Node;
@@ -30,7 +31,10 @@ pub(super) async fn budgets(context: &Context, owner: &Owner, observed: &Observe
         let selected = observed.members().filter(|(_, pod)| selector.matches(&pod.labels));
         let pods: Vec<String> = selected.map(|(name, _)| name.clone()).collect();
         let forbids_evictions = budget.status.as_ref().is_some_and(|it| it.desired_healthy >= it.expected_pods);
-        (!pods.is_empty()).then(|| UserBudget { name: budget.name_any(), pods, forbids_evictions })
+        let allowed =
+            budget.status.as_ref().and_then(|it| condition::find(it.conditions.as_ref()?, "DisruptionAllowed"));
+        let exhausted_since = allowed.filter(|it| it.status == "False").map(|it| it.last_transition_time.0);
+        (!pods.is_empty()).then(|| UserBudget { name: budget.name_any(), pods, forbids_evictions, exhausted_since })
     };
     Ok(foreign.filter_map(read).collect())
 }

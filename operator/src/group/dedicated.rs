@@ -23,6 +23,8 @@ pub(super) struct Progress {
     pub(super) awaited: Option<String>,
     /// Whether some run an earlier template, or may.
     pub(super) is_outdated: bool,
+    /// What came of writing their objects.
+    pub(super) applied: Option<Applied>,
     /// Whether another step follows.
     pub(super) has_more_steps: bool,
 }
@@ -45,6 +47,7 @@ pub(super) async fn ensure(
     Ok(Progress {
         awaited: decide::awaited(pods, &observed, &applied),
         is_outdated: is_unobserved || rollout::outdated(&observed) > 0,
+        applied: Some(applied),
         has_more_steps: !set.is_settled(pods),
     })
 }

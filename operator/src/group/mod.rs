@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_crds::{Cluster, PartitionGroup};
-use coterie_operator_core::cluster::{Observed, Validated, progress, validate};
+use coterie_operator_core::cluster::{Observed, Validated, health, progress, validate};
 use coterie_operator_core::condition;
 use coterie_operator_core::group::status::{self, Outcome, Rollout};
 use coterie_operator_core::group::{Decision, decide, decide_unread, group_name};
@@ -99,19 +99,22 @@ pub(crate) async fn reconcile(
         _ => None,
     };
     let is_left_over = group.metadata.deletion_timestamp.is_some() && observed.view.group(group_name(group)).is_none();
-    let dedicated::Progress { awaited, is_outdated, has_more_steps } = match &pods {
+    let dedicated::Progress { awaited, is_outdated, applied, has_more_steps } = match &pods {
         Some(pods) if act::has_finalizer(&group.metadata) && decision.has_pods() && !is_left_over => {
             dedicated::ensure(context, pods, &observed, caller.as_ref()).await?
         }
         _ => dedicated::Progress::default(),
     };
+    let mut reported = group.status.iter().flat_map(|status| &status.conditions);
+    let is_repeated = reported.any(|condition| Some(&condition.message) == awaited.as_ref());
+    let failure = applied.and_then(|applied| health::apply_failure(&applied, is_repeated));
     let decision = decision.awaiting(awaited);
     let (outcome, is_gone) = act::act(context, group, &decision, pods.as_ref(), &observed, caller.as_ref()).await?;
     if is_gone {
         return Ok(Action::await_change());
     }
     let previous = group.status.clone().unwrap_or_default();
-    let mut rollout = Rollout { is_pending: is_outdated, ..Rollout::default() };
+    let mut rollout = Rollout { is_pending: is_outdated, failure, ..Rollout::default() };
     if let Referred::Found(object, Some(cluster)) = &cluster {
         let is_changing = object.status.as_ref().is_some_and(|it| progress::planned_reason(&it.conditions).is_some());
         if is_changing || is_outdated || previous.phase == status::UPDATING {

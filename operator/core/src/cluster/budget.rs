@@ -1,6 +1,7 @@
 //! PodDisruptionBudgets: the operator's and the user's. Kubernetes refuses to evict a pod that two of them select.
 
 use coterie_crds::cluster::DisruptionBudget;
+use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
@@ -18,6 +19,8 @@ pub struct UserBudget {
     pub pods: Vec<String>,
     /// Whether it forbids evictions even when all its pods are ready.
     pub forbids_evictions: bool,
+    /// Since when it allows no disruption.
+    pub exhausted_since: Option<Timestamp>,
 }
 
 /// Whether the operator provides the budget of these pods. Dedicated pods lack the application's labels, so they keep it unless a
@@ -73,14 +76,20 @@ pub(super) fn conflict(cluster: &Validated, observed: &Observed) -> Option<Strin
         .then(|| format!("pods have more than one PodDisruptionBudget ({}{own}), {effect}: {fix}", names.join(", ")))
 }
 
-/// Names a user's budget that stops the rollout for good, with the fix.
-pub(super) fn blocker(cluster: &Validated, observed: &Observed) -> Option<String> {
+/// Names a user's budget that stops the rollout, for good or beyond the progress deadline, with the fix.
+pub(super) fn blocker(cluster: &Validated, observed: &Observed, now: Timestamp) -> Option<String> {
     let next = rollout::next(cluster, observed).pop()?;
-    let budget = observed.budgets.iter().find(|budget| budget.forbids_evictions && budget.pods.contains(&next))?;
-    Some(format!(
-        "PodDisruptionBudget {} allows no eviction, so the rollout stops: give it maxUnavailable: 1",
-        budget.name
-    ))
+    let budget = observed.budgets.iter().find(|budget| budget.pods.contains(&next))?;
+    let is_overdue = |since: Timestamp| now.as_second() - since.as_second() > cluster.progress_deadline_seconds;
+    let is_stalled = budget.exhausted_since.is_some_and(is_overdue)
+        && observed.pods.values().filter_map(|pod| pod.since).all(is_overdue);
+    let fix = match (budget.forbids_evictions, is_stalled, observed.pods.get(&next)?.is_ready) {
+        (true, ..) => "give it maxUnavailable: 1",
+        (false, true, true) => "repair or remove the unready pods that it selects",
+        (false, true, false) => "give it unhealthyPodEvictionPolicy: AlwaysAllow",
+        (false, false, _) => return None,
+    };
+    Some(format!("PodDisruptionBudget {} allows no eviction, so the rollout stops: {fix}", budget.name))
 }
 
 /// Warns when the budget is left to a user who provides none.

@@ -19,6 +19,13 @@ struct Finding {
     is_expected: bool,
 }
 
+/// The condition Degraded, if applying a spec has failed. `has_failed` says whether the try before did too.
+pub fn apply_failure(applied: &Applied, has_failed: bool) -> Option<Claim> {
+    let mut findings = Findings::default();
+    findings.applied(applied, has_failed);
+    Some(findings.degraded()).filter(|claim| claim.truth == Truth::True)
+}
+
 /// Everything that is not as the spec asks, causes before effects.
 #[derive(Default)]
 pub(super) struct Findings(Vec<Finding>);
@@ -41,7 +48,7 @@ impl Findings {
         findings.partitions(observed, &is_expected);
         if let Some(message) = budget::conflict(cluster, observed) {
             findings.failure("DisruptionBudgetConflict", message);
-        } else if let Some(message) = budget::blocker(cluster, observed) {
+        } else if let Some(message) = budget::blocker(cluster, observed, now) {
             findings.failure("RolloutBlocked", message);
         }
         if available.truth != Truth::True && previous.cluster_id.is_some() {
@@ -110,7 +117,7 @@ impl Findings {
                 self.failure("ApplyRefused", format!("Kubernetes refuses what the spec asks for: {why}"))
             }
             Applied::ResizeRefused(why) => {
-                let fix = "allow expansion in their storage class, or set spec.storage.size back";
+                let fix = "allow expansion in their storage class, or set storage.size back";
                 self.failure("VolumeResizeRefused", format!("volumes cannot be resized: {why}; {fix}"));
             }
             Applied::DefaultGroupRefused(why) => {

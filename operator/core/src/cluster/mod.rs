@@ -7,7 +7,7 @@ pub mod configuration;
 pub mod default_group;
 mod events;
 pub mod expiry;
-mod health;
+pub mod health;
 pub mod inject;
 pub mod leaders;
 pub mod observed;

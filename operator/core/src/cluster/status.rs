@@ -31,8 +31,10 @@ use crate::names;
 pub const READY: &str = "Ready";
 /// The reason of a condition while a request of the operator fails.
 pub const RECONCILE_FAILED: &str = "ReconcileFailed";
-pub(super) const AVAILABLE: &str = "Available";
-pub(super) const DEGRADED: &str = "Degraded";
+/// Whether every partition serves.
+pub const AVAILABLE: &str = "Available";
+/// Whether something has failed.
+pub const DEGRADED: &str = "Degraded";
 const SCALE_DOWN_BLOCKED: &str = "ScaleDownBlocked";
 const PAUSED: &str = "ReconciliationPaused";
 const NOT_INJECTED: &str = "PodsNotInjected";

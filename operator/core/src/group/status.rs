@@ -49,6 +49,8 @@ pub struct Rollout {
     pub restarting: BTreeSet<String>,
     /// Whether the group's dedicated pods differ from the spec.
     pub is_pending: bool,
+    /// The condition Degraded, if they cannot be brought to the spec.
+    pub failure: Option<Claim>,
 }
 
 /// The status of `group`.
@@ -172,8 +174,12 @@ struct Service {
 }
 
 impl Service {
-    /// A planned change is not ready yet, and not degraded.
+    /// A planned change is not ready yet, and not degraded unless it fails.
     fn during(self, rollout: &Rollout, known: Option<&members::Group>) -> Self {
+        if let Some(degraded) = rollout.failure.clone().filter(|_| self.degraded.truth != Truth::True) {
+            let phase = if self.available.truth == Truth::True { "Degraded" } else { self.phase };
+            return Self { phase, degraded, ..self };
+        }
         let mut lagging = known.into_iter().flat_map(|known| known.states.values()).flat_map(|state| &state.lagging);
         let is_explained =
             self.ready.reason == "ReplicasLag" && lagging.all(|member| rollout.restarting.contains(member));

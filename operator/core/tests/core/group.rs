@@ -2,6 +2,8 @@
 
 use crate::fixtures::{self, cluster, healthy, partition, time};
 use coterie_crds::partition_group::{PartitionGroup, PartitionGroupStatus};
+use coterie_operator_core::cluster::health;
+use coterie_operator_core::cluster::status::Applied;
 use coterie_operator_core::group::decide::Group;
 use coterie_operator_core::group::status::{self, Outcome, Rollout};
 use coterie_operator_core::group::{Decision, decide, decide_unread};
@@ -304,7 +306,7 @@ fn what_the_members_refuse_is_said_in_their_words() {
 }
 
 #[test]
-fn a_rollout_makes_a_group_updating_and_only_another_lagging_member_degrades_it() {
+fn a_rollout_makes_a_group_updating_and_only_another_lagging_member_or_a_failed_step_degrades_it() {
     let phase = |lagging: &[&str], rollout: &Rollout| {
         let mut state = partition(Some("orders-0"), 5);
         state.lagging = lagging.iter().map(|member| (*member).to_owned()).collect();
@@ -314,8 +316,10 @@ fn a_rollout_makes_a_group_updating_and_only_another_lagging_member_degrades_it(
         let decision = decide(&data, &[], Some(&cluster(json!({}))), &view);
         status::status(&data, &decision, &Outcome::Done, &view, rollout, time(1)).phase
     };
-    let restarting = Rollout { restarting: ["orders-2".to_owned()].into(), is_pending: false };
+    let restarting = Rollout { restarting: ["orders-2".to_owned()].into(), ..Rollout::default() };
     assert_eq!(phase(&["orders-2"], &restarting), "Updating");
     assert_eq!(phase(&["orders-1"], &restarting), "Degraded");
     assert_eq!(phase(&[], &Rollout { is_pending: true, ..Rollout::default() }), "Updating");
+    let failure = health::apply_failure(&Applied::ResizeRefused("no".to_owned()), false);
+    assert_eq!(phase(&[], &Rollout { is_pending: true, failure, ..Rollout::default() }), "Degraded");
 }

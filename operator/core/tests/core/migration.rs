@@ -11,6 +11,25 @@ use crate::fixtures::{self, condition, nothing, observed, validated};
 use crate::status::{report, settled};
 
 #[test]
+fn a_users_budget_that_stays_exhausted_blocks_the_rollout() {
+    for (second, is_ready, expected) in
+        [(-9_000, true, "unready pods"), (-9_000, false, "AlwaysAllow"), (99, true, "nothing is known")]
+    {
+        let exhausted_since = Some(fixtures::time(second));
+        let budget =
+            UserBudget { name: "chart".to_owned(), pods: fixtures::pods(3), forbids_evictions: false, exhausted_since };
+        let mut observed = Observed { budgets: vec![budget], ..observed() };
+        let mut outdated = fixtures::pod(2, "old");
+        outdated.is_ready = is_ready;
+        observed.pods.insert("orders-2".to_owned(), outdated);
+        observed.pods.values_mut().for_each(|pod| pod.since = Some(fixtures::time(-9_000)));
+        let status = report(json!({"disruptionBudget": "External"}), &observed, &Applied::All, &settled());
+        let message = &status.conditions.iter().find(|it| it.type_ == "Degraded").unwrap().message;
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
 fn a_users_budget_is_a_conflict_until_it_is_the_only_one_and_allows_evictions() {
     for (mode, count, forbids_evictions, reason, evictions) in [
         ("Managed", 1, false, "DisruptionBudgetConflict", 0),
@@ -18,7 +37,8 @@ fn a_users_budget_is_a_conflict_until_it_is_the_only_one_and_allows_evictions() 
         ("External", 1, true, "RolloutBlocked", 1),
         ("External", 1, false, "AsWanted", 1),
     ] {
-        let budget = UserBudget { name: "chart".to_owned(), pods: fixtures::pods(3), forbids_evictions };
+        let budget =
+            UserBudget { name: "chart".to_owned(), pods: fixtures::pods(3), forbids_evictions, exhausted_since: None };
         let mut observed = Observed { budgets: vec![budget; count], ..observed() };
         observed.pods.insert("orders-2".to_owned(), fixtures::pod(2, "old"));
         let spec = json!({"disruptionBudget": mode});
