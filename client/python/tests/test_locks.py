@@ -123,3 +123,9 @@ async def test_a_waiter_keeps_its_place_for_longer_than_a_call_may_take(
 async def first_token(client: Client, name: str) -> Token:
     async with client.lock(name).acquire() as held:
         return held.token
+
+
+async def test_a_lock_that_is_released_early_ends_its_context_without_an_error(client: Client, name: str) -> None:
+    async with client.lock(name) as held:
+        await held.release()
+        assert await first_token(client, name) > held.token

@@ -101,7 +101,8 @@ class Lock(Handle):
                 await guard.release()
             raise
         keeping.cancel()
-        await guard.release()
+        if not guard._is_released:
+            await guard.release()
 
     async def get(self, consistency: Consistency = Consistency.LINEARIZABLE) -> LockInfo:
         """Who holds the lock, and how many wait."""
@@ -206,6 +207,7 @@ class LockGuard:
         self._lock = lock
         self._until = until
         self._lost = asyncio.Event()
+        self._is_released = False
         self.token = token
         """The fencing token. Hand it to whatever the lock protects."""
 
@@ -255,3 +257,4 @@ class LockGuard:
         lock = self._lock
         message = v1.ReleaseLockRequest(lock=lock.name, partition_group=lock.partition_group, token=self.token)
         await lock.connection.shield(lock.connection.write("Locks/Release", message, v1.ReleaseLockResponse))
+        self._is_released = True
