@@ -1,10 +1,13 @@
-//! Finds out before the election whether the command can start, so that a standby does not fail when it is needed.
+//! Starts the command, and finds out before the election whether it can start, so that a standby does not fail when it is needed.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind, Read as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::{Child, Command};
 
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
 use crate::output::log;
 
@@ -43,6 +46,19 @@ fn interpreter(script: &Path) -> Option<String> {
     std::fs::File::open(script).ok()?.take(SHEBANG_BYTES_MAX).read_to_end(&mut head).ok()?;
     let line = head.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
     str::from_utf8(line).ok()?.split([' ', '\t']).find(|word| !word.is_empty()).map(str::to_owned)
+}
+
+/// Starts the command in its own process group. A shell runs a script without `#!`, as with execvp(3).
+pub(super) fn spawn(command: &[OsString]) -> io::Result<Child> {
+    match Command::new(&command[0]).args(&command[1..]).process_group(0).spawn() {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => Command::new("/bin/sh")
+            .args(["-c", r#"exec "$0" "$@""#])
+            .args(command)
+            .process_group(0)
+            .spawn()
+            .or(Err(error)),
+        spawned => spawned,
+    }
 }
 
 /// Logs why the program cannot start, and returns the exit status that a shell has for it.

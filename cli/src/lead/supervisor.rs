@@ -7,7 +7,6 @@
 //! | the supervisor dies | SIGKILL from `coterie lead` |
 
 use std::ffi::OsString;
-use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -61,7 +60,7 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
     descendants::adopt();
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(KILL)).context("watch `coterie lead`")?;
-    let pid = match std::process::Command::new(&args.command[0]).args(&args.command[1..]).process_group(0).spawn() {
+    let pid = match program::spawn(&args.command) {
         Ok(child) => Pid::from_child(&child),
         Err(error) => return Ok(program::report(&args.command[0], &error)),
     };

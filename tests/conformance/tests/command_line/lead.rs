@@ -175,3 +175,12 @@ fn probes_pass_while_waiting_and_check_the_command_while_it_runs() {
         }
     });
 }
+
+#[test]
+fn a_script_without_an_interpreter_line_runs_with_its_arguments_unchanged() {
+    run(async {
+        let shell = Shell::new(1).await;
+        shell.exits(0, r#"echo 'test "$1" = "a; b" && exit 7' > bare; chmod +x bare"#).await;
+        shell.exits(7, "coterie lead g -- ./bare 'a; b'").await;
+    });
+}
