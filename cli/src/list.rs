@@ -60,7 +60,15 @@ pub async fn locks(client: &Client, args: Args, format: Format) -> anyhow::Resul
 
 /// `coterie queues`.
 pub async fn queues(client: &Client, group: Option<String>, args: Args, format: Format) -> anyhow::Result<()> {
-    let queues = client.list_queues(group.as_deref(), &args.into()).await?;
+    let options = ListOptions::from(args);
+    let queues = client.list_queues(group.as_deref(), &options).await?;
+    if let Some(name) = group.filter(|name| queues.is_empty() && !name.is_empty()) {
+        let groups = client.list_groups(&ListOptions { prefix: name.clone(), ..options }).await?;
+        anyhow::ensure!(
+            groups.iter().any(|group| group.name == name),
+            "there is no group `{name}`; `coterie groups` lists them"
+        );
+    }
     let items = queues.iter().map(|QueueSummary { name, group, partition_group, info, .. }| {
         let oldest = info.oldest.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok()).unwrap_or_default();
         json!({

@@ -53,7 +53,10 @@ impl OriginPolicy {
         if is_local || is_listed(&self.origins, &origin) {
             return Ok(());
         }
-        Err(format!("Origin: `{origin}` is not allowed; add it to `api.allowed-origins`"))
+        // Browsers send `null` for files and for any site's sandboxed frames, so it cannot be listed.
+        let fix =
+            if origin == "null" { "serve the page from http://localhost" } else { "add it to `api.allowed-origins`" };
+        Err(format!("Origin: `{origin}` is not allowed; {fix}"))
     }
 }
 

@@ -47,6 +47,8 @@ fn lists_show_what_the_http_api_shows() {
         let _task = group.queue("mail").submit("task").await.expect("submit");
         let _guard = client.lock("nightly").acquire().await.expect("acquire");
         client.map("settings").put("mode", "fast").await.expect("put");
+        shell.exits(1, "coterie queues worker").await;
+        shell.exits(0, "coterie queues workers --prefix none").await;
         for (kind, name) in [("groups", "workers"), ("maps", "settings"), ("locks", "nightly"), ("queues", "mail")] {
             let table = shell.exits(0, &format!("coterie {kind} --endpoint member-1/coterie.sock")).await;
             assert!(table.lines().nth(1).is_some_and(|row| row.starts_with(name)), "{table}");
