@@ -46,7 +46,7 @@ impl Task {
 
     /// How long the current delivery should be isolated, if at all. Before a last attempt one crash is enough.
     pub(super) fn isolation_ms(&self) -> Option<u64> {
-        let is_last = self.attempts_left() <= u32::from(self.losses.doubtful);
+        let is_last = self.attempts_left() <= u32::from(self.losses.doubtful.min(DOUBTFUL_ATTEMPTS_MAX));
         match (self.losses.crashes, is_last) {
             (CRASHES_UNTIL_SUSPECT.., true) => Some(ISOLATION_LAST_MS),
             (CRASHES_UNTIL_SUSPECT.., false) | (1.., true) => Some(ISOLATION_MS),
@@ -122,16 +122,23 @@ impl Queue {
 
     /// The pause of a task whose consumer has ended. An idle consumer is as good as a new one.
     pub(super) fn pause_after_loss_ms(&self, task: &Task) -> u64 {
-        let least_loaded = self.free.first().and_then(|id| self.consumers.get(&id));
-        let is_one_idle = least_loaded.is_some_and(|consumer| consumer.load() == 0);
-        if task.awaits_new_consumer() && !is_one_idle { PARKED_MS } else { task.crash_backoff_ms() }
+        if task.awaits_new_consumer() && !self.has_idle_consumer(task) { PARKED_MS } else { task.crash_backoff_ms() }
     }
 
-    /// Ends the pause of parked tasks if this consumer is idle and has credit.
-    pub(super) fn unpark_for(&mut self, id: ConsumerId) {
-        if self.consumers.get(&id).is_some_and(|consumer| consumer.load() == 0 && consumer.has_room()) {
-            std::mem::take(&mut self.parked).into_iter().for_each(|number| self.set_state(number, State::Ready));
+    /// Ends the pause of the parked tasks that an idle consumer can take.
+    pub(super) fn unpark(&mut self) {
+        let is_wanted = |number: &TaskId| self.tasks.get(number).is_some_and(|task| self.has_idle_consumer(task));
+        for number in self.parked.iter().copied().filter(is_wanted).collect::<Vec<_>>() {
+            self.set_state(number, State::Ready);
         }
+    }
+
+    fn has_idle_consumer(&self, task: &Task) -> bool {
+        let least_loaded = match task.member {
+            Some(member) => self.free.first_of(member),
+            None => self.free.iter().find(|id| Some(*id) != task.returned_by),
+        };
+        least_loaded.and_then(|id| self.consumers.get(&id)).is_some_and(|consumer| consumer.load() == 0)
     }
 
     /// Takes a task from its consumer. It waits for the next one after `delay_ms`, or becomes a dead letter.

@@ -207,7 +207,7 @@ impl Machine {
         let queue = self.queue(id).filter(|queue| queue.consumers.contains_key(&consumer));
         let queue = queue.ok_or_else(|| consumer_unknown(id, consumer))?;
         queue.change(consumer, |consumer| consumer.credit = credit);
-        queue.unpark_for(consumer);
+        queue.unpark();
         queue.give(step, id);
         Ok(Reply::Done)
     }

@@ -47,7 +47,7 @@ impl Free {
         self.iter().next()
     }
 
-    fn first_of(&self, member: MemberId) -> Option<ConsumerId> {
+    pub(super) fn first_of(&self, member: MemberId) -> Option<ConsumerId> {
         let from = (member, (0, Revision(0), ConsumerId(0)));
         let (of, (.., consumer)) = self.of_members.range(from..).next()?;
         (*of == member).then_some(*consumer)

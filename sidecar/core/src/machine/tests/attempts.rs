@@ -86,6 +86,17 @@ fn many_workers_that_stop_in_order_make_no_dead_letter_from_version_4_on() {
 }
 
 #[test]
+fn the_idle_consumer_that_requeued_a_task_does_not_keep_it_from_being_parked() {
+    let (mut partition, session) = raised();
+    let working = busy_workers(&mut partition, session, 30);
+    submit(&mut partition, 1, 5, 0);
+    let (_, given) = start(&mut partition, session, 1);
+    partition.ok(settle(&given[0], Settlement::Delayed { delay_ms: 0 }));
+    finish_and_stop(&mut partition, &working);
+    assert_eq!((dead(&partition), later(&mut partition, PARKED_MS).len()), (vec![], 1));
+}
+
+#[test]
 fn a_parked_task_that_crashes_a_new_consumer_becomes_a_dead_letter() {
     let (mut partition, session) = raised();
     let working = busy_workers(&mut partition, session, 3);
