@@ -48,13 +48,19 @@ pub struct Leading {
     pub term: u64,
 }
 
+/// The last change of a partition's leader. Hints do not touch it.
+struct Succession {
+    leader: Leading,
+    predecessor: Option<MemberName>,
+    at: Instant,
+}
+
 /// What is known. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Directory {
     view: Arc<watch::Sender<Option<Arc<View>>>>,
     leaders: Arc<watch::Sender<BTreeMap<PartitionId, Leading>>>,
-    /// The previous leader of each partition, and until when requests avoid it.
-    deposed: Arc<Mutex<BTreeMap<PartitionId, (MemberName, Instant)>>>,
+    successions: Arc<Mutex<BTreeMap<PartitionId, Succession>>>,
 }
 
 impl Directory {
@@ -99,7 +105,7 @@ impl Directory {
             }
             // Terms of a partition that is made again begin anew. The management group never is.
             let is_same = |id: &PartitionId| id.group.is_system() || before.generation(id) == view.generation(id);
-            self.deposed().retain(|id, _| is_same(id));
+            self.successions().retain(|id, _| is_same(id));
             self.leaders.send_if_modified(|leaders| {
                 let count = leaders.len();
                 leaders.retain(|id, _| is_same(id));
@@ -125,12 +131,7 @@ impl Directory {
             let present = leaders.get(partition);
             let is_news = present.is_none_or(|present| leading.term >= present.term && leading != *present);
             if is_news {
-                let previous =
-                    present.filter(|present| present.term < leading.term && present.member != leading.member);
-                if let Some(previous) = previous {
-                    let until = Instant::now() + Duration::from_millis(limits::DEPOSED_MS);
-                    self.deposed().insert(partition.clone(), (previous.member.clone(), until));
-                }
+                self.record_succession(partition, &leading);
                 leaders.insert(partition.clone(), leading);
             }
             is_news
@@ -140,11 +141,25 @@ impl Directory {
     /// Whether a member has just lost the lead of a partition. Members that have not heard of that still name it, even its successor,
     /// and a request to a dead member waits for [`limits::TRY_MS_MAX`].
     pub fn is_just_deposed(&self, partition: &PartitionId, member: &MemberName) -> bool {
-        self.deposed().get(partition).is_some_and(|(deposed, until)| deposed == member && Instant::now() < *until)
+        let is_recent = |last: &&Succession| last.at.elapsed() < Duration::from_millis(limits::DEPOSED_MS);
+        self.successions()
+            .get(partition)
+            .filter(is_recent)
+            .is_some_and(|last| last.predecessor.as_ref() == Some(member))
     }
 
-    fn deposed(&self) -> MutexGuard<'_, BTreeMap<PartitionId, (MemberName, Instant)>> {
-        self.deposed.lock().expect("no panic while the lock is held")
+    fn record_succession(&self, partition: &PartitionId, leader: &Leading) {
+        let mut successions = self.successions();
+        let last = successions.get(partition).map(|last| &last.leader);
+        if last.is_none_or(|last| last.term < leader.term) {
+            let predecessor = last.map(|last| last.member.clone()).filter(|member| *member != leader.member);
+            successions
+                .insert(partition.clone(), Succession { leader: leader.clone(), predecessor, at: Instant::now() });
+        }
+    }
+
+    fn successions(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Succession>> {
+        self.successions.lock().expect("no panic while the lock is held")
     }
 
     /// Takes a hint from a member that does not lead.
@@ -326,6 +341,7 @@ mod tests {
     async fn a_deposed_leader_is_not_asked_until_the_other_members_can_know_its_successor() {
         let (directory, partition, epoch) = in_memory();
         let asked = || [0, 1, 2, 3].map(|round| directory.candidate(&partition, &"client".into(), round).0);
+        directory.forget_leader(&partition, &"b".into());
         directory.lead(&partition, Leading { member: "a".into(), term: epoch + 1 });
         directory.note_leader(&partition, &"b".into());
         assert_eq!(asked(), ["a"; 4]);

@@ -119,8 +119,11 @@ impl Sessions {
 
     fn settle(&self, plan: &mut Plan, Asked { ask: Ask { member, sessions }, sent_ms, touched }: Asked) {
         let inner = &self.0;
-        for ((partition, id), touched) in sessions.into_iter().zip(touched) {
+        for ((partition, id), mut touched) in sessions.into_iter().zip(touched) {
             match &touched {
+                Touched::Elsewhere(Some(named)) if inner.directory.is_just_deposed(&partition, named) => {
+                    touched = Touched::Elsewhere(None);
+                }
                 Touched::Elsewhere(_) if inner.partitions.know_leader(&partition) => {}
                 Touched::Elsewhere(Some(leader)) => inner.directory.note_leader(&partition, leader),
                 Touched::Elsewhere(None) => inner.directory.forget_leader(&partition, &member),
