@@ -149,9 +149,9 @@ async fn uncreated(context: &Context, set: &StatefulSetObject, observed: &Observ
             .or(event.deprecated_last_timestamp.as_ref().map(|time| time.0))
             .or(event.event_time.as_ref().map(|it| it.0))
     };
-    // Events stay for an hour. A pod that was created since shows that the refusal is over.
-    let last_created = observed.pods.values().filter(|pod| !pod.is_terminating).filter_map(|pod| pod.since).max();
-    events.items.into_iter().filter(|event| at(event) >= last_created).max_by_key(at)?.note
+    // Events stay for an hour, also after the pod that they name was created.
+    let is_over = |note: &String| observed.pods.keys().any(|pod| note.contains(&format!("Pod {pod} in StatefulSet")));
+    events.items.into_iter().filter(|event| !event.note.as_ref().is_some_and(is_over)).max_by_key(at)?.note
 }
 
 /// What runs, whatever the spec is: the pods, and what the members say.

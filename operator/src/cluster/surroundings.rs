@@ -34,7 +34,15 @@ pub(super) async fn budgets(context: &Context, owner: &Owner, observed: &Observe
         let allowed =
             budget.status.as_ref().and_then(|it| condition::find(it.conditions.as_ref()?, "DisruptionAllowed"));
         let exhausted_since = allowed.filter(|it| it.status == "False").map(|it| it.last_transition_time.0);
-        (!pods.is_empty()).then(|| UserBudget { name: budget.name_any(), pods, forbids_evictions, exhausted_since })
+        let allows_unready = budget.spec.as_ref()?.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow")
+            || budget.status.as_ref().is_some_and(|it| it.current_healthy >= it.desired_healthy);
+        (!pods.is_empty()).then(|| UserBudget {
+            name: budget.name_any(),
+            pods,
+            forbids_evictions,
+            allows_unready,
+            exhausted_since,
+        })
     };
     Ok(foreign.filter_map(read).collect())
 }

@@ -106,7 +106,7 @@ pub(crate) async fn reconcile(
         _ => dedicated::Progress::default(),
     };
     let mut reported = group.status.iter().flat_map(|status| &status.conditions);
-    let is_repeated = reported.any(|condition| Some(&condition.message) == awaited.as_ref());
+    let is_repeated = reported.any(|condition| condition.message.starts_with(decide::NOT_APPLIED));
     let failure = applied.and_then(|applied| health::apply_failure(&applied, is_repeated));
     let decision = decision.awaiting(awaited);
     let (outcome, is_gone) = act::act(context, group, &decision, pods.as_ref(), &observed, caller.as_ref()).await?;

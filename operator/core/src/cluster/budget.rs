@@ -19,6 +19,8 @@ pub struct UserBudget {
     pub pods: Vec<String>,
     /// Whether it forbids evictions even when all its pods are ready.
     pub forbids_evictions: bool,
+    /// Whether it allows the eviction of pods that are not ready.
+    pub allows_unready: bool,
     /// Since when it allows no disruption.
     pub exhausted_since: Option<Timestamp>,
 }
@@ -86,8 +88,8 @@ pub(super) fn blocker(cluster: &Validated, observed: &Observed, now: Timestamp) 
     let fix = match (budget.forbids_evictions, is_stalled, observed.pods.get(&next)?.is_ready) {
         (true, ..) => "give it maxUnavailable: 1",
         (false, true, true) => "repair or remove the unready pods that it selects",
-        (false, true, false) => "give it unhealthyPodEvictionPolicy: AlwaysAllow",
-        (false, false, _) => return None,
+        (false, true, false) if !budget.allows_unready => "give it unhealthyPodEvictionPolicy: AlwaysAllow",
+        (false, ..) => return None,
     };
     Some(format!("PodDisruptionBudget {} allows no eviction, so the rollout stops: {fix}", budget.name))
 }

@@ -149,6 +149,9 @@ fn apply(group: &PartitionGroup, cluster: &Cluster, view: &View) -> Decision {
     }
 }
 
+/// How [`awaited`] begins when a step has failed.
+pub const NOT_APPLIED: &str = "its own pods cannot be made as the spec says";
+
 /// Why a partition group has to wait for pods of its own, or has others than it asks for; `None`: it has them. It is made once a process
 /// runs on each: what is recorded may be of pods that it had before.
 pub fn awaited(pods: &Validated, observed: &Observed, applied: &Applied) -> Option<String> {
@@ -185,7 +188,7 @@ pub fn awaited(pods: &Validated, observed: &Observed, applied: &Applied) -> Opti
         | Applied::Failed(why)
         | Applied::ResizeRefused(why) => Some(why.as_str()),
     };
-    let why = why.map(|why| format!("its own pods cannot be made as the spec says: {why}"));
+    let why = why.map(|why| format!("{NOT_APPLIED}: {why}"));
     let all: Vec<String> = why.into_iter().chain(missing).collect();
     (!all.is_empty()).then(|| all.join("; "))
 }

@@ -16,8 +16,13 @@ fn a_users_budget_that_stays_exhausted_blocks_the_rollout() {
         [(-9_000, true, "unready pods"), (-9_000, false, "AlwaysAllow"), (99, true, "nothing is known")]
     {
         let exhausted_since = Some(fixtures::time(second));
-        let budget =
-            UserBudget { name: "chart".to_owned(), pods: fixtures::pods(3), forbids_evictions: false, exhausted_since };
+        let budget = UserBudget {
+            name: "chart".to_owned(),
+            pods: fixtures::pods(3),
+            forbids_evictions: false,
+            allows_unready: false,
+            exhausted_since,
+        };
         let mut observed = Observed { budgets: vec![budget], ..observed() };
         let mut outdated = fixtures::pod(2, "old");
         outdated.is_ready = is_ready;
@@ -37,8 +42,13 @@ fn a_users_budget_is_a_conflict_until_it_is_the_only_one_and_allows_evictions() 
         ("External", 1, true, "RolloutBlocked", 1),
         ("External", 1, false, "AsWanted", 1),
     ] {
-        let budget =
-            UserBudget { name: "chart".to_owned(), pods: fixtures::pods(3), forbids_evictions, exhausted_since: None };
+        let budget = UserBudget {
+            name: "chart".to_owned(),
+            pods: fixtures::pods(3),
+            forbids_evictions,
+            allows_unready: false,
+            exhausted_since: None,
+        };
         let mut observed = Observed { budgets: vec![budget; count], ..observed() };
         observed.pods.insert("orders-2".to_owned(), fixtures::pod(2, "old"));
         let spec = json!({"disruptionBudget": mode});
