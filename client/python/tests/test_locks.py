@@ -125,7 +125,7 @@ async def first_token(client: Client, name: str) -> Token:
         return held.token
 
 
-async def test_a_lock_that_is_released_early_ends_its_context_without_an_error(client: Client, name: str) -> None:
-    async with client.lock(name) as held:
+async def test_a_lock_that_is_released_early_is_not_reported_lost(clients: list[Client], name: str) -> None:
+    async with clients[0].lock(name) as held:
         await held.release()
-        assert await first_token(client, name) > held.token
+        assert await first_token(clients[1], name) > held.token
