@@ -7,7 +7,7 @@ mod common;
 use common::*;
 use coterie_core::EventId;
 use coterie_core::command::{Command, GroupOp, Presence, Reply, View};
-use coterie_core::{GroupName, Revision};
+use coterie_core::{GroupName, NodeId, Revision};
 use coterie_replication::WatchItem;
 
 /// Proposes groups until the leader must have taken a snapshot and dropped the log behind it.
@@ -105,4 +105,30 @@ async fn a_replica_refuses_the_snapshot_of_a_newer_program_with_a_sentence() {
         "partition data/1 has what this program cannot read: machine snapshot has version 99; this program knows up to 15: \
          run a newer version"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_does_not_acknowledge_a_snapshot_of_entries_that_it_has_not_flushed() {
+    let cluster = Cluster::with_snapshots_every(3, 200).await.form().await;
+    let write = async |count| {
+        let mut last = Revision(0);
+        for _ in 0..count {
+            (last, _) = cluster.must(create("g")).await;
+        }
+        last
+    };
+    let (first, leader) = (write(1).await, cluster.leader().await);
+    let slow = cluster.nodes().into_iter().find(|node| *node != leader).unwrap();
+    cluster.applied(slow, first).await;
+    cluster.stall_disk(slow, true);
+    // The pipeline fills up and times out, and the next one has room for the entries up to the leader's snapshot.
+    cluster.applied(slow, write(190).await).await;
+    write(20).await;
+    cluster.transfers().reached(1).await;
+
+    let last = write(50).await;
+    let held = cluster.replica(leader).held_by(NodeId(slow));
+    cluster.stall_disk(slow, false);
+    assert!(held < Some(190), "the leader counts on {held:?}");
+    cluster.applied(slow, last).await;
 }

@@ -29,8 +29,9 @@ const CHANGES_MIN: u64 = 2;
 /// The same of faults.
 const FAULTS_MIN: u64 = 5;
 /// Seeds that failed before what they found was mended: every batch runs them too.
-const FAILED_ONCE: [u64; 16] = [
-    2, 3, 11, 35, 49, 64, 114, 120, 1036, 31416135, 82926196, 987654486, 1407602449, 1797527079, 1797528353, 1797538442,
+const FAILED_ONCE: [u64; 17] = [
+    2, 3, 11, 35, 49, 64, 114, 120, 1036, 31416135, 82926196, 987654486, 1309530926, 1407602449, 1797527079,
+    1797528353, 1797538442,
 ];
 /// The word for a simulation in which partitions are in memory.
 const IN_MEMORY: &str = "--in-memory";

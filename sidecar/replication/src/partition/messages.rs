@@ -223,6 +223,12 @@ impl Partition {
         let answer = raft_.install_full_snapshot(vote, snapshot).await.map_err(raft)?;
         if !is_higher(&answer.vote, &vote) {
             replica.heard();
+            // The leader takes the answer for durable, but openraft answers at once if the snapshot's entries are committed here, even
+            // unflushed. It answers an append only after a flush.
+            let barrier = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+            if let AppendEntriesResponse::HigherVote(ours) = raft_.append_entries(barrier).await.map_err(raft)? {
+                return Ok(done(*generation, SnapshotResponse::new(ours)));
+            }
         }
         Ok(done(*generation, answer))
     }
