@@ -4,6 +4,8 @@
 
 mod common;
 
+use std::time::Duration;
+
 use common::*;
 use coterie_core::EventId;
 use coterie_core::command::{Command, GroupOp, Presence, Reply, View};
@@ -118,16 +120,24 @@ async fn a_follower_does_not_acknowledge_a_snapshot_of_entries_that_it_has_not_f
         last
     };
     let (first, leader) = (write(1).await, cluster.leader().await);
-    let slow = cluster.nodes().into_iter().find(|node| *node != leader).unwrap();
+    let (slow, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.applied(slow, first).await;
     cluster.stall_disk(slow, true);
-    // The pipeline fills up and times out, and the next one has room for the entries up to the leader's snapshot.
     cluster.applied(slow, write(190).await).await;
-    write(20).await;
+    // The entry that makes a snapshot due is committed only once the slow follower has it.
+    let (replica, before) = (cluster.replica(leader), cluster.last_in_log(slow));
+    cluster.stall_disk(third, true);
+    let commit = async {
+        while cluster.last_in_log(slow) == before {
+            tokio::time::sleep(Duration::from_millis(5)).await; // waits for a condition
+        }
+        cluster.stall_disk(third, false);
+    };
+    tokio::join!(replica.propose_all(vec![body(None, create("g")); 20], Duration::from_secs(10)), within(commit));
     cluster.transfers().reached(1).await;
 
     let last = write(50).await;
-    let held = cluster.replica(leader).held_by(NodeId(slow));
+    let held = replica.held_by(NodeId(slow));
     cluster.stall_disk(slow, false);
     assert!(held < Some(190), "the leader counts on {held:?}");
     cluster.applied(slow, last).await;

@@ -585,6 +585,12 @@ impl Cluster {
         log.partition(&storage_key(&self.id, self.generation)).state().first.map(Revision)
     }
 
+    /// The index of the last entry in a running replica's log, flushed or not.
+    pub fn last_in_log(&self, node: u64) -> Option<u64> {
+        let log = self.machines[&node].log.as_ref().expect("the replica runs");
+        log.partition(&storage_key(&self.id, self.generation)).state().last
+    }
+
     /// Cuts all links of a replica.
     pub fn cut(&self, node: u64) {
         let mut net = self.net.lock().unwrap();
