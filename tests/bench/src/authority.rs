@@ -1,4 +1,4 @@
-//! A certificate authority for etcd's peers. A local Coterie cluster creates its own.
+//! A certificate authority for the peers of etcd and NATS. A local Coterie cluster creates its own.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `coterie-bench`: the same load on Coterie and on etcd, in the same run, on this machine.
+//! `coterie-bench`: the same load on Coterie, etcd and NATS, in the same run, on this machine.
 //!
 //! ```text
 //! for TLS between peers off, on:
@@ -10,7 +10,7 @@
 //! |---|---|
 //! | [`rounds`] | the order of the measurements |
 //! | [`load`] | keys, values, concurrency and latency samples |
-//! | [`system`] | one interface to the processes and clients of both systems |
+//! | [`system`] | one interface to the processes and clients of all systems |
 //! | [`fanout`] | the delivery of puts to watchers |
 //! | [`measure`] | one function for each measurement |
 //! | [`machine`] | memory, CPU time and flushes |

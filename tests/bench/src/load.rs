@@ -1,10 +1,12 @@
-//! The load that both systems receive: keys, values, concurrency and duration.
+//! The load that every system receives: keys, values, concurrency and duration.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use tokio::task::JoinSet;
 
 /// The number of keys.
 pub const KEYS: u64 = 10_000;
@@ -12,10 +14,12 @@ pub const KEYS: u64 = 10_000;
 pub const VALUE_BYTES: usize = 256;
 /// The maximum number of connections of a load. They are spread over the members.
 pub const CONNECTIONS_MAX: usize = 8;
-/// The number of members of either system.
+/// The number of members of each system.
 pub const MEMBERS: usize = 3;
 /// An operation that takes longer counts as failed. The server-side timeouts are 7 s in etcd and 5 s in Coterie.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// The backoff of a slot after a failed operation.
+const RETRY: Duration = Duration::from_millis(5);
 
 /// The operation that every slot of a load repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,13 +28,13 @@ pub enum Workload {
     Write,
     /// Reads a key linearizably.
     Read,
-    /// Reads a key under the leader's lease. Coterie only.
+    /// Reads a key from the leader, which asks no quorum.
     LeasedRead,
     /// Acquires and releases an uncontended lock, held by a lease or a stream.
     Lock,
-    /// Submits a task, and waits for its ack. Coterie only.
+    /// Submits a task, and waits for its ack.
     Task,
-    /// Sends a message, and waits for the reply. Coterie only.
+    /// Sends a message, and waits for the reply.
     Message,
 }
 
@@ -64,6 +68,12 @@ impl Window {
     }
 }
 
+/// One operation in flight, for a system whose client has a call for each operation.
+pub trait Slot: Send + 'static {
+    /// Performs one operation.
+    fn operate(&mut self, work: Workload, values: &Values, rng: &mut Rng) -> impl Future<Output = Result<()>> + Send;
+}
+
 /// One connection's share of a load. Slot numbers are unique across connections.
 #[derive(Clone, Debug)]
 pub struct LoadShare {
@@ -93,6 +103,37 @@ impl LoadShare {
             ..part.clone()
         };
         (0..connections).map(share).collect()
+    }
+
+    /// Keeps each of `slots` busy in a task of its own, until the window is over.
+    pub async fn run(&self, slots: Vec<impl Slot>) -> Result<Samples> {
+        let mut tasks = JoinSet::new();
+        for (number, slot) in self.slots.clone().zip(slots) {
+            tasks.spawn(self.clone().run_slot(number, slot));
+        }
+        let mut samples = Samples::default();
+        while let Some(slot) = tasks.join_next().await {
+            samples.merge(slot.context("a slot panicked")?);
+        }
+        Ok(samples)
+    }
+
+    async fn run_slot(self, number: usize, mut slot: impl Slot) -> Samples {
+        let (mut samples, mut rng) = (Samples::default(), self.rng(number));
+        loop {
+            let started = Instant::now();
+            if self.window.is_over(started) {
+                return samples;
+            }
+            match slot.operate(self.work, &self.values, &mut rng).await {
+                Ok(()) => samples.done(&self.window, started, Instant::now()),
+                Err(error) => {
+                    samples.fail(format_args!("{error:#}"));
+                    // plays a client that does not retry at once
+                    tokio::time::sleep(RETRY).await;
+                }
+            }
+        }
     }
 
     /// Returns the random number generator of a slot.

@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result};
 use clap::Parser as _;
 
 use coterie_bench::memory::Curve;
-use coterie_bench::options::{Options, SystemChoice};
+use coterie_bench::options::Options;
 use coterie_bench::rounds::{Binaries, Rounds};
-use coterie_bench::system::etcd::binary;
+use coterie_bench::system::{System, etcd, nats};
 use coterie_bench::{machine, memory, plot, table};
 
 fn main() -> ExitCode {
@@ -35,21 +35,24 @@ fn main() -> ExitCode {
 async fn run(options: &Options) -> Result<()> {
     std::fs::create_dir_all(&options.directory).with_context(|| format!("create {}", options.directory.display()))?;
     let mut binaries = Binaries::default();
-    if options.system != SystemChoice::Coterie {
-        binaries.etcd = binary::find(options.etcd.as_deref())?;
-    }
-    if options.system != SystemChoice::Etcd {
-        binaries.coterie = sidecar(options.sidecar.as_deref())?;
+    for system in options.systems(0) {
+        let binary = match system {
+            System::Etcd => etcd::BINARY.find(options.etcd.as_deref()),
+            System::Nats => nats::BINARY.find(options.nats_server.as_deref()),
+            System::Coterie => sidecar(options.sidecar.as_deref()),
+        };
+        binaries.insert(system, binary?);
     }
     let started = machine::describe();
     let mut rounds = Rounds::new(options, binaries)?;
     let failed = rounds.run().await;
     // The results are written even if a later measurement failed.
     let machine = format!(
-        "{}, flushes of {}; etcd {}; at the beginning: {started}; at the end: {}",
+        "{}, flushes of {}; etcd {}, NATS {}; at the beginning: {started}; at the end: {}",
         kernel(),
         rounds.device()?,
-        binary::VERSION,
+        etcd::BINARY.version,
+        nats::BINARY.version,
         machine::describe(),
     );
     write(options, &rounds, &machine)?;

@@ -1,4 +1,4 @@
-//! One function for each measurement. They treat both systems alike.
+//! One function for each measurement. They treat all systems alike.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

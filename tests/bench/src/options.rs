@@ -9,7 +9,7 @@ use coterie_core::config::builder;
 use crate::results::Op;
 use crate::system::{Storage, System};
 
-/// Puts the same load on Coterie and on etcd, in alternating rounds, and compares them.
+/// Puts the same load on Coterie, etcd and NATS, in alternating rounds, and compares them.
 #[derive(Parser)]
 #[command(name = "coterie-bench", version)]
 pub struct Options {
@@ -26,17 +26,20 @@ pub struct Options {
     #[arg(long)]
     pub in_flight: Vec<usize>,
     /// The systems to measure.
-    #[arg(long, default_value = "both")]
+    #[arg(long, default_value = "all")]
     pub system: SystemChoice,
     /// Whether peers use mTLS.
     #[arg(long, default_value = "both")]
     pub tls: Tls,
-    /// The `timing` of Coterie's members. etcd uses its defaults.
+    /// The `timing` of Coterie's members. The other systems use their defaults.
     #[arg(long, default_value = "normal")]
     pub timing: Timing,
     /// Where Coterie keeps its partitions.
     #[arg(long, default_value = "disks")]
     pub kept: Storage,
+    /// The number of Coterie's partitions. Default: as many as `coterie up` creates.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=128))]
+    pub partitions: Option<u32>,
     /// How often the leader is killed, and how often it is stopped.
     #[arg(long, default_value_t = 20)]
     pub failovers: u32,
@@ -52,6 +55,9 @@ pub struct Options {
     /// The etcd binary. Default: built from its Go module into the cache directory.
     #[arg(long)]
     pub etcd: Option<PathBuf>,
+    /// The NATS server's binary. Default: built from its Go module into the cache directory.
+    #[arg(long)]
+    pub nats_server: Option<PathBuf>,
     /// The directory for results and for the members' data. Choose one on the disk to measure.
     #[arg(long, default_value = "target/bench")]
     pub directory: PathBuf,
@@ -62,10 +68,14 @@ pub struct Options {
 pub enum SystemChoice {
     /// etcd alone.
     Etcd,
+    /// NATS alone.
+    Nats,
     /// Coterie alone.
     Coterie,
-    /// Both, alternating.
+    /// Coterie and etcd, alternating.
     Both,
+    /// All three, alternating.
+    All,
 }
 
 /// The transport between peers.
@@ -158,12 +168,16 @@ impl Options {
 
     /// Returns the systems of a round. They take turns at being first.
     pub fn systems(&self, round: u32) -> Vec<System> {
-        match self.system {
+        let mut systems = match self.system {
             SystemChoice::Etcd => vec![System::Etcd],
+            SystemChoice::Nats => vec![System::Nats],
             SystemChoice::Coterie => vec![System::Coterie],
-            SystemChoice::Both if round.is_multiple_of(2) => vec![System::Etcd, System::Coterie],
             SystemChoice::Both => vec![System::Coterie, System::Etcd],
-        }
+            SystemChoice::All => System::ALL.to_vec(),
+        };
+        let first = round as usize % systems.len();
+        systems.rotate_left(first);
+        systems
     }
 
     /// Returns the TLS settings to measure.
@@ -198,6 +212,12 @@ impl Options {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_system_is_first_in_one_of_three_rounds() {
+        let options = Options::parse_from(["coterie-bench"]);
+        assert_eq!([0, 1, 2].map(|round| options.systems(round)[0]), System::ALL);
+    }
 
     #[test]
     fn the_options_on_the_benchmark_page_are_accepted() {

@@ -1,4 +1,4 @@
-//! The results as an SVG: rates and 99th percentiles, on logarithmic scales, a pair of bars for each row.
+//! The results as an SVG: rates and 99th percentiles, on logarithmic scales, a bar for each row and system.
 
 use std::fmt::Write as _;
 
@@ -10,10 +10,11 @@ const WIDTH: f64 = 1_120.0;
 const LABELS: f64 = 250.0;
 const PANEL: f64 = 330.0;
 const GAP: f64 = 95.0;
-const ROW: f64 = 40.0;
+const ROW: f64 = 54.0;
 const BAR: f64 = 14.0;
 const TOP: f64 = 74.0;
 const ETCD: &str = "#9aa5b1";
+const NATS: &str = "#e0a458";
 const COTERIE: &str = "#0b7285";
 
 struct Bar {
@@ -33,17 +34,20 @@ pub fn render(results: &Results, machine: &str) -> String {
     line(format!(
         r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="12">
 <rect width="100%" height="100%" fill="#ffffff"/>
-<text x="12" y="22" font-size="16" font-weight="bold">Coterie and etcd, the same load in the same run</text>
+<text x="12" y="22" font-size="16" font-weight="bold">Coterie, etcd and NATS, the same load in the same run</text>
 <text x="12" y="40" fill="#555555">{}</text>
 <rect x="{LABELS}" y="48" width="10" height="10" fill="{COTERIE}"/><text x="{}" y="57">Coterie</text>
 <rect x="{}" y="48" width="10" height="10" fill="{ETCD}"/><text x="{}" y="57">etcd</text>
+<rect x="{}" y="48" width="10" height="10" fill="{NATS}"/><text x="{}" y="57">NATS</text>
 <text x="{}" y="57" font-weight="bold">per second: more is better</text>
 <text x="{}" y="57" font-weight="bold">99th percentile, ms: less is better</text>"##,
         escape(machine),
         LABELS + 14.0,
         LABELS + 70.0,
         LABELS + 84.0,
-        LABELS + 130.0,
+        LABELS + 120.0,
+        LABELS + 134.0,
+        LABELS + 190.0,
         LABELS + PANEL + GAP,
     ));
     let rate = |row: &Row, system| {
@@ -66,8 +70,7 @@ pub fn render(results: &Results, machine: &str) -> String {
 }
 
 fn panel(rows: &[Row], x: f64, value: impl Fn(&Row, System) -> Option<Bar>) -> String {
-    let bars: Vec<[Option<Bar>; 2]> =
-        rows.iter().map(|row| [value(row, System::Coterie), value(row, System::Etcd)]).collect();
+    let bars: Vec<[Option<Bar>; 3]> = rows.iter().map(|row| System::ALL.map(|system| value(row, system))).collect();
     let values = || bars.iter().flatten().flatten().map(|bar| bar.value).filter(|value| *value > 0.0);
     // Whole decades, so that the bars' lengths can be compared between plots.
     let least = values().fold(f64::MAX, f64::min).log10().floor();
@@ -77,8 +80,8 @@ fn panel(rows: &[Row], x: f64, value: impl Fn(&Row, System) -> Option<Bar>) -> S
         (PANEL * share).clamp(1.0, PANEL)
     };
     let mut svg = String::new();
-    for (number, pair) in bars.iter().enumerate() {
-        for (offset, (bar, colour)) in pair.iter().zip([COTERIE, ETCD]).enumerate() {
+    for (number, row) in bars.iter().enumerate() {
+        for (offset, (bar, colour)) in row.iter().zip([COTERIE, ETCD, NATS]).enumerate() {
             let Some(bar) = bar.as_ref().filter(|bar| bar.value > 0.0) else { continue };
             let (y, width) = (TOP + ROW * number as f64 + BAR * offset as f64, width(bar.value));
             // Writing to a String cannot fail.

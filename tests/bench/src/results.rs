@@ -14,15 +14,15 @@ pub enum Op {
     Write,
     /// A linearizable read.
     ReadLinearizable,
-    /// A read under the leader's lease.
+    /// A read from the leader, which asks no quorum.
     ReadLeased,
     /// The delivery of an event to one of many watchers.
     WatchFanout,
     /// An acquire and a release of a lock.
     LockCycle,
-    /// A task, from submission to ack. Coterie only.
+    /// A task, from submission to ack.
     TaskCycle,
-    /// A message to an application on another member, and its reply. Coterie only.
+    /// A message to an application on another member, and its reply.
     RequestReply,
 }
 
@@ -40,17 +40,12 @@ impl Op {
         }
     }
 
-    /// Returns the etcd operation to compare with.
-    pub fn compared_with(self) -> Self {
+    /// Returns whether the operation is measured on a system.
+    pub fn runs_on(self, system: System) -> bool {
         match self {
-            // etcd has no lease for reads.
-            Self::ReadLeased => Self::ReadLinearizable,
-            Self::Write
-            | Self::ReadLinearizable
-            | Self::WatchFanout
-            | Self::LockCycle
-            | Self::TaskCycle
-            | Self::RequestReply => self,
+            Self::Write => true,
+            Self::ReadLinearizable | Self::WatchFanout | Self::LockCycle => system != System::Nats,
+            Self::ReadLeased | Self::TaskCycle | Self::RequestReply => system != System::Etcd,
         }
     }
 }
@@ -179,14 +174,14 @@ impl Results {
         self.figures.entry((figure, system)).or_default().push(sample);
     }
 
-    /// Returns the rows of both systems.
+    /// Returns the rows of all systems.
     pub fn rows(&self) -> Vec<Row> {
         let mut rows: Vec<Row> = self.rows.keys().map(|(row, _)| *row).collect();
         rows.dedup();
         rows
     }
 
-    /// Returns the figures of both systems.
+    /// Returns the figures of all systems.
     pub fn figures(&self) -> Vec<Figure> {
         let mut figures: Vec<Figure> = self.figures.keys().map(|(figure, _)| *figure).collect();
         figures.dedup();
@@ -214,11 +209,6 @@ impl Results {
             cpu_us_per_op: middle(|run| run.cpu_us_per_op)?,
             failed: runs.iter().map(|run| run.failed).sum(),
         })
-    }
-
-    /// Returns the etcd summary to compare a row with.
-    pub fn reference(&self, row: Row) -> Option<Summary> {
-        self.summary(Row { op: row.op.compared_with(), ..row }, System::Etcd)
     }
 
     /// Returns the median and the 99th percentile of a figure.
@@ -281,8 +271,6 @@ fn median(sorted: &[f64]) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn run(ops_per_s: f64, flushes_per_op: f64) -> Run {
@@ -313,12 +301,10 @@ mod tests {
     }
 
     #[test]
-    fn a_run_without_flushes_is_not_durable_and_a_leased_read_is_compared_with_a_linearizable_one() {
+    fn a_run_without_flushes_is_not_durable() {
         let mut results = Results::default();
         let row = |op| Row { peer_tls: false, op, in_flight: 64 };
         results.add(row(Op::Write), System::Coterie, run(10.0, 0.0));
-        results.add(row(Op::ReadLinearizable), System::Etcd, run(30.0, 0.0));
         assert_eq!(results.to_json()[0]["durable"], json!(false));
-        assert_eq!(results.reference(row(Op::ReadLeased)).unwrap().ops_per_s, 30.0);
     }
 }

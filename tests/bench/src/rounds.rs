@@ -1,5 +1,6 @@
 //! Runs the measurements in order.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use crate::memory::Curve;
 use crate::options::{Measurement, Options};
 use crate::progress::Progress;
 use crate::results::{Figure, FigureKind, Op, Results, Row, Run};
-use crate::system::{Cluster, Setup, System, coterie, etcd};
+use crate::system::{Cluster, Setup, System, coterie, etcd, nats};
 use crate::table::thousands;
 
 /// Watchers in `watch_fanout`.
@@ -32,13 +33,7 @@ struct Step {
 }
 
 /// The binaries of the members.
-#[derive(Clone, Debug, Default)]
-pub struct Binaries {
-    /// etcd.
-    pub etcd: PathBuf,
-    /// A release build of coterie-sidecar.
-    pub coterie: PathBuf,
-}
+pub type Binaries = BTreeMap<System, PathBuf>;
 
 /// All rounds.
 pub struct Rounds<'a> {
@@ -124,12 +119,9 @@ impl<'a> Rounds<'a> {
         }
         std::fs::create_dir_all(&directory).with_context(|| format!("create {}", directory.display()))?;
         let directory = directory.canonicalize().context("find the directory of the members")?;
-        let binary = match system {
-            System::Etcd => self.binaries.etcd.clone(),
-            System::Coterie => self.binaries.coterie.clone(),
-        };
+        let binary = self.binaries.get(&system).context("the system has no binary")?.clone();
         let (timing, kept) = (self.options.timing.into(), self.options.kept);
-        Ok(Setup { directory, peer_tls, timing, kept, binary })
+        Ok(Setup { directory, peer_tls, timing, kept, partitions: self.options.partitions, binary })
     }
 
     async fn round(&mut self, system: System, peer_tls: bool, round: u32) -> Result<()> {
@@ -263,6 +255,7 @@ impl<'a> Rounds<'a> {
 async fn start(system: System, setup: &Setup) -> Result<Box<dyn Cluster>> {
     Ok(match system {
         System::Etcd => Box::new(etcd::Members::start(setup).await?),
+        System::Nats => Box::new(nats::Members::start(setup).await?),
         System::Coterie => Box::new(coterie::Members::start(setup).await?),
     })
 }
@@ -276,16 +269,11 @@ fn steps(options: &Options, system: System) -> Vec<Step> {
     steps.extend([16, 64, 256].map(|in_flight| many(Op::Write, in_flight)));
     steps.extend(one(Op::ReadLinearizable));
     steps.push(many(Op::ReadLinearizable, 64));
-    if system == System::Coterie {
-        steps.push(many(Op::ReadLeased, 64));
+    steps.extend([many(Op::ReadLeased, 64), many(Op::WatchFanout, WATCHERS), many(Op::LockCycle, LOCKERS)]);
+    for op in [Op::TaskCycle, Op::RequestReply] {
+        steps.extend(one(op).chain([many(op, 64)]));
     }
-    steps.extend([many(Op::WatchFanout, WATCHERS), many(Op::LockCycle, LOCKERS)]);
-    if system == System::Coterie {
-        for op in [Op::TaskCycle, Op::RequestReply] {
-            steps.extend(one(op).chain([many(op, 64)]));
-        }
-    }
-    steps.retain(|step| options.wants_load(step.op, step.in_flight));
+    steps.retain(|step| step.op.runs_on(system) && options.wants_load(step.op, step.in_flight));
     steps
 }
 

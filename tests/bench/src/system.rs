@@ -1,7 +1,10 @@
-//! One interface to both systems.
+//! One interface to all systems.
 
 pub mod coterie;
 pub mod etcd;
+pub mod go_binary;
+pub mod nats;
+mod process;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,15 +29,21 @@ pub const SHARDS: usize = 12;
 pub enum System {
     /// An unmodified release of etcd.
     Etcd,
+    /// An unmodified release of NATS, with JetStream.
+    Nats,
     /// This project.
     Coterie,
 }
 
 impl System {
+    /// Every system, in the order of the tables.
+    pub const ALL: [Self; 3] = [Self::Coterie, Self::Etcd, Self::Nats];
+
     /// Returns the name in result files.
     pub fn label(self) -> &'static str {
         match self {
             Self::Etcd => "etcd",
+            Self::Nats => "nats",
             Self::Coterie => "coterie",
         }
     }
@@ -60,6 +69,8 @@ pub struct Setup {
     pub timing: Timing,
     /// Where Coterie keeps its partitions.
     pub kept: Storage,
+    /// The number of Coterie's partitions, unless it is the default.
+    pub partitions: Option<u32>,
     /// The binary of a member.
     pub binary: PathBuf,
 }
@@ -93,8 +104,7 @@ pub trait Connection: Send + Sync {
     /// Starts this many watchers of all watched keys, and returns when they are established. They report to `fanout`
     /// until the connection is dropped.
     async fn watch(&self, watchers: usize, fanout: Arc<Fanout>) -> Result<()>;
-    /// Runs a task consumer or a message receiver for the member at `index`, until the connection is dropped. Coterie
-    /// only.
+    /// Runs a task consumer or a message receiver for the member at `index`, until the connection is dropped.
     async fn work(&self, work: Workload, index: usize) -> Result<()>;
 }
 

@@ -28,7 +28,7 @@ pub fn render(results: &Results) -> String {
 fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::ASCII_MARKDOWN).set_header(header.to_vec());
-    for column in table.column_iter_mut().skip(1) {
+    for column in table.column_iter_mut().skip(2) {
         column.set_cell_alignment(CellAlignment::Right);
     }
     table
@@ -37,38 +37,30 @@ fn table(header: &[&str]) -> Table {
 fn loads_table(results: &Results, rows: &[Row]) -> Table {
     let mut table = table(&[
         "operation, in flight",
-        "etcd/s",
+        "system",
+        "per second",
         "spread",
         "p50 ms",
         "p99 ms",
         "flush/op",
         "CPU us",
-        "coterie/s",
-        "spread",
-        "p50 ms",
-        "p99 ms",
-        "flush/op",
-        "CPU us",
-        "times as many",
-        "p99 part",
+        "Coterie's rate / this",
     ]);
     for row in rows {
-        let (etcd, coterie) = (results.summary(*row, System::Etcd), results.summary(*row, System::Coterie));
-        let mut cells = vec![format!("{} {}", row.op.label(), row.in_flight)];
-        cells.extend(summary_cells(row.op, etcd));
-        cells.extend(summary_cells(row.op, coterie));
-        let ratios = coterie.zip(results.reference(*row)).map(|(coterie, etcd)| {
-            let p99 = if etcd.p99_us > 0.0 { coterie.p99_us / etcd.p99_us } else { f64::NAN };
-            [format!("{:.1}", coterie.ops_per_s / etcd.ops_per_s), format!("{p99:.2}")]
-        });
-        cells.extend(ratios.unwrap_or_default());
-        table.add_row(cells);
+        let coterie = results.summary(*row, System::Coterie);
+        for system in System::ALL {
+            let Some(summary) = results.summary(*row, system) else { continue };
+            let ratio = coterie.filter(|_| system != System::Coterie).map(|own| own.ops_per_s / summary.ops_per_s);
+            let mut cells = vec![format!("{} {}", row.op.label(), row.in_flight), system.label().to_owned()];
+            cells.extend(summary_cells(row.op, summary));
+            cells.push(ratio.map(|ratio| format!("{ratio:.1}")).unwrap_or_default());
+            table.add_row(cells);
+        }
     }
     table
 }
 
-fn summary_cells(op: Op, summary: Option<Summary>) -> [String; 6] {
-    let Some(summary) = summary else { return Default::default() };
+fn summary_cells(op: Op, summary: Summary) -> [String; 6] {
     let flushes = match summary.is_durable(op) {
         Some(false) => "NOT DURABLE".to_owned(),
         Some(true) => format!("{:.3}", summary.flushes_per_op),
@@ -86,17 +78,13 @@ fn summary_cells(op: Op, summary: Option<Summary>) -> [String; 6] {
 }
 
 fn figures_table(results: &Results, figures: &[Figure]) -> Table {
-    let mut table = table(&["figure", "unit", "etcd", "p99", "coterie", "p99", "part of etcd's"]);
+    let mut table = table(&["figure", "system", "median", "p99"]);
     for figure in figures {
-        let [etcd, coterie] = [System::Etcd, System::Coterie].map(|system| results.figure(*figure, system));
-        let cells = |values: Option<(f64, f64)>| {
-            values.map_or_else(Default::default, |(median, p99)| [format!("{median:.1}"), format!("{p99:.1}")])
-        };
-        let ratio = coterie.zip(etcd).filter(|(_, etcd)| etcd.0 > 0.0);
-        let ratio = ratio.map(|(coterie, etcd)| format!("{:.2}", coterie.0 / etcd.0)).unwrap_or_default();
-        let mut row = vec![figure.what.label().to_owned(), figure.what.unit().to_owned()];
-        row.extend(cells(etcd).into_iter().chain(cells(coterie)).chain([ratio]));
-        table.add_row(row);
+        for system in System::ALL {
+            let Some((median, p99)) = results.figure(*figure, system) else { continue };
+            let name = format!("{}, {}", figure.what.label(), figure.what.unit());
+            table.add_row([name, system.label().to_owned(), format!("{median:.1}"), format!("{p99:.1}")]);
+        }
     }
     table
 }

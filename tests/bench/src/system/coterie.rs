@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use async_trait::async_trait;
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan, standard_groups};
-use coterie_core::config::builder::{Group, Security};
+use coterie_core::config::builder::{Builder, Group, Security};
 use coterie_proto::v1::StatusRequest;
 use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
 use tonic::transport::Channel;
@@ -21,7 +21,7 @@ use crate::machine;
 
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Three members: a management group and three partitions.
+/// Three members: a management group and one partition group.
 pub struct Members {
     cluster: LocalCluster,
     names: Vec<String>,
@@ -32,16 +32,21 @@ impl Members {
     pub async fn start(setup: &Setup) -> Result<Self> {
         let mut plan = Plan::new(MEMBERS);
         let (names, peer_tls, timing, kept) = (plan.members.clone(), setup.peer_tls, setup.timing, setup.kept);
+        let partitions = setup.partitions;
         plan.home = HomeDir::At(setup.directory.clone());
         plan.sidecar = Some(setup.binary.clone());
         let members = names.clone();
         let plan = plan.configure(move |_, builder| {
-            let builder = match kept {
-                Storage::Disks => standard_groups(&members, builder),
-                Storage::Memory => builder
-                    .management_group(Group::raft(&members))
-                    .partition_group(PARTITION_GROUP, Group::primary_backup().backups(1).partitions(3))
-                    .default_partition_group(PARTITION_GROUP),
+            let with_group = |builder: Builder, group: Group| {
+                let builder = builder.management_group(Group::raft(&members));
+                builder.partition_group(PARTITION_GROUP, group).default_partition_group(PARTITION_GROUP)
+            };
+            let builder = match (kept, partitions) {
+                (Storage::Disks, None) => standard_groups(&members, builder),
+                (Storage::Disks, Some(count)) => with_group(builder, Group::raft(&members).partitions(count)),
+                (Storage::Memory, count) => {
+                    with_group(builder, Group::primary_backup().backups(1).partitions(count.unwrap_or(3)))
+                }
             };
             let builder = builder.timing(timing);
             if peer_tls { builder } else { builder.security(Security::PlaintextOnLoopback) }

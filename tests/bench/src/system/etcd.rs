@@ -1,98 +1,59 @@
 //! etcd: three processes with their default settings, driven through its own gRPC API.
 
-pub mod binary;
 mod connection;
-mod process;
 
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use async_trait::async_trait;
 use tonic::transport::Channel;
 
+use super::go_binary::GoBinary;
+use super::process::{Launch, Processes};
 use super::{Cluster, Connection, READY_TIMEOUT, Setup, argument};
 use crate::authority::Authority;
 use crate::load::MEMBERS;
 use crate::ports;
-use process::Process;
 
 #[allow(missing_docs, unused_qualifications, unreachable_pub, clippy::all)]
 mod wire {
     tonic::include_proto!("etcdserverpb");
 }
 
-const INTERVAL: Duration = Duration::from_millis(20);
+/// The release to compare with.
+pub const BINARY: GoBinary = GoBinary { name: "etcd", module: "go.etcd.io/etcd/server/v3", version: "3.7.3" };
 
 /// Three members.
 pub struct Members {
-    binary: std::path::PathBuf,
-    member_setups: Vec<MemberSetup>,
-    processes: Mutex<Vec<Option<Process>>>,
-}
-
-struct MemberSetup {
-    endpoint: String,
-    arguments: Vec<String>,
-    log: std::path::PathBuf,
+    endpoints: Vec<String>,
+    processes: Processes,
 }
 
 impl Members {
     /// Starts the members with fresh data directories, and returns when each serves.
     pub async fn start(setup: &Setup) -> Result<Self> {
-        let member_setups = member_setups(setup)?;
-        let members = Self {
-            binary: setup.binary.clone(),
-            processes: Mutex::new((0..MEMBERS).map(|_| None).collect()),
-            member_setups,
-        };
-        for index in 0..MEMBERS {
-            members.spawn(index)?;
-        }
+        let (endpoints, launches) = launches(setup)?.into_iter().unzip();
+        let members = Self { endpoints, processes: Processes::start(&setup.binary, launches)? };
         members.wait_ready().await?;
         Ok(members)
     }
 
-    fn spawn(&self, index: usize) -> Result<()> {
-        let member = &self.member_setups[index];
-        self.locked()[index] = Some(Process::spawn(&self.binary, &member.arguments, &member.log)?);
-        Ok(())
-    }
-
     async fn wait_ready(&self) -> Result<()> {
-        let started = Instant::now();
-        for (index, member) in self.member_setups.iter().enumerate() {
-            while let Err(why) = self.serves(member).await {
-                if started.elapsed() > READY_TIMEOUT {
-                    let log = std::fs::read_to_string(&member.log).unwrap_or_default();
-                    let last: Vec<&str> = log.lines().rev().take(5).collect();
-                    bail!("etcd member {index} does not serve: {why:#}; its log ends with {last:#?}");
-                }
-                // waits for a condition
-                tokio::time::sleep(INTERVAL).await;
-            }
-        }
-        Ok(())
-    }
-
-    /// Succeeds if a member serves a linearizable read, which needs a leader.
-    async fn serves(&self, member: &MemberSetup) -> Result<()> {
-        let channel = channel(&member.endpoint, Duration::from_secs(2)).await?;
-        let key = wire::RangeRequest { key: "ready".into(), ..Default::default() };
-        wire::kv_client::KvClient::new(channel).range(key).await?;
-        Ok(())
-    }
-
-    fn locked(&self) -> std::sync::MutexGuard<'_, Vec<Option<Process>>> {
-        self.processes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn take(&self, index: usize) -> Result<Process> {
-        self.locked()[index].take().context("this member does not run")
+        self.processes.wait_ready(|index| serves(&self.endpoints[index])).await
     }
 }
 
-fn member_setups(setup: &Setup) -> Result<Vec<MemberSetup>> {
+/// Succeeds if a member serves a linearizable read, which needs a leader.
+async fn serves(endpoint: &str) -> Result<()> {
+    let channel = channel(endpoint, Duration::from_secs(2)).await?;
+    let key = wire::RangeRequest { key: "ready".into(), ..Default::default() };
+    wire::kv_client::KvClient::new(channel).range(key).await?;
+    Ok(())
+}
+
+/// Returns each member's client endpoint, and how to start it.
+fn launches(setup: &Setup) -> Result<Vec<(String, Launch)>> {
     let scheme = if setup.peer_tls { "https" } else { "http" };
     let authority = Authority::create()?;
     let mut addresses = Vec::new();
@@ -101,7 +62,7 @@ fn member_setups(setup: &Setup) -> Result<Vec<MemberSetup>> {
         addresses.push((format!("etcd-{index}"), url("http")?, url(scheme)?));
     }
     let cluster: Vec<String> = addresses.iter().map(|(name, _, peer)| format!("{name}={peer}")).collect();
-    let mut member_setups = Vec::new();
+    let mut launches = Vec::new();
     for (name, client, peer) in addresses {
         let directory = setup.directory.join(&name);
         std::fs::create_dir_all(&directory).with_context(|| format!("create {}", directory.display()))?;
@@ -127,9 +88,9 @@ fn member_setups(setup: &Setup) -> Result<Vec<MemberSetup>> {
             }
             arguments.push("--peer-client-cert-auth".to_owned());
         }
-        member_setups.push(MemberSetup { endpoint: client, arguments, log: directory.join("etcd.log") });
+        launches.push((client, Launch { arguments, log: directory.join("etcd.log") }));
     }
-    Ok(member_setups)
+    Ok(launches)
 }
 
 async fn channel(endpoint: &str, timeout: Duration) -> Result<Channel> {
@@ -140,12 +101,12 @@ async fn channel(endpoint: &str, timeout: Duration) -> Result<Channel> {
 #[async_trait]
 impl Cluster for Members {
     fn processes(&self) -> Result<Vec<u32>> {
-        self.locked().iter().map(|process| process.as_ref().map(Process::id).context("a member does not run")).collect()
+        self.processes.ids()
     }
 
     async fn leader(&self) -> Result<usize> {
-        for (index, member) in self.member_setups.iter().enumerate() {
-            let channel = channel(&member.endpoint, READY_TIMEOUT).await?;
+        for (index, endpoint) in self.endpoints.iter().enumerate() {
+            let channel = channel(endpoint, READY_TIMEOUT).await?;
             let mut client = wire::maintenance_client::MaintenanceClient::new(channel);
             let status = client.status(wire::StatusRequest {}).await?.into_inner();
             if status.header.is_some_and(|header| header.member_id == status.leader) {
@@ -156,20 +117,20 @@ impl Cluster for Members {
     }
 
     async fn kill(&self, index: usize) -> Result<()> {
-        self.take(index)?.kill().await
+        self.processes.kill(index).await
     }
 
     async fn stop(&self, index: usize) -> Result<()> {
-        self.take(index)?.stop().await
+        self.processes.stop(index).await
     }
 
     async fn restart(&self, index: usize) -> Result<()> {
-        self.spawn(index)?;
+        self.processes.spawn(index)?;
         self.wait_ready().await
     }
 
     async fn connect(&self, index: usize) -> Result<Arc<dyn Connection>> {
-        let channel = channel(&self.member_setups[index].endpoint, crate::load::TIMEOUT).await?;
+        let channel = channel(&self.endpoints[index], crate::load::TIMEOUT).await?;
         Ok(Arc::new(connection::Unary::new(channel)))
     }
 }

@@ -1,12 +1,12 @@
 //! One connection to an etcd member, shared by unary calls as etcd's own client does it.
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use async_trait::async_trait;
 use bytes::Bytes;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;
 
@@ -19,14 +19,13 @@ use super::wire::{
     watch_request,
 };
 use crate::fanout::Fanout;
-use crate::load::{KEYS, LoadShare, Samples, Workload};
+use crate::load::{KEYS, LoadShare, Rng, Samples, Slot, Values, Workload};
 use crate::system::Connection;
 
 /// The prefix of all watched keys, and the end of its range.
 const WATCHED: &str = "watched/";
 const WATCHED_END: &str = "watched0";
 const LEASE_SECONDS: i64 = 60;
-const RETRY: Duration = Duration::from_millis(5);
 
 pub(super) struct Unary {
     channel: Channel,
@@ -51,16 +50,8 @@ impl Unary {
 impl Connection for Unary {
     async fn drive(&self, part: LoadShare) -> Result<Samples> {
         let lease = if part.work == Workload::Lock { self.lease().await? } else { 0 };
-        let part = Arc::new(part);
-        let mut slots = JoinSet::new();
-        for slot in part.slots.clone() {
-            slots.spawn(run_slot(self.kv.clone(), part.clone(), slot, lease));
-        }
-        let mut samples = Samples::default();
-        while let Some(slot) = slots.join_next().await {
-            samples.merge(slot.context("a slot panicked")?);
-        }
-        Ok(samples)
+        let slot = |slot| EtcdSlot { kv: self.kv.clone(), lock: format!("lock/{slot}/").into(), lease };
+        part.run(part.slots.clone().map(slot).collect()).await
     }
 
     async fn write_probe(&self, shard: usize, timeout: Duration) -> Result<(), String> {
@@ -120,38 +111,22 @@ impl Drop for Unary {
     }
 }
 
-async fn run_slot(mut kv: KvClient<Channel>, part: Arc<LoadShare>, slot: usize, lease: i64) -> Samples {
-    let mut samples = Samples::default();
-    let mut rng = part.rng(slot);
-    let lock = Bytes::from(format!("lock/{slot}/"));
-    loop {
-        let started = Instant::now();
-        if part.window.is_over(started) {
-            return samples;
-        }
+struct EtcdSlot {
+    kv: KvClient<Channel>,
+    lock: Bytes,
+    lease: i64,
+}
+
+impl Slot for EtcdSlot {
+    async fn operate(&mut self, work: Workload, values: &Values, rng: &mut Rng) -> Result<()> {
         let key = Bytes::from(format!("key/{:05}", rng.below(KEYS)));
-        let done = match part.work {
-            Workload::Write => {
-                let put = PutRequest { key, value: part.values.choose(&mut rng), lease: 0 };
-                kv.put(put).await.map(|_| ())
-            }
-            Workload::Read | Workload::LeasedRead => {
-                kv.range(RangeRequest { key, ..Default::default() }).await.map(|_| ())
-            }
-            Workload::Lock => lock_cycle(&mut kv, &lock, lease).await,
-            Workload::Task | Workload::Message => {
-                samples.fail("etcd has no such operation");
-                return samples;
-            }
-        };
-        match done {
-            Ok(()) => samples.done(&part.window, started, Instant::now()),
-            Err(status) => {
-                samples.fail(status);
-                // plays a client that does not retry at once
-                tokio::time::sleep(RETRY).await;
-            }
+        match work {
+            Workload::Write => _ = self.kv.put(PutRequest { key, value: values.choose(rng), lease: 0 }).await?,
+            Workload::Read => _ = self.kv.range(RangeRequest { key, ..Default::default() }).await?,
+            Workload::Lock => lock_cycle(&mut self.kv, &self.lock, self.lease).await?,
+            Workload::LeasedRead | Workload::Task | Workload::Message => bail!("etcd has no such operation"),
         }
+        Ok(())
     }
 }
 
