@@ -27,13 +27,16 @@ mod complete;
 pub struct Sizes {
     /// Bytes of a segment of the log.
     pub segment_bytes: u64,
-    /// Entries between two snapshots of a partition.
+    /// Commands between two snapshots of a partition.
     pub snapshot_entries: u64,
 }
 
 impl Default for Sizes {
     fn default() -> Self {
-        Self { segment_bytes: log::Options::default().segment_bytes, snapshot_entries: 10_000 }
+        Self {
+            segment_bytes: log::Options::default().segment_bytes,
+            snapshot_entries: coterie_replication::SNAPSHOT_ENTRIES,
+        }
     }
 }
 
