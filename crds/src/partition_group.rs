@@ -81,12 +81,13 @@ pub struct PartitionGroupSpec {
         .message("spec.type is immutable: data cannot move from one protocol to another; make a new PartitionGroup with the other type"))]
     pub type_: Protocol,
 
-    /// The number of partitions, from 1 to 128. Each costs CPU on every replica. Immutable.
-    #[serde(default = "defaults::partitions")]
+    /// The number of partitions, from 1 to 128. Each costs CPU on every replica. Immutable. Without this field a new
+    /// group gets 1, and an existing one keeps its number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 128))]
     #[x_kube(validation = Rule::new("self == oldSelf")
         .message("spec.partitions is immutable: names are hashed to partitions and would move; make a new PartitionGroup with the other number"))]
-    pub partitions: i32,
+    pub partitions: Option<i32>,
 
     /// The number of replicas of each partition, at most the number of members that store data. For Raft: 1 (survives
     /// no failure), 3 (survives one) or 5 (survives two). For PrimaryBackup: the primary and its backups, from 1 to 5;
@@ -287,9 +288,6 @@ pub struct Partition {
 }
 
 mod defaults {
-    pub(super) fn partitions() -> i32 {
-        3
-    }
     pub(super) fn replicas() -> i32 {
         3
     }

@@ -173,7 +173,12 @@ fn rejected_cases() -> Vec<(&'static str, Option<Value>, Value, &'static str)> {
             json!({"spec": {"type": "PrimaryBackup", "primaryBackup": {"replication": "Asynchronous"}}}),
             "spec.primaryBackup.replication is immutable",
         ),
-        (GROUP, Some(json!({})), json!({"spec": {"partitions": 4}}), "spec.partitions is immutable"),
+        (
+            GROUP,
+            Some(json!({"spec": {"partitions": 3}})),
+            json!({"spec": {"partitions": 4}}),
+            "spec.partitions is immutable",
+        ),
         (GROUP, None, json!({"spec": {"replicas": 2}}), "spec.replicas must be 1, 3 or 5"),
         (GROUP, Some(json!({})), json!({"spec": {"clusterRef": {"name": "other"}}}), "spec.clusterRef is immutable"),
         (GROUP, None, json!({"spec": {"raft": {"members": ["orders-0"]}}}), "must name at least spec.replicas members"),

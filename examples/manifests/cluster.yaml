@@ -73,7 +73,6 @@ spec:
   clusterRef:
     name: orders
   type: Raft
-  partitions: 3
   replicas: 3
   # Deleting this object is blocked while the group holds a primitive.
   deletionPolicy: Retain

@@ -13,7 +13,7 @@
 
 pub use error::Error;
 pub use member::LocalMember;
-pub use plan::{ApiPorts, Configure, HomeDir, PARTITION_GROUP, Plan, standard_groups};
+pub use plan::{ApiPorts, Configure, HomeDir, PARTITION_GROUP, Plan, sharded_groups, standard_groups};
 pub use ready::READY_TIMEOUT;
 
 mod certificates;

@@ -71,13 +71,22 @@ impl Plan {
     }
 }
 
-/// Declares the management group, and the partition group [`PARTITION_GROUP`] with three partitions. Both use the first
-/// members: an odd number, at most five.
+/// Declares the management group, and the partition group [`PARTITION_GROUP`]. Both use the first members: an odd number,
+/// at most five.
 pub fn standard_groups(members: &[String], builder: Builder) -> Builder {
+    raft_groups(members, builder, |group| group)
+}
+
+/// Like [`standard_groups`], with three partitions. Their leaders spread over the members.
+pub fn sharded_groups(members: &[String], builder: Builder) -> Builder {
+    raft_groups(members, builder, |group| group.partitions(3))
+}
+
+fn raft_groups(members: &[String], builder: Builder, shard: fn(Group) -> Group) -> Builder {
     let voters = members.len().min(VOTERS_MAX);
     let voters = &members[..voters - usize::from(voters > 0 && voters.is_multiple_of(2))];
     builder
         .management_group(Group::raft(voters))
-        .partition_group(PARTITION_GROUP, Group::raft(voters).partitions(3))
+        .partition_group(PARTITION_GROUP, shard(Group::raft(voters)))
         .default_partition_group(PARTITION_GROUP)
 }

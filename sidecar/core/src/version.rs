@@ -17,7 +17,7 @@
 use crate::code::{ErrorCode, Rejection};
 
 /// The newest machine version that this binary supports.
-pub const MACHINE_VERSION: u32 = 4;
+pub const MACHINE_VERSION: u32 = 5;
 
 /// The version that every machine starts with.
 pub const V1: u32 = 1;
@@ -32,6 +32,9 @@ pub const V3: u32 = 3;
 
 /// A task that keeps going to consumers that stop is parked instead of charged.
 pub const V4: u32 = 4;
+
+/// A partition group that names no number of partitions is created with one, and an existing one may have any number.
+pub const V5: u32 = 5;
 
 /// The state has an active machine version that this binary does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,7 @@ use coterie_core::command::{RegistryOp, Reply};
 use coterie_core::config::{PartitionGroup, mode_label, protocol_label};
 use coterie_core::placement::{self, Candidate};
 use coterie_core::registry::{ClusterRegistry, PartitionGroupRecord};
-use coterie_core::{ErrorCode, PartitionGroupName, Rejection};
+use coterie_core::{ErrorCode, PartitionGroupName, Rejection, version};
 
 use crate::base::deadline::Deadline;
 use crate::cluster::context::ClusterContext;
@@ -41,7 +41,9 @@ pub(super) async fn declare_partition_groups(context: &ClusterContext) {
         let candidates: Option<Vec<Candidate>> =
             group.members.iter().map(|member| view.registry.members.get(member).map(Candidate::from)).collect();
         let Some(candidates) = candidates else { continue };
-        let partitions = match placement::place(group.partitions, group.replicas, &candidates) {
+        let supported = view.registry.members.values().map(|member| member.machine_version).min();
+        let count = group.partitions_to_create(supported.unwrap_or(version::V1));
+        let partitions = match placement::place(count, group.replicas, &candidates) {
             Ok(partitions) => partitions,
             Err(rejection) => {
                 tracing::warn!(partition_group = %name, reason = %rejection.message, "partition group not created, placement failed");
@@ -87,9 +89,10 @@ fn describe_conflict(
     declared: &PartitionGroup,
     recorded: &PartitionGroupRecord,
 ) -> Option<String> {
+    let partitions = recorded.partitions_per_set().to_string();
     let both = [
         ("type", [declared.protocol, recorded.protocol].map(|it| protocol_label(it).to_owned())),
-        ("partitions", [declared.partitions.to_string(), recorded.partitions_per_set().to_string()]),
+        ("partitions", [declared.partitions.map_or_else(|| partitions.clone(), |it| it.to_string()), partitions]),
         ("min-in-sync", [declared.min_in_sync, recorded.min_in_sync].map(|it| it.to_string())),
         ("replication", [declared.is_asynchronous, recorded.is_asynchronous].map(|it| mode_label(it).to_owned())),
     ];

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 
-use coterie_cli::local::{LocalCluster, LocalMember, PARTITION_GROUP, Plan, standard_groups};
+use coterie_cli::local::{LocalCluster, LocalMember, PARTITION_GROUP, Plan, sharded_groups};
 use coterie_core::config::builder::{Builder, Group, Member};
 use coterie_core::routing::partition_of;
 use tokio::sync::OnceCell;
@@ -26,7 +26,7 @@ static SHARED: OnceCell<LocalCluster> = OnceCell::const_new();
 pub async fn shared_cluster() -> &'static LocalCluster {
     let ready = || async {
         let cluster = match std::env::var(PROTOCOL).as_deref() {
-            Err(_) | Ok("raft") => prepare_cluster(|_, builder| standard_groups(&member_names(), builder)),
+            Err(_) | Ok("raft") => prepare_cluster(|_, builder| sharded_groups(&member_names(), builder)),
             Ok("primary-backup") => prepare_cluster(|_, builder| primary_backup_groups(builder)),
             Ok(other) => panic!("{PROTOCOL} is `{other}`; use `raft` or `primary-backup`"),
         };
@@ -43,20 +43,20 @@ pub const PROTOCOL: &str = "COTERIE_TEST_PROTOCOL";
 pub fn primary_backup_groups(builder: Builder) -> Builder {
     builder
         .management_group(Group::raft(member_names()))
-        .partition_group(PARTITION_GROUP, Group::primary_backup().backups(2))
+        .partition_group(PARTITION_GROUP, Group::primary_backup().backups(2).partitions(3))
         .default_partition_group(PARTITION_GROUP)
 }
 
 /// The session timeout of clusters whose members are killed: short, but long enough for a busy machine.
 pub const SESSION_TIMEOUT_MS: u64 = 2_000;
 
-/// Starts a cluster for one test: three members with the standard groups and [`SESSION_TIMEOUT_MS`].
+/// Starts a cluster for one test: three members with three partitions and [`SESSION_TIMEOUT_MS`].
 ///
 /// # Panics
 /// If the cluster does not become ready.
 pub async fn start_cluster() -> LocalCluster {
     let cluster =
-        prepare_cluster(|_, builder| standard_groups(&member_names(), builder).session_timeout_ms(SESSION_TIMEOUT_MS));
+        prepare_cluster(|_, builder| sharded_groups(&member_names(), builder).session_timeout_ms(SESSION_TIMEOUT_MS));
     start(&cluster, [0, 1, 2]).await;
     cluster
 }

@@ -100,7 +100,7 @@ fn a_local_cluster_starts_reports_its_status_and_stops_without_a_trace() {
     run(async {
         let mut up = Up::start(&["--members", "3"]);
         let status = up.text(&["status"]);
-        for word in ["member-1", "member-3", "system/1", "data/3", "running", "default partition group: data"] {
+        for word in ["member-1", "member-3", "system/1", "data/1", "running", "default partition group: data"] {
             assert!(status.contains(word), "{word} is not in:\n{status}");
         }
         let status: serde_json::Value = serde_json::from_str(&up.text(&["status", "-o", "json"])).expect("JSON");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use coterie_cli::local::{HomeDir, LocalCluster, Plan, standard_groups};
+use coterie_cli::local::{HomeDir, LocalCluster, Plan, sharded_groups};
 use coterie_client::Client;
 use coterie_workloads::groups::GROUPS;
 use coterie_workloads::real::Clients;
@@ -32,7 +32,7 @@ pub(crate) async fn run(seed: u64, rounds: usize, folder: &Path) -> Result<()> {
     let session_timeout_ms = rng.choose(&SESSION_TIMEOUTS_MS);
     let names: Vec<String> = (1..=MEMBERS).map(|number| format!("member-{number}")).collect();
     let plan = Plan { home: HomeDir::At(folder.to_owned()), ..Plan::new(MEMBERS) }
-        .configure(move |_, builder| standard_groups(&names, builder).session_timeout_ms(session_timeout_ms));
+        .configure(move |_, builder| sharded_groups(&names, builder).session_timeout_ms(session_timeout_ms));
     let cluster = LocalCluster::prepare(&plan)?;
     let volumes: Vec<Volume> =
         cluster.members().iter().map(|local| Volume::mount(local.data_directory())).collect::<Result<_>>()?;

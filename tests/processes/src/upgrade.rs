@@ -13,7 +13,7 @@ use coterie_workloads::real::Clients;
 use serde_json::Value;
 
 const MEMBERS: usize = 3;
-/// The management group and the three partitions of a local cluster.
+/// The management group and the three partitions that the earlier release creates by default. The upgrade keeps them.
 const PARTITIONS: usize = 4;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// The resources that the workloads change.

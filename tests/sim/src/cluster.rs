@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use coterie_core::config::{Config, Overrides};
+use coterie_core::config::{Config, Overrides, PARTITIONS_DEFAULT};
 use coterie_core::routing::partition_of;
 use coterie_core::{PartitionId, PrimitiveKind};
 use coterie_env::mem::{MemDisk, SeededRandom, SilentSync};
@@ -391,15 +391,22 @@ fn config(host: &str, seed: u64, storage: StorageMode) -> Result<Config> {
         "cluster:\n  local-member: {{name: {host}}}\n  members:\n{members}{groups}\n\
          api: {{port: {API_PORT}}}\npeer: {{bind: \"0.0.0.0:7301\"}}\nhealth: {{port: 7302}}\nsecurity: {{plaintext: true}}\ntiming: {timing}\n",
     );
-    Ok(Config::from_yaml(&file, &Overrides::default())?)
+    let mut config = Config::from_yaml(&file, &Overrides::default())?;
+    config.partition_groups.values_mut().for_each(|group| group.partitions = Some(partition_count(seed)));
+    Ok(config)
+}
+
+/// Returns the size of the partition group: mostly several partitions, whose leaders spread, and otherwise the default.
+fn partition_count(seed: u64) -> u32 {
+    SeededRng::new(seed, "partitions").choose(&[PARTITIONS_DEFAULT, 3, 3, 3])
 }
 
 /// Returns the configured partitions.
 pub fn partitions(seed: u64, storage: StorageMode) -> Result<Vec<PartitionId>> {
-    let groups = config(HOSTS[0], seed, storage)?.partition_groups.into_iter();
+    let groups = config(HOSTS[0], seed, storage)?.partition_groups.into_keys();
     let sets = 1 + u32::from(is_asynchronous(seed, storage));
-    let of_groups = groups.flat_map(|(group, settings)| {
-        (1..=settings.partitions * sets).map(move |index| PartitionId { group: group.clone(), index })
+    let of_groups = groups.flat_map(|group| {
+        (1..=partition_count(seed) * sets).map(move |index| PartitionId { group: group.clone(), index })
     });
     Ok([PartitionId::system()].into_iter().chain(of_groups).collect())
 }

@@ -1,6 +1,6 @@
 //! Validates a PartitionGroup and decides what to do for it.
 
-use coterie_core::config::{CONSENSUS_GROUP, DATA_GRID_GROUP};
+use coterie_core::config::{CONSENSUS_GROUP, DATA_GRID_GROUP, PARTITIONS_DEFAULT};
 use coterie_crds::cluster::{Cluster, Profile};
 use coterie_crds::partition_group::{
     ClusterRef, DEDICATED_MEMBERS_MAX, Dedicated, DeletionPolicy, PartitionGroup, PartitionGroupSpec, Protocol,
@@ -116,7 +116,7 @@ fn delete(name: &str, policy: DeletionPolicy, has_pods: bool, view: &MembersView
 }
 
 fn apply(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Decision {
-    let wanted = match validate(group, cluster) {
+    let wanted = match validate(group, cluster, view) {
         Ok(wanted) => wanted,
         Err(problems) => return Decision::Invalid(problems.join("; ")),
     };
@@ -184,7 +184,7 @@ pub fn pod_wait_reason(
     (!all.is_empty()).then(|| all.join("; "))
 }
 
-fn validate(group: &PartitionGroup, cluster: &Cluster) -> Result<GroupSpec, Vec<String>> {
+fn validate(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Result<GroupSpec, Vec<String>> {
     let mut problems = Vec::new();
     let PartitionGroupSpec {
         cluster_ref: _,
@@ -214,7 +214,7 @@ fn validate(group: &PartitionGroup, cluster: &Cluster) -> Result<GroupSpec, Vec<
     let within = |number: i32, maximum: u32| u32::try_from(number).ok().filter(|number| (1..=maximum).contains(number));
     let data_members = dedicated.as_ref().map_or(cluster.spec.current_data_members(), |dedicated| dedicated.members);
     let data_members = u32::try_from(data_members).unwrap_or(1);
-    if within(*partitions, 128).is_none() {
+    if let Some(partitions) = partitions.filter(|count| within(*count, 128).is_none()) {
         problems.push(format!("spec.partitions is {partitions}: it must be from 1 to 128"));
     }
     if within(*replicas, data_members).is_none() {
@@ -250,10 +250,11 @@ fn validate(group: &PartitionGroup, cluster: &Cluster) -> Result<GroupSpec, Vec<
         return Err(problems);
     }
     let count = |number: i32| u32::try_from(number).unwrap_or(1);
+    let unnamed = view.group(name).map_or(PARTITIONS_DEFAULT, |known| known.spec.partitions);
     Ok(GroupSpec {
         name: name.to_owned(),
         protocol: protocol.to_owned(),
-        partitions: count(*partitions),
+        partitions: partitions.map_or(unnamed, count),
         replicas: count(*replicas),
         members,
         min_in_sync: primary_backup.as_ref().map_or(1, |options| count(options.min_in_sync)),

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use coterie_core::config::PARTITIONS_DEFAULT;
 use coterie_core::placement::zone;
 use coterie_crds::conditions::{ConditionStatus, ConditionType};
 use coterie_crds::partition_group::{Partition, PartitionGroup, PartitionGroupStatus};
@@ -65,7 +66,8 @@ pub fn status(
         (None, Decision::ClusterNotReady(_) | Decision::DeleteLater(_)) => without_leaders(&previous.partitions),
         (None, _) => Vec::new(),
     };
-    let total = known.map_or(group.spec.partitions.unsigned_abs(), members::Group::all_partitions);
+    let total = known
+        .map_or(group.spec.partitions.map_or(PARTITIONS_DEFAULT, i32::unsigned_abs), members::Group::all_partitions);
     let healthy = partitions.iter().filter(|partition| partition.ready).count();
     let mut leaders: Vec<&str> = partitions.iter().filter_map(|partition| partition.leader.as_deref()).collect();
     leaders.sort_unstable();

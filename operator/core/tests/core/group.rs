@@ -16,7 +16,7 @@ fn group(name: &str, second: u32, patch: Value) -> PartitionGroup {
             "name": name, "namespace": "shop", "uid": format!("uid-{name}"), "generation": 7,
             "creationTimestamp": format!("2026-01-01T00:00:{second:02}Z"),
         },
-        "spec": {"clusterRef": {"name": "orders"}, "type": "Raft"},
+        "spec": {"clusterRef": {"name": "orders"}, "type": "Raft", "partitions": 3},
     });
     for part in ["metadata", "spec"] {
         for (key, value) in patch.get(part).and_then(Value::as_object).into_iter().flatten() {
@@ -63,6 +63,15 @@ fn a_group_is_applied_until_it_matches_the_spec() {
     };
     assert_eq!(decide(&data, &[], Some(&cluster(json!({}))), &healthy()), Decision::Apply(wanted.clone()));
     assert_eq!(decide(&data, &[], Some(&cluster(json!({}))), &with_data(0)), Decision::Settled(wanted));
+}
+
+#[test]
+fn without_a_number_a_new_group_gets_one_partition_and_an_existing_group_keeps_its_own() {
+    let mut data = group("data", 1, json!({}));
+    data.spec.partitions = None;
+    let decided = |view| decide(&data, &[], Some(&cluster(json!({}))), &view);
+    assert!(matches!(decided(healthy()), Decision::Apply(GroupSpec { partitions: 1, .. })));
+    assert!(matches!(decided(with_data(0)), Decision::Settled(GroupSpec { partitions: 3, .. })));
 }
 
 #[test]

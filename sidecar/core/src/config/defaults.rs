@@ -1,8 +1,10 @@
 //! The defaults and ranges of configuration keys.
 
-/// The default number of partitions, also for the groups of profiles. It is small because each partition costs CPU on
-/// every replica: on two cores, 16 partitions leave a third of the throughput of one.
-pub const PARTITIONS_DEFAULT: u32 = 3;
+/// The number of partitions of a new partition group that names none, also for the groups of profiles. One partition
+/// makes the largest batches, and so needs the least CPU (docs/design/placement.md).
+pub const PARTITIONS_DEFAULT: u32 = 1;
+/// The number that sidecars before machine version 5 expect of such a group. With any other they are not ready.
+pub const V4_PARTITIONS_DEFAULT: u32 = 3;
 /// The partition group that the profile `consensus` creates (S124).
 pub const CONSENSUS_GROUP: &str = "raft";
 /// The partition group that the profile `data-grid` creates (S126).

@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 
 use super::address::Address;
 use super::builder::{self, Timing};
+use super::defaults::{PARTITIONS_DEFAULT, V4_PARTITIONS_DEFAULT};
 use super::error::Problem;
 use crate::ids::{MemberName, PartitionGroupName};
 use crate::registry::{MemberKind, Protocol};
+use crate::version;
 
 /// A validated configuration with its defaults resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,8 +111,9 @@ pub struct ManagementGroup {
 pub struct PartitionGroup {
     /// Its protocol.
     pub protocol: Protocol,
-    /// The number of partitions, 1 to [`crate::limits::PARTITIONS_MAX`].
-    pub partitions: u32,
+    /// The number of partitions, 1 to [`crate::limits::PARTITIONS_MAX`], if the file names one. Otherwise an existing
+    /// group keeps its number.
+    pub partitions: Option<u32>,
     /// The members that host it, in the order of the list (S105).
     pub members: Vec<MemberName>,
     /// Whether the members were listed explicitly. Replicas then never move to others.
@@ -121,6 +124,17 @@ pub struct PartitionGroup {
     pub min_in_sync: u32,
     /// Whether a primary acknowledges writes before its backups have them. Never true for Raft.
     pub is_asynchronous: bool,
+}
+
+impl PartitionGroup {
+    /// Returns the number of partitions to create, in a cluster whose members all support `machine_version`.
+    pub fn partitions_to_create(&self, machine_version: u32) -> u32 {
+        self.partitions.unwrap_or(if machine_version >= version::V5 {
+            PARTITIONS_DEFAULT
+        } else {
+            V4_PARTITIONS_DEFAULT
+        })
+    }
 }
 
 /// Where to listen.

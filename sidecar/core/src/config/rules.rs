@@ -294,8 +294,8 @@ impl Rules<'_> {
                 continue;
             }
             self.name(&it.key, "the partition group's name", &it.name);
-            let partitions = it.group.partitions.unwrap_or(defaults::PARTITIONS_DEFAULT);
-            if !(1..=limits::PARTITIONS_MAX).contains(&partitions) {
+            let partitions = it.group.partitions;
+            if let Some(partitions) = partitions.filter(|count| !(1..=limits::PARTITIONS_MAX).contains(count)) {
                 let fix = format!("a partition group has 1 to {} partitions", limits::PARTITIONS_MAX);
                 self.invalid(format!("{}.partitions", it.key), format!("{partitions} partitions are requested"), fix);
             }

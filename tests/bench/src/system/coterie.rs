@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use async_trait::async_trait;
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan, standard_groups};
+use coterie_core::config::PARTITIONS_DEFAULT;
 use coterie_core::config::builder::{Builder, Group, Security};
 use coterie_proto::v1::StatusRequest;
 use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
@@ -45,7 +46,8 @@ impl Members {
                 (Storage::Disks, None) => standard_groups(&members, builder),
                 (Storage::Disks, Some(count)) => with_group(builder, Group::raft(&members).partitions(count)),
                 (Storage::Memory, count) => {
-                    with_group(builder, Group::primary_backup().backups(1).partitions(count.unwrap_or(3)))
+                    let group = Group::primary_backup().backups(1);
+                    with_group(builder, group.partitions(count.unwrap_or(PARTITIONS_DEFAULT)))
                 }
             };
             let builder = builder.timing(timing);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use coterie_cli::local::{LocalCluster, LocalMember, standard_groups};
+use coterie_cli::local::{LocalCluster, LocalMember, sharded_groups};
 use coterie_conformance::harness::{grpc, member_names, prepare_cluster, start, start_cluster};
 use coterie_conformance::wire::JoinParams;
 use coterie_conformance::{Wire, eventually, run};
@@ -207,7 +207,7 @@ fn d14_a_copy_of_a_running_members_data_directory_is_refused_and_the_original_co
         let copied = cluster
             .add("copy", "member-3", |local, builder| {
                 let bind = local.peer_address().parse().expect("an address");
-                standard_groups(&member_names(), builder).peer_bind(bind)
+                sharded_groups(&member_names(), builder).peer_bind(bind)
             })
             .expect("a second process of the same name");
         cluster.stop(2).await.expect("stop");
@@ -286,7 +286,7 @@ fn d14_a_data_directory_is_locked_against_a_second_process() {
         let second = cluster
             .add("second", "member-3", |_, builder| {
                 let data = cluster.data_dir(2).to_string_lossy().into_owned();
-                standard_groups(&member_names(), builder).data_directory(data)
+                sharded_groups(&member_names(), builder).data_directory(data)
             })
             .expect("a second process");
         cluster.spawn(second).expect("start");

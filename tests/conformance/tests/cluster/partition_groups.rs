@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_cli::local::{LocalCluster, PARTITION_GROUP, standard_groups};
+use coterie_cli::local::{LocalCluster, PARTITION_GROUP, sharded_groups};
 use coterie_client::{Client, JoinOptions};
 use coterie_conformance::harness::{connect, member_names, prepare_cluster, start, start_cluster};
 use coterie_conformance::wire::messages::Inbox;
@@ -49,7 +49,7 @@ fn s83_s88_a_conflicting_declaration_is_reported_and_a_deleted_group_stays_delet
         let cluster = prepare_cluster(|local, builder| {
             let partitions = if local.name == "member-3" { 4 } else { 3 };
             let extra = Group::raft(member_names()).partitions(partitions);
-            standard_groups(&member_names(), builder)
+            sharded_groups(&member_names(), builder)
                 .partition_group("extra", extra)
                 .default_partition_group(PARTITION_GROUP)
         });

@@ -3,7 +3,7 @@
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use coterie_cli::local::{LocalCluster, standard_groups};
+use coterie_cli::local::{LocalCluster, sharded_groups};
 use coterie_conformance::harness::{member_names, prepare_cluster, run_alone, start, start_cluster};
 use coterie_conformance::{Grpc, Http, Wire, eventually, run, unique_name};
 use coterie_core::config::builder::{Application, Probe};
@@ -88,7 +88,7 @@ fn d20_an_application_that_is_probed_is_a_member_while_the_probe_succeeds() {
             .interval_ms(100)
             .metadata([("name".to_owned(), "legacy".to_owned())].into());
         let cluster = prepare_cluster(move |local, builder| {
-            let builder = standard_groups(&member_names(), builder);
+            let builder = sharded_groups(&member_names(), builder);
             if local.name == "member-1" { builder.application(application.clone()) } else { builder }
         });
         start(&cluster, [0, 1, 2]).await;

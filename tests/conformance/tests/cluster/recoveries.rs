@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use coterie_cli::local::{LocalCluster, Plan, standard_groups};
+use coterie_cli::local::{LocalCluster, Plan, sharded_groups};
 use coterie_conformance::harness::{add_members, grpc, prepare_cluster, start, start_cluster};
 use coterie_conformance::wire::JoinParams;
 use coterie_conformance::{Wire, eventually, run};
@@ -213,8 +213,7 @@ fn lose_quorum_and_recover<F: Future<Output = LocalCluster>>(meanwhile: impl FnO
 fn d4_d14_a_surviving_old_leader_does_not_block_a_recovery() {
     run(async {
         let names: Vec<String> = (1..=5).map(|number| format!("member-{number}")).collect();
-        let cluster =
-            LocalCluster::prepare(&Plan::new(5).configure(move |_, builder| standard_groups(&names, builder)));
+        let cluster = LocalCluster::prepare(&Plan::new(5).configure(move |_, builder| sharded_groups(&names, builder)));
         let cluster = cluster.expect("prepare a cluster");
         start(&cluster, 0..5).await;
         grpc(&cluster, 0).create("kept", None).await.expect("create");

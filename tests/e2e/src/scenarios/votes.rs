@@ -71,7 +71,7 @@ fn wait_spread(context: &Context<'_>, pod: &str, members: &[String], timeout: Du
         };
         let is_placed =
             |partition: &&Value| names(&partition["replicas"]) == members && names(&partition["leaving"]).is_empty();
-        ensure!(partitions.len() == 4 && partitions.iter().all(is_placed), "the partitions are {partitions:?}");
+        ensure!(partitions.len() == 2 && partitions.iter().all(is_placed), "the partitions are {partitions:?}");
         Ok(())
     })
 }

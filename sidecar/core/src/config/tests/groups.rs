@@ -5,6 +5,7 @@ use super::super::{ManagementGroup, PARTITIONS_DEFAULT};
 use super::{MANAGEMENT, MEMBERS, accepted, accepted_with, as_member, invalid};
 use crate::ids::{MemberName, PartitionGroupName};
 use crate::registry::{MemberKind, Protocol};
+use crate::version;
 
 fn names(names: &[&str]) -> Vec<MemberName> {
     names.iter().copied().map(MemberName::from).collect()
@@ -16,7 +17,7 @@ fn s122_e1_has_a_primary_backup_group_on_all_persistent_members() {
     for member in ["member-1", "member-2", "member-3"] {
         let config = accepted_with(&e1, &as_member(member));
         let data = &config.partition_groups[&PartitionGroupName::from("data")];
-        assert_eq!((data.protocol, data.partitions, data.replicas), (Protocol::PrimaryBackup, 32, 2));
+        assert_eq!((data.protocol, data.partitions, data.replicas), (Protocol::PrimaryBackup, Some(32), 2));
         assert_eq!(data.members, names(&["member-1", "member-2", "member-3"]));
     }
 }
@@ -73,7 +74,7 @@ fn e1_with_data_as_a_raft_group_boots_on_every_member() {
             Some(ManagementGroup { protocol: Protocol::Raft, members: names(&["member-1", "member-2", "member-3"]) })
         );
         let data = &config.partition_groups[&PartitionGroupName::from("data")];
-        assert_eq!((data.protocol, data.partitions), (Protocol::Raft, 32));
+        assert_eq!((data.protocol, data.partitions), (Protocol::Raft, Some(32)));
         assert_eq!(data.members, names(&["member-1", "member-2", "member-3"]));
         ports.push((config.api.port(), config.health.port(), config.peer.map(|peer| peer.port())));
     }
@@ -190,11 +191,13 @@ fn s85_partitions_are_a_number_within_bounds() {
             "{MEMBERS}{MANAGEMENT}partition-groups:\n  data:\n    type: raft\n    partitions: {partitions}\n    members: [member-1]\n"
         )
     };
-    let count = |yaml: &str| accepted(yaml).partition_groups[&"data".into()].partitions;
+    let count = |yaml: &str| accepted(yaml).partition_groups[&"data".into()].partitions_to_create(version::V5);
     assert_eq!(count(&group("1")), 1);
     assert_eq!(count(&group("128")), 128);
     let without = group("1").replace("    partitions: 1\n", "");
     assert_eq!(count(&without), PARTITIONS_DEFAULT);
+    let beside_older = accepted(&without).partition_groups[&"data".into()].partitions_to_create(version::V4);
+    assert_eq!(beside_older, 3, "older sidecars accept only their own default");
     for (text, found) in [
         ("0", "the number 0"),
         ("129", "the number 129"),

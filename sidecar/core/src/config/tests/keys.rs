@@ -133,7 +133,7 @@ fn anchors_and_merges_work_as_in_yaml() {
     );
     let config = accepted(&yaml);
     assert_eq!(config.partition_groups[&"b".into()].members, config.partition_groups[&"a".into()].members);
-    assert_eq!(config.partition_groups[&"b".into()].partitions, 5);
+    assert_eq!(config.partition_groups[&"b".into()].partitions, Some(5));
 }
 
 proptest::proptest! {

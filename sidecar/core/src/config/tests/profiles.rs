@@ -1,7 +1,7 @@
 //! Profiles: S123 to S131, D18.
 
 use super::super::builder::{Builder, Group, Member, Profile};
-use super::super::{Config, Overrides, PARTITIONS_DEFAULT};
+use super::super::{Config, Overrides};
 use super::{MANAGEMENT, MEMBERS, accepted, accepted_with, as_member, invalid, rejected, rejected_with};
 use crate::code::ErrorCode;
 use crate::registry::{MemberKind, Protocol};
@@ -16,7 +16,7 @@ fn s126_s129_e2_has_a_raft_group_and_a_primary_backup_group_on_all_members() {
         let shapes = config.partition_groups.iter().map(|(name, it)| (name.as_str(), it.protocol, it.replicas));
         let expected = [("data", Protocol::PrimaryBackup, 2), ("raft", Protocol::Raft, 3)];
         assert_eq!(shapes.collect::<Vec<_>>(), expected);
-        assert!(config.partition_groups.values().all(|it| it.members == all && it.partitions == PARTITIONS_DEFAULT));
+        assert!(config.partition_groups.values().all(|it| it.members == all && it.partitions.is_none()));
     }
 }
 
@@ -31,7 +31,7 @@ fn s131_e3_has_a_further_primary_backup_group() {
         ["data", "more-data", "raft"]
     );
     let more = &groups[&"more-data".into()];
-    assert_eq!((more.protocol, more.partitions, more.replicas), (Protocol::PrimaryBackup, 7, 2));
+    assert_eq!((more.protocol, more.partitions, more.replicas), (Protocol::PrimaryBackup, Some(7), 2));
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn s124_consensus_creates_system_and_raft_on_all_declared_persistent_members() {
     assert_eq!(config.management.expect("the profile makes it").members, all);
     assert_eq!(config.partition_groups.len(), 1);
     let raft = &config.partition_groups[&"raft".into()];
-    assert_eq!((raft.protocol, raft.partitions), (Protocol::Raft, PARTITIONS_DEFAULT));
+    assert_eq!((raft.protocol, raft.partitions), (Protocol::Raft, None));
     assert_eq!(raft.members, all);
 }
 
