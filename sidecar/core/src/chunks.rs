@@ -52,11 +52,11 @@ struct Chunk<K, V> {
 struct Items<K, V> {
     pairs: Vec<(K, V)>,
     /// The fingerprint of each key.
-    fingerprints: Vec<u32>,
+    fingerprints: Vec<u16>,
 }
 
 /// Fingerprints that are compared in one branch-free block.
-const FINGERPRINT_BLOCK: usize = 16;
+const FINGERPRINT_BLOCK: usize = 32;
 
 impl<K, V> Items<K, V> {
     /// Returns the index of `key`, or the index at which to insert it.
@@ -64,6 +64,10 @@ impl<K, V> Items<K, V> {
     where
         K: Borrow<Q>,
     {
+        // Tasks, results and timers arrive in ascending order.
+        if self.pairs.last().is_some_and(|(last, _)| last.borrow() < key) {
+            return Err(self.pairs.len());
+        }
         self.pairs.binary_search_by(|(existing, _)| existing.borrow().cmp(key))
     }
 
@@ -76,7 +80,7 @@ impl<K, V> Items<K, V> {
         let is_at = |at: &usize| self.fingerprints[*at] == wanted && self.pairs[*at].0.borrow() == key;
         let blocks = self.fingerprints.chunks(FINGERPRINT_BLOCK).enumerate();
         let likely = blocks.filter(|(_, block)| block.iter().fold(false, |any, other| any | (*other == wanted)));
-        let indexes = |(block_index, block): (usize, &[u32])| {
+        let indexes = |(block_index, block): (usize, &[u16])| {
             let first = block_index * FINGERPRINT_BLOCK;
             first..first + block.len()
         };
@@ -106,10 +110,10 @@ impl<K: Hash, V> Items<K, V> {
 }
 
 /// Returns a hash of `key` that is the same for every borrowed form. It is never persisted.
-fn fingerprint<Q: Hash + ?Sized>(key: &Q) -> u32 {
+fn fingerprint<Q: Hash + ?Sized>(key: &Q) -> u16 {
     let mut hasher = FxHasher(0);
     key.hash(&mut hasher);
-    (hasher.0 >> 32) as u32
+    (hasher.0 >> 48) as u16
 }
 
 /// A multiply-and-rotate hash in the style of FxHash. Short keys take nanoseconds.

@@ -242,7 +242,7 @@ impl From<&MapName> for Primitive {
 
 impl From<&QueueId> for Primitive {
     fn from(id: &QueueId) -> Self {
-        Self { kind: PrimitiveKind::Queue, name: id.to_string().into() }
+        Self { kind: PrimitiveKind::Queue, name: [id.group.as_str(), id.queue.as_str()].join("/").into() }
     }
 }
 

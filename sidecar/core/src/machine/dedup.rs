@@ -177,11 +177,13 @@ pub(super) struct Dedup {
     clients: ChunkedMap<u128, Arc<Client>>,
     /// Derived from the clients; not in a snapshot.
     index: ClientIndex,
+    /// The number of results of all clients; not in a snapshot.
+    results: usize,
 }
 
 impl PartialEq for Dedup {
     fn eq(&self, other: &Self) -> bool {
-        let Self { horizon_ms, clients, index: _ } = self;
+        let Self { horizon_ms, clients, index: _, results: _ } = self;
         *horizon_ms == other.horizon_ms && *clients == other.clients
     }
 }
@@ -197,6 +199,7 @@ impl Dedup {
     /// Restores the next client of a snapshot, with its results. Returns `None` if it is out of order or has no
     /// request.
     pub(super) fn restore(&mut self, id: u128, client: Client) -> Option<()> {
+        self.results += client.results.0.len();
         let is_known = client.newest() > 0 && self.index.insert(id, &client);
         (is_known && self.clients.push(id, Arc::new(client))).then_some(())
     }
@@ -207,6 +210,11 @@ impl Dedup {
 
     pub(super) fn clients(&self) -> &ChunkedMap<u128, Arc<Client>> {
         &self.clients
+    }
+
+    /// Returns the number of clients and stored results together.
+    pub(super) fn records(&self) -> usize {
+        self.clients.len() + self.results
     }
 
     /// Decides whether a request with this fingerprint is new.
@@ -266,12 +274,13 @@ impl Dedup {
             }
         };
         let client = Arc::make_mut(client);
-        let had_results = !client.results.0.is_empty();
+        let before = client.results.0.len();
         client.results.insert(request.request, StoredOutcome { fingerprint, outcome: without_members(outcome) });
         while client.results.0.len() > RESULTS_PER_CLIENT_MAX {
             client.drop_first();
         }
-        if !had_results {
+        self.results = self.results + client.results.0.len() - before;
+        if before == 0 {
             self.index.insert(request.client, client);
         }
     }
@@ -281,6 +290,7 @@ impl Dedup {
         for _ in 0..CLIENTS_PER_SWEEP {
             let Some((newest, id)) = self.oldest_with_results() else { return };
             let Some(client) = self.clients.get_mut(&id).filter(|_| is_old(newest, proposed_ms)) else { return };
+            self.results -= client.results.0.len();
             *client = Arc::new(Client { floor: newest, results: Results::default() });
             self.index.insert(id, client);
         }
@@ -312,6 +322,7 @@ impl Dedup {
             && let Some(client) = self.clients.remove(&id)
         {
             self.index.remove(id);
+            self.results -= client.results.0.len();
             self.horizon_ms = self.horizon_ms.max(issued_ms(client.newest())).max(1);
         }
     }

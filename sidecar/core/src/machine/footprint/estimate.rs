@@ -4,7 +4,7 @@ use super::{Footprint, Overhead};
 use crate::machine::Machine;
 
 impl Machine {
-    /// Estimates the size of the state. Visits each primitive, member and client, but no map entry or task.
+    /// Estimates the size of the state. Visits each primitive and member, but no map entry, task or client.
     pub fn footprint(&self) -> Footprint {
         let mut total = Footprint::default();
         self.maps.measure(&mut total);
@@ -20,9 +20,7 @@ impl Machine {
         for (name, lock) in self.locks.iter() {
             total.add(Overhead::RECORD, 1 + lock.queue.len(), name.as_str().len());
         }
-        for client in self.dedup.clients().values() {
-            total.add(Overhead::REQUEST, 1 + client.results().len(), 0);
-        }
+        total.add(Overhead::REQUEST, self.dedup.records(), 0);
         for address in self.registry.primitives.keys() {
             total.add(Overhead::ENTRY, 2, address.partition_group.as_str().len() + address.name.len());
         }
