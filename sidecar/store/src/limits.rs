@@ -40,6 +40,13 @@ pub const RESERVE_SEGMENTS_HARD: u64 = 1;
 /// in that time.
 pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How often the volume is measured while one segment is filled. A measurement resolves a path, which costs a tenth of a
+/// flush.
+pub const MEASUREMENTS_PER_SEGMENT: u64 = 64;
+
+/// Bytes of its batch buffer that the writer keeps between batches.
+pub const IDLE_BUFFER_BYTES: usize = 64 << 10;
+
 /// The number of free-space measurements between two attempts to prepare a segment under an exhausted quota. An attempt
 /// writes up to a segment of zeros.
 pub const QUOTA_RETRY_CHECKS: u32 = 4;

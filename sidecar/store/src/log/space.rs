@@ -16,7 +16,7 @@
 //! That is enough for a member to start. Its identity is overwritten in place, its registration and its sessions use
 //! the reserve, and its first entry as leader is not checked.
 //!
-//! Only the writer measures the volume, after each flush and twice a second. So a measurement is at most half a second
+//! Only the writer measures the volume, after every 256 KiB and twice a second. So a measurement is at most half a second
 //! old, or as old as the running flush. A volume that cannot report its free space counts as full. So does one that
 //! reports free space but rejects the next segment, as under a user quota, until that segment is prepared.
 //!

@@ -45,6 +45,8 @@ struct Writer {
     recycled: Option<PreparedSegment>,
     /// The free-space measurements that are left before the spare is retried under an exhausted quota.
     quota_retry_checks: u32,
+    /// The bytes appended since the volume was measured after a batch.
+    unmeasured_bytes: u64,
     buffer: Vec<u8>,
     /// Whether segments may have become obsolete since the last cleanup.
     needs_cleanup: bool,
@@ -97,6 +99,7 @@ pub(super) fn start(
         spare: None,
         recycled: None,
         quota_retry_checks: 0,
+        unmeasured_bytes: 0,
         buffer: Vec::new(),
         needs_cleanup: true,
         obsolete: VecDeque::new(),
@@ -181,7 +184,7 @@ impl Writer {
             WriterTask::Free => self.free_one().map(|()| AfterStep::Again),
             WriterTask::Prepare => {
                 self.buffer.clear();
-                self.buffer.shrink_to(SECTOR_BYTES);
+                self.buffer.shrink_to(limits::IDLE_BUFFER_BYTES);
                 self.prepare_spare(limits::FILL_STEP_BYTES)
             }
             WriterTask::End => Ok(AfterStep::End),
@@ -242,13 +245,24 @@ impl Writer {
             }
             shared::complete(batch, &result);
             if result.is_ok() {
-                self.shared.measure_free_space();
+                self.measure_if_due();
                 // Fill in step with the appends, so that the next segment is ready when this one is full. The callers
                 // are already completed.
                 result = self.prepare_spare(limits::FILL_PER_APPENDED_BYTE * self.buffer.len() as u64).map(drop);
             }
         }
         result
+    }
+
+    /// Counts the batch that was just written, and measures the volume once enough was appended to matter.
+    fn measure_if_due(&mut self) {
+        self.unmeasured_bytes += self.buffer.len() as u64;
+        if self.unmeasured_bytes >= self.shared.segment_bytes / limits::MEASUREMENTS_PER_SEGMENT
+            || self.shared.lock().measurement_due
+        {
+            self.unmeasured_bytes = 0;
+            self.shared.measure_free_space();
+        }
     }
 
     fn write_batch(&mut self, ops: &[QueuedChange]) -> io::Result<()> {
