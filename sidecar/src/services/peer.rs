@@ -150,7 +150,7 @@ impl Service {
         let taken = async {
             if !message.sidecar.is_empty() {
                 let sidecar = MemberName(std::mem::take(&mut message.sidecar));
-                return self.messages.send_to_sidecar(&sidecar, message, timeout).await;
+                return Box::pin(self.messages.send_to_sidecar(&sidecar, message, timeout)).await;
             }
             let peer::Message { partition, group, member, connection, value, to_leader, .. } = message;
             let (partition, group, member) = (from_wire(partition)?, GroupName(group), MemberId(member));
@@ -268,7 +268,7 @@ impl LinkHandler for Service {
                     all.for_each(|(_, partition)| partition.note_peer_alive(NodeId(opening.from_node)));
                 }
                 let answer = match self.addressed_replica(by.roles, opening, partition, to_node) {
-                    Ok(partition) => partition.handle(kind, payload).await,
+                    Ok(partition) => Box::pin(partition.handle(kind, payload)).await,
                     Err(error) => Err(error),
                 };
                 Some(Body::RaftAnswer(raft_answer(answer)))
@@ -292,7 +292,7 @@ impl LinkHandler for Service {
                 Some(if is_too_large(&response) { Body::Proposed(not_proposed(count, &unknown())) } else { response })
             }
             Body::Query(request) => {
-                let response = Body::Queried(self.query_here(request).await);
+                let response = Body::Queried(Box::pin(self.query_here(request)).await);
                 Some(if is_too_large(&response) { Body::Queried(not_queried(&too_large())) } else { response })
             }
             Body::KeepAlive(peer::KeepAliveRequest { member, incarnation, sessions }) => {
@@ -307,7 +307,7 @@ impl LinkHandler for Service {
                     keep_alive.session = SessionId(session);
                     keep_alive.release_acks =
                         heard.into_iter().take(limits::RELEASES_MAX).map(release_ack_from_wire).collect();
-                    answers.push(self.keep_alive_here(partition, &keep_alive, quorum_timeout).await);
+                    answers.push(Box::pin(self.keep_alive_here(partition, &keep_alive, quorum_timeout)).await);
                 }
                 Some(Body::KeptAlive(peer::KeepAliveResponse { sessions: answers }))
             }

@@ -88,6 +88,15 @@ impl Router {
         if location.is_settled {
             return Ok(location);
         }
+        // Boxed, because every operation would otherwise carry the size of this rare path.
+        Box::pin(self.settle_location(location, deadline)).await
+    }
+
+    async fn settle_location(
+        &self,
+        location: PrimitiveLocation,
+        deadline: Deadline,
+    ) -> Result<PrimitiveLocation, Rejection> {
         let known = self.relocate(&*self.0.cluster_view.view()?, &location)?;
         if known.is_settled {
             return Ok(known);
