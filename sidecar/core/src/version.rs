@@ -34,6 +34,7 @@ pub const V3: u32 = 3;
 pub const V4: u32 = 4;
 
 /// A partition group that names no number of partitions is created with one, and an existing one may have any number.
+/// Raft replicas answer the messages that let followers serve linearizable reads.
 pub const V5: u32 = 5;
 
 /// The state has an active machine version that this binary does not support.

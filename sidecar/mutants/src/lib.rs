@@ -27,6 +27,8 @@ pub enum Mutant {
     ForgetDeduplication,
     /// A leader serves linearizable reads without confirming its leadership.
     ReadWithoutLease,
+    /// A follower serves a linearizable read before it has applied the index that the leader named.
+    ReadBeforeApply,
     /// A leader keeps using its lease during a leadership transfer.
     KeepLeaseOnTransfer,
     /// A follower never times out a silent leader.
@@ -108,7 +110,7 @@ impl Mutant {
     pub const AHEAD: [Self; 2] = [Self::KeepDivergedState, Self::TransferWhileAhead];
 
     /// Bugs that the simulator detects.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::AcknowledgeBeforeFlush,
         Self::SkipFence,
         Self::SkipCondition,
@@ -117,6 +119,7 @@ impl Mutant {
         Self::ElectOutOfTurn,
         Self::ForgetDeduplication,
         Self::ReadWithoutLease,
+        Self::ReadBeforeApply,
         Self::KeepLeaseOnTransfer,
         Self::TrustSilentLeader,
         Self::ExpireEarly,

@@ -171,16 +171,28 @@ pub(crate) enum Kind {
     TransferLeader = 4,
     /// The recorded configuration of a primary-backup partition.
     Configuration = 5,
+    /// Asks for a replica's stored vote. Since machine version 5.
+    StoredVote = 6,
+    /// Asks the leader for the index that a follower's reads must see. Since machine version 5.
+    ReadIndex = 7,
 }
 
 impl TryFrom<u32> for Kind {
     type Error = Error;
 
     fn try_from(kind: u32) -> Result<Self, Error> {
-        [Self::Append, Self::Vote, Self::PreVote, Self::TransferLeader, Self::Configuration]
-            .into_iter()
-            .find(|known| *known as u32 == kind)
-            .ok_or(Error::Kind(kind))
+        [
+            Self::Append,
+            Self::Vote,
+            Self::PreVote,
+            Self::TransferLeader,
+            Self::Configuration,
+            Self::StoredVote,
+            Self::ReadIndex,
+        ]
+        .into_iter()
+        .find(|known| *known as u32 == kind)
+        .ok_or(Error::Kind(kind))
     }
 }
 

@@ -109,6 +109,8 @@ pub(crate) const PIPELINE_BYTES_MAX: usize = 1024 * 1024;
 pub(crate) const COMMIT_NOTICE_DELAY_MAX: Duration = Duration::from_millis(1);
 /// How long a heartbeat response waits for the follower's disk. This is well below the shortest heartbeat interval.
 pub(crate) const HEARTBEAT_FLUSH_WAIT: Duration = Duration::from_millis(5);
+/// How long a linearizable read waits for a follower to apply what the leader has committed. The leader serves it then.
+pub(crate) const FOLLOWER_READ_WAIT_MAX: Duration = Duration::from_millis(5);
 /// The most entries in one append request.
 const APPEND_ENTRIES_MAX: u64 = 1024;
 /// The length of the queue of openraft's core. Flow control bounds proposals earlier, so this only has to be ample.

@@ -18,7 +18,7 @@ use coterie_core::{
 };
 use coterie_env::Env;
 use coterie_mutants::{Point, rarely};
-use coterie_replication::{Read, ReadKind};
+use coterie_replication::{Partition, Read, ReadKind};
 use tokio_util::sync::CancellationToken;
 
 use crate::base::deadline::Deadline;
@@ -203,6 +203,11 @@ impl Router {
         kind: ReadKind,
         deadline: Deadline,
     ) -> Result<Read, Rejection> {
+        if kind == ReadKind::Stale
+            && let Some(local) = self.0.partitions.get(partition).filter(Partition::has_caught_up)
+        {
+            return local.read_stale(&query);
+        }
         let mut answers = Box::pin(self.read_all(partition, vec![query], kind, deadline)).await;
         answers.pop().expect("one result for each query")
     }

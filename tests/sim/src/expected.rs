@@ -17,7 +17,9 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         Mutant::ReuseTerm => &["both led in term", "after term", "no larger term"],
         Mutant::ElectOutOfTurn => &["has waited longer"],
         Mutant::ForgetDeduplication => &["was retried and returned", NOT_LINEARIZABLE],
-        Mutant::ReadWithoutLease | Mutant::KeepLeaseOnTransfer => &[NOT_LINEARIZABLE, "was retried and returned"],
+        Mutant::ReadWithoutLease | Mutant::ReadBeforeApply | Mutant::KeepLeaseOnTransfer => {
+            &[NOT_LINEARIZABLE, "was retried and returned"]
+        }
         Mutant::TrustSilentLeader => &[NO_PROGRESS],
         Mutant::ExpireEarly => &["held by two", "two led at one time"],
         Mutant::LoseEvent => &["did not receive", "has waited longer"],

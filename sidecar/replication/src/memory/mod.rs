@@ -282,7 +282,9 @@ impl MemoryEngine {
                 self.apply_configuration(&codec::decode_message(self.deps.generation, payload)?);
                 Ok(Bytes::new())
             }
-            Kind::Append | Kind::Vote | Kind::PreVote | Kind::TransferLeader => Err(codec::Error::Kind(kind)),
+            Kind::Append | Kind::Vote | Kind::PreVote | Kind::TransferLeader | Kind::StoredVote | Kind::ReadIndex => {
+                Err(codec::Error::Kind(kind))
+            }
         }
     }
 

@@ -17,7 +17,7 @@ use crate::status::Membership;
 use crate::transport::Target;
 
 impl Partition {
-    fn raft(&self) -> Option<&Arc<RaftEngine>> {
+    pub(super) fn raft(&self) -> Option<&Arc<RaftEngine>> {
         match &self.inner.engine {
             AnyEngine::Raft(raft) => Some(raft),
             AnyEngine::Memory(_) => None,

@@ -15,6 +15,7 @@ use crate::error::ProposeError;
 pub enum ReadKind {
     /// Served by the leader after a majority has confirmed its leadership, once for all waiting reads (ReadIndex;
     /// Ongaro's thesis, section 6.4). Includes every write that was acknowledged before the call, regardless of clocks.
+    /// A Raft follower can serve it too: [`Partition::read_as_follower`].
     Linearizable,
     /// Served by the leader without contacting followers while its lease holds. Equivalent to a linearizable read as
     /// long as the members' clock rates differ by less than a tenth. Falls back to a linearizable read without a lease.
@@ -64,6 +65,23 @@ impl Partition {
         }
         self.confirm_leadership(timeout).await?;
         Ok(self.query_all(queries, 0))
+    }
+
+    /// Runs linearizable queries on a Raft follower, at an index that the leader names. Returns `None` if this replica is
+    /// no such follower, or lags: the caller must then ask the leader.
+    pub async fn read_as_follower(
+        &self,
+        queries: &[Query],
+        timeout: Duration,
+    ) -> Option<Read<Vec<Result<QueryResult, Rejection>>>> {
+        self.raft()?.catch_up_with_leader(timeout).await.then(|| self.query_all(queries, 0))
+    }
+
+    /// Runs a query on the applied state, as a [`ReadKind::Stale`] read.
+    pub fn read_stale(&self, query: &Query) -> Result<Read, Rejection> {
+        let stale_ms = self.stale_ms();
+        let state = self.inner.replica.state();
+        Ok(Read { answer: state.machine.query(query)?, revision: state.machine.revision(), stale_ms })
     }
 
     /// Returns the milliseconds since this replica last had everything that its leader had committed. Returns 0 on a

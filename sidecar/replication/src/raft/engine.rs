@@ -75,7 +75,7 @@ impl Engine for RaftEngine {
     }
 
     fn silent_ms(&self) -> u64 {
-        self.observe().silent_ms
+        self.measure_silence_ms()
     }
 
     async fn transfer_leadership(&self, to: Option<&MemberName>) -> bool {

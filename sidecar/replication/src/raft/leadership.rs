@@ -26,7 +26,7 @@ pub(super) struct RaftObservation {
     is_only_voter: bool,
     /// Whether the joint configuration removes this replica from the voters.
     is_departing: bool,
-    pub(super) silent_ms: u64,
+    silent_ms: u64,
 }
 
 impl RaftEngine {
@@ -37,15 +37,9 @@ impl RaftEngine {
         let membership = server.membership_config.membership();
         let leader = server.current_leader.and_then(|leader| membership.get_node(&leader));
         let leader = leader.map(|raft_node| MemberName(raft_node.member.clone()));
-        let is_only_voter = server.membership_config.voter_ids().count() == 1;
+        let is_only_voter = has_one_voter(membership);
         let is_departing = matches!(&membership.get_joint_config()[..], [_, .., later] if !later.contains(&server.id));
-        let acked = raft.data_metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed());
-        let silent_ms = match acked.filter(|_| raft_leader) {
-            _ if raft_leader && is_only_voter => 0,
-            Some(age) if age < timing.lease() => 0,
-            Some(age) => u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
-            None => replica.leader_silence_ms(),
-        };
+        let silent_ms = self.measure_silence_ms();
         let lease_ms = u64::try_from(timing.lease().as_millis()).unwrap_or(u64::MAX);
         let has_quorum = leader.is_some() && silent_ms < lease_ms;
         let applied = replica.state().last;
@@ -54,6 +48,22 @@ impl RaftEngine {
         let leadership =
             Leadership { leader, term: server.vote.leader_id.term, leading: raft_leader && own_term, has_quorum };
         RaftObservation { leadership, raft_leader, is_only_voter, is_departing, silent_ms }
+    }
+
+    /// Returns how long a leader has not heard from a majority, or a follower from its leader; 0 within a leader's lease.
+    pub(super) fn measure_silence_ms(&self) -> u64 {
+        let (raft_leader, is_only_voter) = {
+            let metrics = self.raft.server_metrics();
+            let server = metrics.borrow_watched();
+            (server.state == ServerState::Leader, has_one_voter(server.membership_config.membership()))
+        };
+        let acked = || self.raft.data_metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed());
+        match raft_leader.then(acked).flatten() {
+            _ if raft_leader && is_only_voter => 0,
+            Some(age) if age < self.timing.lease() => 0,
+            Some(age) => u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+            None => self.replica.leader_silence_ms(),
+        }
     }
 
     /// Publishes the [`Leadership`], sends heartbeats, and runs the election timer only while it is needed. Returns
@@ -186,4 +196,9 @@ impl RaftEngine {
             .max()
             .map(|(_, Reverse(node))| node)
     }
+}
+
+fn has_one_voter(membership: &crate::types::Membership) -> bool {
+    let mut voters = membership.get_joint_config().iter().flatten();
+    voters.next().is_some_and(|first| voters.all(|voter| voter == first))
 }

@@ -33,6 +33,8 @@ pub(crate) struct Lease {
     pub(crate) acks: watch::Sender<Acks>,
     /// Set while the leader lets its followers' leases expire. See [`crate::Timing::pauses_heartbeats`].
     pub(crate) are_heartbeats_paused: AtomicBool,
+    /// The highest commit index that was sent to a follower, which may have applied it before this leader has.
+    pub(crate) announced_commit: AtomicU64,
     length: Duration,
     created: Instant,
     /// The last term in which a leadership transfer was attempted.
@@ -55,6 +57,7 @@ impl Lease {
         Self {
             acks: watch::Sender::default(),
             are_heartbeats_paused: AtomicBool::new(false),
+            announced_commit: AtomicU64::new(0),
             length,
             created,
             revoked_term: AtomicU64::new(0),

@@ -93,6 +93,11 @@ impl LogStorage {
         *self.vote_record.read().expect("the lock is not poisoned")
     }
 
+    /// Returns the vote on disk. It changes before Raft acts on a new vote.
+    pub(crate) fn stored_vote(&self) -> Option<Vote> {
+        self.vote_record().vote
+    }
+
     /// Returns the ID of the last entry, even if that entry is purged.
     pub(crate) fn last_id(&self) -> io::Result<Option<LogId>> {
         let state = self.log.state();

@@ -64,6 +64,14 @@ impl RaftEngine {
                 Ok(self.encode_append_response(response))
             }
             Kind::Configuration => Err(codec::Error::Kind(kind).into()),
+            Kind::StoredVote => {
+                codec::decode_message::<()>(generation, &payload)?;
+                Ok(codec::encode_message(generation, &self.log.stored_vote()))
+            }
+            Kind::ReadIndex => {
+                let index = self.index_for_follower(codec::decode_message(generation, &payload)?).await;
+                Ok(codec::encode_message(generation, &index))
+            }
             Kind::Vote => {
                 let request: VoteRequest = codec::decode_message(generation, &payload)?;
                 if self.holdoff.is_active() && !request.leadership_transfer {

@@ -5,7 +5,7 @@
 //! | openraft's storage, state machine and network | `log_storage`, `state_machine`, `network`, `pipeline` |
 //! | messages from other replicas | `messages` |
 //! | heartbeats, elections and leadership transfer | `leadership` |
-//! | reads and leases | `read`, `lease`, `acks` |
+//! | reads and leases | `read`, `read_rounds`, `lease`, `acks` |
 //! | membership changes | `reconfigure`, `reconfiguration_plan` |
 //! | snapshots and purging the log | `snapshots`, `compaction` |
 //! | recovery after the loss of a majority | `quorum_override` |
@@ -46,6 +46,7 @@ mod network;
 mod pipeline;
 mod quorum_override;
 mod read;
+mod read_rounds;
 mod reconfiguration_plan;
 mod reconfigure;
 mod response_observer;
@@ -58,6 +59,7 @@ use lease::{Lease, VoteHoldoff};
 use log_storage::LogStorage;
 use network::Network;
 use quorum_override::QuorumOverride;
+use read_rounds::ReadRounds;
 use snapshots::{LoadError, SnapshotFile};
 use state_machine::{Raft, StateMachine};
 
@@ -79,6 +81,7 @@ pub(crate) struct RaftEngine {
     follower_space: Arc<FollowerSpace>,
     lease: Arc<Lease>,
     holdoff: VoteHoldoff,
+    read_rounds: ReadRounds,
     pub(crate) quorum_override: QuorumOverride,
     /// Held by the one call that changes the membership.
     reconfiguring: Mutex<()>,
@@ -110,7 +113,7 @@ impl RaftEngine {
         let holdoff = if is_new { VoteHoldoff::never() } else { VoteHoldoff::now() };
         let quorum_override = QuorumOverride::default();
         let network = Network {
-            transport: options.transport,
+            transport: options.transport.clone(),
             partition: id.clone(),
             generation,
             append_timeout: timing.append_timeout(),
@@ -142,6 +145,7 @@ impl RaftEngine {
             follower_space,
             lease,
             holdoff,
+            read_rounds: ReadRounds::default(),
             quorum_override,
             reconfiguring: Mutex::default(),
             leadership,
@@ -151,6 +155,7 @@ impl RaftEngine {
         engine.env.spawn.spawn("leadership", Box::pin(engine.clone().monitor_leadership(ticker, leadership_sender)));
         engine.replica.spawn_capacity_monitor(engine.closed.clone());
         engine.env.spawn.spawn("snapshots", Box::pin(engine.clone().run_compaction()));
+        engine.env.spawn.spawn("read-rounds", Box::pin(engine.clone().run_read_rounds(options.transport)));
         Ok(engine)
     }
 

@@ -24,7 +24,7 @@ use serde::de::DeserializeOwned;
 use super::lease::Lease;
 use super::pipeline::{AppendResult, Pipeline};
 use super::quorum_override::QuorumOverride;
-use super::response_observer::{ResponseObserver, stamp, unreachable};
+use super::response_observer::{ResponseObserver, unreachable};
 use super::snapshots::{Offer, SendError, SnapshotData, SnapshotFile, SnapshotSender};
 use super::state_machine::Snapshot;
 use crate::codec::{self, Kind};
@@ -130,7 +130,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
         let Network { generation, append_timeout, .. } = self.network;
-        let sent = stamp(&request);
+        let sent = self.observer.record_send(&request);
         if self.overrides() {
             self.observer.record_ack(sent);
             return Ok(AppendEntriesResponse::Success);

@@ -18,7 +18,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use tokio::time::Instant;
 
 use super::acks::SendStamp;
-use super::response_observer::{ResponseObserver, stamp, unreachable};
+use super::response_observer::{ResponseObserver, unreachable};
 use crate::codec;
 use crate::timing::{COMMIT_NOTICE_DELAY_MAX, PIPELINE_BYTES_MAX, PIPELINE_MAX};
 use crate::transport::{AppendStream, Error};
@@ -172,7 +172,7 @@ where
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Error> {
         let payload = codec::encode_append(self.generation, request);
         self.last_sent = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.in_flight.push_back((stamp(request), payload.len()));
+        self.in_flight.push_back((self.observer.record_send(request), payload.len()));
         self.bytes += payload.len();
         self.stream.send(payload)
     }

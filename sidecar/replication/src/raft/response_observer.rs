@@ -1,6 +1,7 @@
 //! Learns from a follower's responses, whether they arrive on an append stream or one by one.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use coterie_env::Env;
 use openraft::errors::{RPCError, Unreachable};
@@ -23,6 +24,12 @@ pub(crate) struct ResponseObserver {
 }
 
 impl ResponseObserver {
+    /// Records an append that is about to be sent, and returns its stamp.
+    pub(crate) fn record_send(&self, request: &AppendEntriesRequest<TypeConfig>) -> SendStamp {
+        self.lease.announced_commit.fetch_max(request.leader_commit.map_or(0, |id| id.index), Ordering::SeqCst);
+        SendStamp { term: request.vote.leader_id.term, at: Instant::now() }
+    }
+
     /// Records that the follower responded to an append without reporting a higher vote.
     pub(crate) fn record_ack(&self, sent: SendStamp) {
         self.lease.acks.send_modify(|acks| acks.record(self.from.node.0, sent));
@@ -33,11 +40,6 @@ impl ResponseObserver {
         self.follower_space.note(&self.from, free_space, self.env.clock.monotonic_ms());
         response
     }
-}
-
-/// Stamps an append that is about to be sent.
-pub(crate) fn stamp(request: &AppendEntriesRequest<TypeConfig>) -> SendStamp {
-    SendStamp { term: request.vote.leader_id.term, at: Instant::now() }
 }
 
 /// Wraps any failure as unreachable, which makes openraft back off. An immediate retry fixes none of these failures.

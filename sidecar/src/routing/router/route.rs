@@ -228,7 +228,7 @@ impl Router {
         results.chain(std::iter::repeat_with(no_result)).take(count).collect()
     }
 
-    /// Attempts reads at one member, or locally if they may be stale. Returns their results in order.
+    /// Attempts reads at one member, or on the local replica if that can serve them. Returns their results in order.
     pub(super) async fn try_reads(
         &self,
         partition: &PartitionId,
@@ -245,15 +245,19 @@ impl Router {
         if member == self.0.own && !local.as_ref().is_some_and(may_answer) {
             return all(queries.len(), || AttemptResult::NotLeader(None));
         }
-        if let Some(local) = local.filter(may_answer) {
+        if let Some(local) = local.as_ref().filter(|local| may_answer(local)) {
             return match local.read_all(&queries, kind, budget).await {
-                Ok(Read { answer, revision, stale_ms }) => {
-                    let read = |answer| AttemptResult::Done(Read { answer, revision, stale_ms });
-                    answer.into_iter().map(|answer| answer.map_or_else(rejected, read)).collect()
-                }
+                Ok(read) => read_results(read),
                 Err(error) => all(queries.len(), || as_read_result(proposed(error.clone()))),
             };
         }
+        let since = tokio::time::Instant::now();
+        if let Some(local) = local.filter(|_| kind == ReadKind::Linearizable)
+            && let Some(read) = local.read_as_follower(&queries, budget / 2).await
+        {
+            return read_results(read);
+        }
+        let budget = budget.saturating_sub(since.elapsed());
         let batch_results = self.query_member(partition, &member, &queries, kind, budget).await;
         if queries.len() == 1 || !batch_results.iter().all(is_too_large) {
             return batch_results;
@@ -310,6 +314,12 @@ impl Router {
             None => all(count, || AttemptResult::NotLeader(None)),
         }
     }
+}
+
+fn read_results(read: Read<Vec<Result<QueryResult, Rejection>>>) -> Vec<AttemptResult<Read>> {
+    let Read { answer, revision, stale_ms } = read;
+    let done = |answer| AttemptResult::Done(Read { answer, revision, stale_ms });
+    answer.into_iter().map(|answer| answer.map_or_else(rejected, done)).collect()
 }
 
 /// Returns the same result `count` times.

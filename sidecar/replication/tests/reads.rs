@@ -1,0 +1,73 @@
+//! Linearizable reads on followers, and on a leader that asks for stored votes.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod common;
+
+use std::time::Duration;
+
+use common::*;
+use coterie_core::command::{Command, Query};
+use coterie_core::{Revision, version};
+use coterie_replication::ReadKind;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns a cluster at this machine version, its leader, and its followers.
+async fn at_version(replicas: u64, version: u32) -> (Cluster, u64, Vec<u64>) {
+    let cluster = Cluster::formed(replicas).await;
+    let (raised, _) = cluster.commit(Command::RaiseVersion(version)).await;
+    for node in cluster.nodes() {
+        cluster.applied(node, raised).await;
+    }
+    let leader = cluster.leader().await;
+    let followers = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
+    (cluster, leader, followers)
+}
+
+async fn read_as_follower(cluster: &Cluster, node: u64) -> Option<Revision> {
+    cluster.replica(node).read_as_follower(&[Query::Revision], TIMEOUT).await.map(|read| read.revision)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_reads_a_write_that_was_just_acknowledged() {
+    for replicas in [3, 5] {
+        let (cluster, _, followers) = at_version(replicas, version::V5).await;
+        // A follower may leave any read to the leader, as it does on a busy machine.
+        within(async {
+            let (mut writes, mut served) = (0, 0);
+            while served < 20 {
+                let (written, _) = cluster.commit(create(&format!("group-{writes}"))).await;
+                if let Some(read) = read_as_follower(&cluster, followers[writes % followers.len()]).await {
+                    assert_eq!(read, written);
+                    served += 1;
+                }
+                writes += 1;
+            }
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_and_one_follower_of_five_serve_no_read() {
+    let (cluster, leader, followers) = at_version(5, version::V5).await;
+    followers[1..].iter().for_each(|node| cluster.cut(*node));
+    assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
+    cluster.replica(leader).read(&Query::Revision, ReadKind::Linearizable, TIMEOUT).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_is_cut_off_serves_no_read() {
+    let (cluster, _, followers) = at_version(3, version::V5).await;
+    cluster.cut(followers[0]);
+    cluster.commit(create("a")).await;
+    assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_leader_serves_reads_while_older_releases_may_be_members() {
+    let (cluster, leader, followers) = at_version(3, version::V4).await;
+    assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
+    cluster.replica(leader).read(&Query::Revision, ReadKind::Linearizable, TIMEOUT).await.unwrap();
+}
