@@ -24,7 +24,8 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         Mutant::ExpireEarly => &["held by two", "two led at one time"],
         Mutant::LoseEvent => &["did not receive", "has waited longer"],
         Mutant::ReplayEvent => &["again or out of order"],
-        Mutant::ApplyOutOfOrder => &["was retried and returned", NOT_LINEARIZABLE, "observed"],
+        // A producer may also get the ID of a task that does not exist, and wait for it until the run times out.
+        Mutant::ApplyOutOfOrder => &["was retried and returned", NOT_LINEARIZABLE, "observed", "every task to finish"],
         Mutant::ForgetVote => &["panicked", "two leaders in term", NOT_LINEARIZABLE],
         Mutant::CutSnapshotShort => {
             &["differs on", "has no replica on", NOT_LINEARIZABLE, "observed", "did not receive"]
