@@ -30,7 +30,7 @@ demo: needs-cargo ## build and run the demo: three members, three applications, 
 	$(CARGO) build --bin coterie-sidecar --bin coterie --bin coterie-worker --bin coterie-demo
 	target/debug/coterie-demo
 
-bench: needs-cargo ## the same load on Coterie and on etcd, in alternating rounds: make bench BENCH='--quick --only write'
+bench: needs-cargo ## the same load on Coterie, etcd and NATS, in alternating rounds: make bench BENCH='--quick --only write'
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench -- $(BENCH)
 
