@@ -181,13 +181,13 @@ spec:
                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                 type: string
               partitions:
-                default: 3
-                description: >-
-                  The number of partitions, from 1 to 128. Each costs CPU on every replica.
-                  Immutable.
+                description: |-
+                  The number of partitions, from 1 to 128. Each costs CPU on every replica. Immutable. Without this field a new
+                  group gets 1, and an existing one keeps its number.
                 format: int32
                 maximum: 128.0
                 minimum: 1.0
+                nullable: true
                 type: integer
                 x-kubernetes-validations:
                 - message: "spec.partitions is immutable: names are hashed to partitions and would move; make a new PartitionGroup with the other number"

@@ -102,5 +102,8 @@ fn config(names: &[&str], peers: &[u16], index: usize, own: &[u16]) -> Config {
          health: {{port: {}}}\n",
         names[index], own[0], own[1],
     );
-    Config::from_yaml(&text, &Overrides::default()).unwrap()
+    let mut config = Config::from_yaml(&text, &Overrides::default()).unwrap();
+    // Several partitions, so that requests are routed. The recorded responses are those of three.
+    config.partition_groups.values_mut().for_each(|group| group.partitions = Some(3));
+    config
 }

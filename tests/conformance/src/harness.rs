@@ -8,6 +8,7 @@ use std::time::Duration;
 use coterie_cli::local::{LocalCluster, LocalMember, PARTITION_GROUP, Plan, sharded_groups};
 use coterie_core::config::builder::{Builder, Group, Member};
 use coterie_core::routing::partition_of;
+use coterie_proto::admin::PartitionGroupSpec;
 use tokio::sync::OnceCell;
 
 use crate::wait::eventually;
@@ -88,6 +89,36 @@ pub async fn add_members(cluster: &LocalCluster, names: &[&str]) -> Vec<usize> {
     let indexes: Vec<usize> = names.iter().map(add).collect();
     start(cluster, indexes.clone()).await;
     indexes
+}
+
+/// Starts three members, and creates partition groups of three partitions from a name, a type and a number of replicas.
+/// The groups name no members, so their replicas spread to members that join. The first group is the default.
+///
+/// # Panics
+/// If the cluster does not become ready.
+pub async fn start_spreading_cluster(groups: &[(&str, &str, u32)]) -> LocalCluster {
+    let cluster = prepare_cluster(|_, builder| {
+        builder.management_group(Group::raft(member_names())).session_timeout_ms(SESSION_TIMEOUT_MS)
+    });
+    start(&cluster, [0, 1, 2]).await;
+    let client = cluster.access(0).connect().await.expect("connect");
+    for (name, protocol, replicas) in groups {
+        let (name, r#type) = ((*name).to_owned(), (*protocol).to_owned());
+        let group = PartitionGroupSpec { name, r#type, partitions: 3, replicas: *replicas, ..Default::default() };
+        eventually("the group is created", || async {
+            client.clone().apply_partition_group(group.clone()).await.map_err(|status| status.message().to_owned())
+        })
+        .await;
+    }
+    for index in 0..3 {
+        eventually("the member knows a leader of every partition", || async {
+            let known = grpc(&cluster, index).status().await.map_err(|failure| failure.to_string())?.partition_groups;
+            let led = known.iter().flat_map(|group| &group.partitions).filter(|it| !it.leader.is_empty()).count();
+            if led == 1 + 3 * groups.len() { Ok(()) } else { Err(format!("{known:?}")) }
+        })
+        .await;
+    }
+    cluster
 }
 
 /// Starts these members and waits until they are ready.

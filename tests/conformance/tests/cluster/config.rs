@@ -205,8 +205,8 @@ fn s80_s97_s102_s122_s129_s130_s131_the_examples_of_the_specification_boot_uncha
     let (raft, memory) = ("raft", "primary-backup");
     let expected = [
         (e1, vec![("data", memory, 32), ("system", raft, 1)]),
-        (e2, vec![("data", memory, 3), ("raft", raft, 3), ("system", raft, 1)]),
-        (e3, vec![("data", memory, 3), ("more-data", memory, 7), ("raft", raft, 3), ("system", raft, 1)]),
+        (e2, vec![("data", memory, 1), ("raft", raft, 1), ("system", raft, 1)]),
+        (e3, vec![("data", memory, 1), ("more-data", memory, 7), ("raft", raft, 1), ("system", raft, 1)]),
     ];
     run(async {
         for (text, expected) in expected {

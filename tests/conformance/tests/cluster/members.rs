@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_cli::admin::hosted_partitions;
 use coterie_cli::local::{LocalCluster, Plan};
-use coterie_conformance::harness::{add_members, grpc, prepare_cluster, start};
+use coterie_conformance::harness::{add_members, grpc, prepare_cluster, start, start_spreading_cluster};
 use coterie_conformance::wire::{Conditions, JoinParams};
 use coterie_conformance::{Wire, eventually, run};
 use coterie_core::config::builder::{Group, Member, Profile};
@@ -33,11 +33,7 @@ async fn retire(cluster: &LocalCluster, member: &str, retired: bool) -> Result<(
 #[test]
 fn s88_s116_a_new_member_gets_replicas_and_a_retired_one_loses_them_without_downtime() {
     run(async {
-        let cluster = prepare_cluster(|_, builder| {
-            let groups = builder.profile(Profile::Consensus).profile(Profile::DataGrid);
-            groups.default_partition_group("raft").session_timeout_ms(2_000)
-        });
-        start(&cluster, [0, 1, 2]).await;
+        let cluster = start_spreading_cluster(&[("raft", "raft", 3), ("data", "primary-backup", 2)]).await;
         let groups: Vec<(&str, String)> =
             ["raft", "data"].into_iter().flat_map(|at| (0..6).map(move |number| (at, format!("g-{number}")))).collect();
         let first = grpc(&cluster, 0);
@@ -278,7 +274,7 @@ fn s79_s88_a_dedicated_member_hosts_only_the_groups_that_name_it() {
             client.clone().apply_partition_group(group.clone()).await.map_err(|status| status.message().to_owned())
         })
         .await;
-        let three = ["member-1", "member-2", "member-3"].map(|name| (name.to_owned(), 3));
+        let three = ["member-1", "member-2", "member-3"].map(|name| (name.to_owned(), 1));
         let expected: BTreeMap<String, usize> =
             three.into_iter().chain(names.map(|name| (name.to_owned(), 2))).collect();
         eventually("each member hosts only its own groups", || async {

@@ -76,7 +76,7 @@ async fn assert_has_keys(wire: &Grpc, map: &str, keys: usize) {
 fn s115_s116_s118_no_acknowledged_write_is_lost_while_members_are_killed_in_turn() {
     run(async {
         let cluster = prepare_cluster(|_, builder| {
-            let data = Group::primary_backup().backups(1);
+            let data = Group::primary_backup().backups(1).partitions(3);
             builder.management_group(Group::raft(["member-1", "member-2", "member-3"])).partition_group("data", data)
         });
         start(&cluster, [0, 1, 2]).await;
@@ -230,9 +230,9 @@ fn s126_s129_s131_e3_which_extends_e2_boots() {
         },
         &[
             ("system", "raft", 1),
-            ("data", "primary-backup", 3),
+            ("data", "primary-backup", 1),
             ("more-data", "primary-backup", 7),
-            ("raft", "raft", 3),
+            ("raft", "raft", 1),
         ],
     ));
 }

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coterie_cli::local::{LocalCluster, Plan, sharded_groups};
-use coterie_conformance::harness::{add_members, grpc, prepare_cluster, start, start_cluster};
+use coterie_conformance::harness::{add_members, grpc, start, start_cluster, start_spreading_cluster};
 use coterie_conformance::wire::JoinParams;
 use coterie_conformance::{Wire, eventually, run};
-use coterie_core::config::builder::Profile;
 use coterie_core::routing::partition_of;
 use coterie_proto::admin::{
     HeldReplica, RecoverRequest, RecoveredPartition, StatusRequest, SurveyRequest, SurveyResponse,
@@ -58,8 +57,7 @@ async fn recover_from_best_replicas(cluster: &LocalCluster, survivors: &[usize])
 #[test]
 fn d4_d14_a_recovery_finds_partitions_that_moved_while_the_survivor_was_down() {
     run(async {
-        let cluster = prepare_cluster(|_, builder| builder.profile(Profile::Consensus).session_timeout_ms(2_000));
-        start(&cluster, [0, 1, 2]).await;
+        let cluster = start_spreading_cluster(&[("raft", "raft", 3)]).await;
         let groups: Vec<String> = (0..12).map(|number| format!("g-{number}")).collect();
         for group in &groups {
             grpc(&cluster, 0).create(group, None).await.expect("create");

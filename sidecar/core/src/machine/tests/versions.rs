@@ -28,7 +28,7 @@ fn a_version_is_raised_once_and_never_lowered() {
     }
     let rejection = partition.rejected(Command::RaiseVersion(NEXT - 1));
     assert_eq!(rejection.code, ErrorCode::InvalidArgument);
-    assert_eq!(rejection.message, "machine_version: is 4; the partition acts by 5, and that is never lowered");
+    assert_eq!(rejection.message, "machine_version: is 5; the partition acts by 6, and that is never lowered");
 }
 
 #[test]
