@@ -138,11 +138,13 @@ impl ClusterView {
     /// Returns whether a member has just lost a partition's leadership. Peers that have not learned this still name it,
     /// even its successor, and a request to a dead member waits for [`limits::ATTEMPT_MS_MAX`].
     pub fn is_just_deposed(&self, partition: &PartitionId, member: &MemberName) -> bool {
+        self.has_just_succeeded(partition, |last| last.predecessor.as_ref() == Some(member))
+    }
+
+    /// Returns whether the partition's leader has just changed in a way that meets a condition.
+    fn has_just_succeeded(&self, partition: &PartitionId, condition: impl FnOnce(&Succession) -> bool) -> bool {
         let is_recent = |last: &&Succession| last.at.elapsed() < Duration::from_millis(limits::DEPOSED_MS);
-        self.successions()
-            .get(partition)
-            .filter(is_recent)
-            .is_some_and(|last| last.predecessor.as_ref() == Some(member))
+        self.successions().get(partition).filter(is_recent).is_some_and(condition)
     }
 
     fn record_succession(&self, partition: &PartitionId, leader: &PartitionLeader) {
@@ -171,8 +173,12 @@ impl ClusterView {
         });
     }
 
-    /// Forgets the leader of a partition, if it is still this member.
+    /// Forgets the leader of a partition, if it is still this member. A new leader is kept: it serves nothing until its
+    /// predecessor's lease has ended, and without it requests would try the predecessor, which may be dead.
     pub fn forget_leader(&self, partition: &PartitionId, member: &MemberName) {
+        if self.has_just_succeeded(partition, |last| last.predecessor.is_some() && last.leader.member == *member) {
+            return;
+        }
         self.leaders.send_if_modified(|leaders| {
             let matches = leaders.get(partition).is_some_and(|present| present.member == *member);
             if matches {
@@ -345,5 +351,18 @@ mod tests {
         tokio::time::advance(Duration::from_millis(limits::DEPOSED_MS)).await;
         cluster_view.record_leader_hint(&partition, &"b".into());
         assert_eq!(asked(), ["b", "a", "b", "b"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_successor_that_does_not_serve_yet_is_not_forgotten() {
+        let (cluster_view, partition, epoch) = in_memory();
+        let successor = PartitionLeader { member: "a".into(), term: epoch + 1 };
+        cluster_view.record_leader(&partition, successor.clone());
+        cluster_view.forget_leader(&partition, &"a".into());
+        tokio::time::advance(Duration::from_millis(limits::DEPOSED_MS)).await;
+        assert_eq!(cluster_view.leader(&partition), Some(successor));
+
+        cluster_view.forget_leader(&partition, &"a".into());
+        assert_eq!(cluster_view.leader(&partition), None, "later it is forgotten like any other");
     }
 }

@@ -143,6 +143,9 @@ impl Sessions {
                 KeepAliveResult::NotLeader(_) if parts.partitions.knows_leader(&partition) => {}
                 KeepAliveResult::NotLeader(Some(leader)) => parts.cluster_view.record_leader_hint(&partition, leader),
                 KeepAliveResult::NotLeader(None) => parts.cluster_view.forget_leader(&partition, &member),
+                KeepAliveResult::Alive(_) if parts.cluster_view.leader(&partition).is_none() => {
+                    parts.cluster_view.record_leader_hint(&partition, &member);
+                }
                 KeepAliveResult::Alive(_) | KeepAliveResult::Lost => {}
             }
             if schedule.record_result(&member, &partition, id, &result, Instant::now()) {
