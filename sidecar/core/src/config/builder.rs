@@ -33,6 +33,7 @@ pub struct Builder {
     pub(super) management: Option<Group>,
     pub(super) partition_groups: Vec<(String, Group)>,
     pub(super) profiles: Vec<Profile>,
+    pub(super) profile_partitions: Option<u32>,
     pub(super) default_partition_group: Option<String>,
     pub(super) data_directory: Option<String>,
     pub(super) api_port: Option<u16>,
@@ -393,6 +394,11 @@ impl Builder {
     /// Sets Raft's timers, which must be the same on all members. Default: [`Timing::Normal`].
     pub fn timing(self, timing: Timing) -> Self {
         Self { timing: Some(timing), ..self }
+    }
+
+    /// Sets the number of partitions of the partition groups that profiles create.
+    pub fn profile_partitions(self, partitions: u32) -> Self {
+        Self { profile_partitions: Some(partitions), ..self }
     }
 
     /// Sets the timeout of this sidecar's sessions, in milliseconds.

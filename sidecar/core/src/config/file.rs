@@ -166,6 +166,7 @@ fn groups(reader: &mut Reader, root: &Table<'_>, builder: &mut Builder) {
             reader.unreadable.extend(["profiles", "management-group", "default-partition-group"].map(str::to_owned));
         }
     }
+    builder.profile_partitions = root.get("profile-partitions").and_then(|field| partitions(reader, &field));
     if let Some(field) = root.get("management-group") {
         let table = reader.table(&field, "management-group");
         builder.management = Some(group(reader, &table));
@@ -191,8 +192,7 @@ fn group(reader: &mut Reader, table: &Table<'_>) -> Group {
     let protocols = [Protocol::Raft, Protocol::PrimaryBackup].map(|protocol| (protocol_label(protocol), protocol));
     let protocol = reader.required(table, "type", "the type fixes the replication protocol: use `raft`");
     let protocol = protocol.and_then(|field| reader.word(&field, &protocols));
-    let partitions =
-        table.get("partitions").and_then(|field| reader.number(&field, 1..=u64::from(limits::PARTITIONS_MAX)));
+    let partitions = table.get("partitions").and_then(|field| partitions(reader, &field));
     let members = table.get("members").map(|field| reader.list(&field, "member names")).unwrap_or_default();
     let backups =
         table.get("backups").and_then(|field| reader.number(&field, 0..=limits::CLUSTER_MEMBERS_MAX as u64 - 1));
@@ -209,6 +209,10 @@ fn group(reader: &mut Reader, table: &Table<'_>) -> Group {
         min_in_sync,
         is_asynchronous,
     }
+}
+
+fn partitions(reader: &mut Reader, field: &Field<'_>) -> Option<u32> {
+    reader.number(field, 1..=u64::from(limits::PARTITIONS_MAX))
 }
 
 fn listeners(reader: &mut Reader, root: &Table<'_>, builder: &mut Builder) {

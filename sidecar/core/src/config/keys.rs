@@ -10,6 +10,7 @@ pub const TABLES: &[(&str, &[&str])] = &[
             "management-group",
             "partition-groups",
             "profiles",
+            "profile-partitions",
             "default-partition-group",
             "data-directory",
             "api",

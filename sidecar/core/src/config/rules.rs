@@ -294,11 +294,8 @@ impl Rules<'_> {
                 continue;
             }
             self.name(&it.key, "the partition group's name", &it.name);
-            let partitions = it.group.partitions;
-            if let Some(partitions) = partitions.filter(|count| !(1..=limits::PARTITIONS_MAX).contains(count)) {
-                let fix = format!("a partition group has 1 to {} partitions", limits::PARTITIONS_MAX);
-                self.invalid(format!("{}.partitions", it.key), format!("{partitions} partitions are requested"), fix);
-            }
+            self.partitions(format!("{}.partitions", it.key), it.group.partitions);
+            let partitions = it.by.map_or(it.group.partitions, |_| self.builder.profile_partitions);
             let members = self.replicas(it, members);
             let replicas = self.replicas_per_partition(it, members.len());
             let min_in_sync = self.min_in_sync(it, replicas);
@@ -318,6 +315,7 @@ impl Rules<'_> {
                 PartitionGroup { protocol, partitions, members, is_pinned, replicas, min_in_sync, is_asynchronous };
             groups.insert(name, group);
         }
+        self.partitions("profile-partitions".to_owned(), self.builder.profile_partitions);
         if groups.len() > limits::PARTITION_GROUPS_MAX {
             let fix = format!("a cluster has at most {} partition groups", limits::PARTITION_GROUPS_MAX);
             self.invalid("partition-groups", format!("{} partition groups are declared", groups.len()), fix);

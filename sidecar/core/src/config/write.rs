@@ -14,6 +14,7 @@ pub(super) fn to_yaml(builder: &Builder) -> String {
         management,
         partition_groups,
         profiles,
+        profile_partitions,
         default_partition_group,
         data_directory,
         api_port,
@@ -48,6 +49,7 @@ pub(super) fn to_yaml(builder: &Builder) -> String {
         .value("management-group", management.as_ref().map(|it| group(it, Some(PartitionGroupName::SYSTEM))))
         .table("partition-groups", groups)
         .value("profiles", (!profiles.is_empty()).then(|| list(profiles)))
+        .number("profile-partitions", profile_partitions.map(u64::from))
         .text("default-partition-group", default_partition_group.as_ref())
         .text("data-directory", data_directory.as_ref())
         .table("api", api)

@@ -1,4 +1,4 @@
-//! Rules for a partition group's members and replica counts.
+//! Rules for a partition group's partitions, members and replica counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,18 @@ use crate::config::builder::{Group, Profile};
 use crate::config::keys;
 use crate::config::resolved::Member;
 use crate::ids::MemberName;
+use crate::limits;
 use crate::registry::{MemberKind, Protocol};
 
 impl Rules<'_> {
+    /// Checks a number of partitions.
+    pub(super) fn partitions(&mut self, key: String, partitions: Option<u32>) {
+        if let Some(partitions) = partitions.filter(|count| !(1..=limits::PARTITIONS_MAX).contains(count)) {
+            let fix = format!("a partition group has 1 to {} partitions", limits::PARTITIONS_MAX);
+            self.invalid(key, format!("{partitions} partitions are requested"), fix);
+        }
+    }
+
     /// Returns the number of replicas of each partition.
     pub(super) fn replicas_per_partition(&mut self, declared: &DeclaredGroup, members: usize) -> u32 {
         let DeclaredGroup { key, name, group: Group { protocol, backups, .. }, by: _ } = declared;

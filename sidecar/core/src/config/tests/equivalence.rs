@@ -168,6 +168,7 @@ fn builder() -> impl Strategy<Value = Builder> {
         management: groups.0,
         partition_groups: distinct(groups.1, |(name, _)| name.clone()),
         profiles: groups.2,
+        profile_partitions: None,
         default_partition_group: groups.3,
         data_directory: rest.0,
         api_port: ports.0,
@@ -257,6 +258,7 @@ fn s114_every_part_of_a_builder_is_in_its_file() {
         .security(Security::Certificates { ca: "/ca".into(), certificate: "/crt".into(), key: "/key".into() })
         .timing(Timing::Fast)
         .session_timeout_ms(10_000)
+        .profile_partitions(3)
         .application(
             Application::new("workers", Probe::Tcp("localhost:80".into()))
                 .partition_group("data")

@@ -21,6 +21,19 @@ fn s126_s129_e2_has_a_raft_group_and_a_primary_backup_group_on_all_members() {
 }
 
 #[test]
+fn the_groups_of_profiles_can_have_more_partitions_and_still_move_to_new_members() {
+    let own = "partition-groups:\n  own:\n    type: primary-backup\n";
+    let groups =
+        accepted(&format!("{MEMBERS}profiles: [consensus, data-grid]\nprofile-partitions: 3\n{own}")).partition_groups;
+    let shapes = groups.iter().map(|(name, it)| (name.as_str(), it.partitions, it.is_pinned));
+    assert_eq!(shapes.collect::<Vec<_>>(), [("data", Some(3), false), ("own", None, false), ("raft", Some(3), false)]);
+    invalid(
+        &format!("{MEMBERS}profiles: [consensus]\nprofile-partitions: 0\n"),
+        &["line 15: profile-partitions: has the number 0; expected a whole number from 1 to 128"],
+    );
+}
+
+#[test]
 fn s131_e3_has_a_further_primary_backup_group() {
     let e3 = format!(
         "{MEMBERS}profiles:\n  - consensus\n  - data-grid\npartition-groups:\n  more-data:\n    type: primary-backup\n    partitions: 7\n"
