@@ -131,7 +131,10 @@ impl Node {
 
     fn join_cluster(&self) {
         let context = self.context();
-        context.spawn("peer-monitor", context.peer_monitor().clone().run(context.peers().clone(), context.stopping()));
+        context.spawn(
+            "peer-monitor",
+            context.peer_monitor().clone().run(context.peers().clone(), context.ticker().clone(), context.stopping()),
+        );
         if let Some(links) = self.0.reverse_links.clone() {
             context.spawn("reverse-links", peer::reverse_links::run(self.peer_service(), links));
         }
@@ -172,7 +175,7 @@ impl Node {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
+                () = context.ticker().next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
                 () = stop.cancelled() => return,
             }
         }

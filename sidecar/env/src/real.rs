@@ -19,7 +19,7 @@ pub fn real() -> Env {
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom::default()),
         disk: Arc::new(disk::SystemDisk),
-        memory: Arc::new(memory::SystemMemory),
+        memory: Arc::new(memory::SystemMemory::default()),
         network: Arc::new(network::SystemNetwork),
         spawn: Arc::new(spawn::SystemSpawn),
     }

@@ -68,7 +68,7 @@ async fn open(env: &Env, dir: &Path) -> Partition {
         node: NodeId(1),
         member: MemberName("one".to_owned()),
         generation: 0,
-        capacity: coterie_replication::Capacity::start(env, Some(log.clone())),
+        capacity: coterie_replication::Capacity::start(env, Ticker::start(env, Timing::NORMAL), Some(log.clone())),
         log,
         snapshots: Arc::new(Snapshots::new(env, dir).unwrap()),
         transport: Arc::new(NoPeers),

@@ -18,6 +18,7 @@ use coterie_store::log::{Demand, Log};
 use tokio::sync::watch;
 
 use crate::free_space::FreeSpace;
+use crate::ticker::Ticker;
 
 /// The interval between two readings of the memory limit. No estimate is older than this.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
@@ -53,14 +54,14 @@ struct Totals {
 
 impl Capacity {
     /// Starts to monitor the memory limit, and the volume of the log if the process has one.
-    pub fn start(env: &Env, log: Option<Log>) -> Self {
+    pub fn start(env: &Env, ticker: Ticker, log: Option<Log>) -> Self {
         let capacity = Self(Arc::new(Shared { log, ..Shared::default() }));
         capacity.refresh(env);
         let (shared, task_env) = (Arc::downgrade(&capacity.0), env.clone());
         let task = async move {
             let mut was_short = false;
             loop {
-                tokio::time::sleep(REFRESH_INTERVAL).await;
+                ticker.next_multiple(REFRESH_INTERVAL).await;
                 let Some(capacity) = shared.upgrade().map(Self) else { return };
                 capacity.refresh(&task_env);
                 let shortage = capacity.memory().shortage().or_else(|| capacity.volume_shortage(0));

@@ -3,10 +3,15 @@
 //! With its own timer, every partition would wake about fifty times a second. With the ticker, all leaders send their
 //! heartbeats at the same moment, so the heartbeats to one peer share a message. openraft's own timer runs only while
 //! no leader is heard from (see `raft::leadership`), because only elections need fine timing.
+//!
+//! An idle process spends its CPU on waking up. So other periodic work waits with [`Ticker::next_multiple`], and shares
+//! the wake-ups of the ticks.
+
+use std::time::Duration;
 
 use coterie_env::Env;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::timing::Timing;
 
@@ -14,6 +19,7 @@ use crate::timing::Timing;
 #[derive(Clone, Debug)]
 pub struct Ticker {
     timing: Timing,
+    started: Instant,
     ticks: watch::Receiver<u64>,
 }
 
@@ -21,18 +27,21 @@ impl Ticker {
     /// Starts the timer.
     pub fn start(env: &Env, timing: Timing) -> Self {
         let (sender, ticks) = watch::channel(0);
-        let period = timing.heartbeat();
+        let (period, started) = (timing.heartbeat(), Instant::now());
         let task = async move {
-            let mut at = Instant::now();
             while !sender.is_closed() {
                 // Ticks that are missed during a process pause are skipped.
-                at = Instant::now().max(at + period);
-                sleep_until(at).await;
+                sleep_until(next_multiple(started, period)).await;
                 sender.send_modify(|ticks| *ticks += 1);
             }
         };
         env.spawn.spawn("ticker", Box::pin(task));
-        Self { timing, ticks }
+        Self { timing, started, ticks }
+    }
+
+    /// Waits until the time since the start is the next multiple of `period`, which takes at most one period.
+    pub fn next_multiple(&self, period: Duration) -> Sleep {
+        sleep_until(next_multiple(self.started, period))
     }
 
     /// Returns the timers, which are the same on all replicas.
@@ -46,5 +55,24 @@ impl Ticker {
             // The timer stops only when the process does.
             std::future::pending::<()>().await;
         }
+    }
+}
+
+fn next_multiple(started: Instant, period: Duration) -> Instant {
+    let now = Instant::now();
+    let passed = Duration::from_nanos_u128((now - started).as_nanos() % period.as_nanos());
+    now + (period - passed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn periods_end_together_whenever_their_waits_begin() {
+        let (started, ms) = (Instant::now(), Duration::from_millis);
+        assert_eq!(next_multiple(started, ms(100)), started + ms(100));
+        tokio::time::advance(ms(437)).await;
+        assert_eq!([50, 100, 500].map(|period| next_multiple(started, ms(period)) - started), [450, 500, 500].map(ms));
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn run(context: ClusterContext) {
             None => as_leader = LeaderState::default(),
         }
         tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(limits::REGISTRY_POLL_MS)) => {}
+            () = context.ticker().next_multiple(Duration::from_millis(limits::REGISTRY_POLL_MS)) => {}
             () = stop.cancelled() => return,
         }
     }

@@ -28,16 +28,25 @@ pub(super) async fn poll_peers(context: ClusterContext) {
         let members = context.peers().members();
         let reachable: Vec<_> = members.iter().filter(|member| context.peer_monitor().reachable(member)).collect();
         if let Some(member) = reachable.get(round % reachable.len().max(1))
+            && needs_poll(&context)
             && let Err(reason) = poll_peer(&context, member, &mut other_fork_since_ms).await
         {
             tracing::debug!(%member, reason, "polling a peer for the registry failed");
         }
         round += 1;
         tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(limits::REGISTRY_POLL_MS)) => {}
+            () = context.ticker().next_multiple(Duration::from_millis(limits::REGISTRY_POLL_MS)) => {}
             () = stop.cancelled() => return,
         }
     }
+}
+
+/// Returns whether a peer may know something that this member's own replicas do not.
+fn needs_poll(context: &ClusterContext) -> bool {
+    let Ok(view) = context.cluster_view().view() else { return true };
+    let mut partitions = view.registry.partitions().map(|(id, ..)| id).chain([PartitionId::system()]);
+    let hosts_all = partitions.all(|id| context.partitions().is_formed(&id));
+    !hosts_all || voters::is_awaiting_voters(context) || voters::may_be_removed(context)
 }
 
 async fn poll_peer(

@@ -233,7 +233,7 @@ pub(crate) async fn start_serving(
         partition.shutdown().await;
         return None;
     }
-    context.session_trackers().start(context.env(), id, &partition, context.stopping());
+    context.session_trackers().start(context.env(), context.ticker().clone(), id, &partition, context.stopping());
     context.spawn("version", super::versions::follow(context.clone(), partition.clone()));
     context.spawn("leader", follow_leader(context.clone(), id.clone(), partition.clone()));
     Some(partition)

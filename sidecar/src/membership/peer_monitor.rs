@@ -10,6 +10,7 @@ use coterie_core::config::Timing;
 use coterie_core::{ErrorCode, MemberName, NodeId, Rejection, version};
 use coterie_env::Env;
 use coterie_proto::peer;
+use coterie_replication::Ticker;
 use coterie_replication::storage_key;
 use coterie_store::data_dir::Identity;
 use tokio::sync::{Notify, watch};
@@ -250,7 +251,7 @@ impl PeerMonitor {
     }
 
     /// Sends rounds of hellos to all peers that have an address, until the process stops.
-    pub async fn run(self, peers: Peers, stop: CancellationToken) {
+    pub async fn run(self, peers: Peers, ticker: Ticker, stop: CancellationToken) {
         loop {
             let hellos = peers.members().into_iter().map(|member| self.send_hello(peers.clone(), member));
             tokio::select! {
@@ -261,7 +262,7 @@ impl PeerMonitor {
                 () = stop.cancelled() => return,
             }
             tokio::select! {
-                () = tokio::time::sleep(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
+                () = ticker.next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
                 () = self.0.next_round.notified() => {}
                 () = stop.cancelled() => return,
             }

@@ -62,7 +62,7 @@ pub(super) async fn assemble(
     let sender = Sender { node: identity_store.identity().node_id, run, wire: versions.wire };
     let partitions = Partitions::default();
     let ticker = Ticker::start(&env, Timing::from(config.timing));
-    let capacity = Capacity::start(&env, store.as_ref().map(|store| store.log.clone()));
+    let capacity = Capacity::start(&env, ticker.clone(), store.as_ref().map(|store| store.log.clone()));
     let own = LocalMember {
         run,
         versions,

@@ -2,17 +2,26 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use crate::memory::Memory;
 
 /// cgroup v1 shows "no limit" as a number close to `i64::MAX`.
 const UNLIMITED_FROM_BYTES: u64 = 1 << 62;
 
-pub(super) struct SystemMemory;
+#[derive(Default)]
+pub(super) struct SystemMemory(Mutex<LimitFiles>);
+
+/// The files that may hold a limit, and the content of `/proc/self/cgroup` for which they were found.
+#[derive(Default)]
+struct LimitFiles {
+    cgroups: String,
+    files: Vec<PathBuf>,
+}
 
 impl Memory for SystemMemory {
     fn limit_bytes(&self) -> Option<u64> {
-        limit_bytes(|path| fs::read_to_string(path).ok())
+        self.0.lock().expect("no panic while the lock is held").limit_bytes(|path| fs::read_to_string(path).ok())
     }
 
     fn resident_bytes(&self) -> u64 {
@@ -22,13 +31,19 @@ impl Memory for SystemMemory {
     }
 }
 
-/// Returns the lowest limit of the process's cgroup and its visible ancestors. Looks up the cgroup on every call,
-/// because a process can be moved.
-fn limit_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let cgroups = read(Path::new("/proc/self/cgroup"))?;
-    let mounts = read(Path::new("/proc/self/mountinfo"))?;
-    let files = mounts.lines().filter_map(|mount| limit_files(mount, &cgroups)).flatten();
-    files.filter_map(|file| read(&file)?.trim().parse().ok()).filter(|bytes| *bytes < UNLIMITED_FROM_BYTES).min()
+impl LimitFiles {
+    /// Returns the lowest limit of the process's cgroup and its visible ancestors. Looks up the cgroup on every call,
+    /// because a process can be moved.
+    fn limit_bytes(&mut self, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+        let cgroups = read(Path::new("/proc/self/cgroup"))?;
+        if cgroups != self.cgroups {
+            let mounts = read(Path::new("/proc/self/mountinfo"))?;
+            let files = mounts.lines().filter_map(|mount| limit_files(mount, &cgroups)).flatten().collect();
+            *self = Self { cgroups, files };
+        }
+        let limits = self.files.iter().filter_map(|file| read(file)?.trim().parse().ok());
+        limits.filter(|bytes| *bytes < UNLIMITED_FROM_BYTES).min()
+    }
 }
 
 /// Returns the files under one mount that may hold a limit for this process.
@@ -62,7 +77,7 @@ mod tests {
     fn limit(cgroups: &str, root: &str, file_system: &str, files: &[(&str, &str)]) -> Option<u64> {
         let mounts = format!("1 0 8:1 / / rw - ext4 /dev/sda rw\n2 1 0:9 {root} /cg ro shared:4 - {file_system}\n");
         let process = [("/proc/self/cgroup", cgroups), ("/proc/self/mountinfo", &mounts)];
-        limit_bytes(|path| {
+        LimitFiles::default().limit_bytes(|path| {
             process.iter().chain(files).find(|(name, _)| Path::new(name) == path).map(|(_, text)| format!("{text}\n"))
         })
     }
@@ -85,11 +100,26 @@ mod tests {
     fn an_unlimited_cgroup_has_no_limit() {
         assert_eq!(limit("0::/", "/", V2, &[("/cg/memory.max", "max")]), None);
         assert_eq!(limit("4:memory:/", "/", V1, &[("/cg/memory.limit_in_bytes", "9223372036854771712")]), None);
-        assert_eq!(limit_bytes(|_| None), None);
+        assert_eq!(LimitFiles::default().limit_bytes(|_| None), None);
+    }
+
+    #[test]
+    fn a_process_that_is_moved_gets_the_limit_of_its_new_cgroup() {
+        let mut files = LimitFiles::default();
+        for (cgroup, limit) in [("0::/a", 512), ("0::/a", 512), ("0::/b", 900)] {
+            let read = |path: &Path| match path.to_str()? {
+                "/proc/self/cgroup" => Some(cgroup.to_owned()),
+                "/proc/self/mountinfo" => Some(format!("2 1 0:9 / /cg ro - {V2}")),
+                "/cg/a/memory.max" => Some("512".to_owned()),
+                "/cg/b/memory.max" => Some("900".to_owned()),
+                _ => None,
+            };
+            assert_eq!(files.limit_bytes(read), Some(limit));
+        }
     }
 
     #[test]
     fn a_running_process_has_resident_memory() {
-        assert!(SystemMemory.resident_bytes() > 0);
+        assert!(SystemMemory::default().resident_bytes() > 0);
     }
 }

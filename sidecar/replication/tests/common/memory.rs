@@ -121,7 +121,7 @@ impl MemoryCluster {
             is_asynchronous: self.is_asynchronous,
             transport: Arc::new(Links { own: node, net: self.net.clone() }),
             configuration_manager: Arc::new(ManagementClient { own: node, management: self.management.clone() }),
-            capacity: coterie_replication::Capacity::start(&env, None),
+            capacity: coterie_replication::Capacity::start(&env, Ticker::start(&env, Timing::NORMAL), None),
             ticker: Ticker::start(&env, Timing::NORMAL),
             machine_version: coterie_core::version::MACHINE_VERSION,
             env,

@@ -434,7 +434,7 @@ impl Cluster {
             node: NodeId(node),
             member: machine.member.clone(),
             generation: self.generation,
-            capacity: Capacity::start(&env, Some(log.clone())),
+            capacity: Capacity::start(&env, Ticker::start(&env, self.timing), Some(log.clone())),
             log,
             snapshots: Arc::new(Snapshots::new(&env, dir).unwrap()),
             transport: Arc::new(Links { own: node, net: self.net.clone() }),

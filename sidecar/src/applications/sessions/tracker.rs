@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_core::command::{self, Command, Envelope, GroupOp, QueueOp};
-use coterie_core::machine::PendingRelease;
+use coterie_core::machine::{Machine, PendingRelease};
 use coterie_core::{ErrorCode, GroupName, MemberName, PartitionId, SessionId, Term};
 use coterie_env::Env;
-use coterie_replication::{Partition, ProposeError};
+use coterie_replication::{Partition, ProposeError, Ticker};
 use tokio_util::sync::CancellationToken;
 
 use super::deadlines::{Deadlines, ExpiredTimers, MachineTimers, ProposalState, Renewal};
@@ -69,12 +69,12 @@ impl SessionTrackers {
     }
 
     /// Starts the tracker of a replica.
-    pub fn start(&self, env: &Env, id: &PartitionId, partition: &Partition, stop: CancellationToken) {
+    pub fn start(&self, env: &Env, ticker: Ticker, id: &PartitionId, partition: &Partition, stop: CancellationToken) {
         let deadlines = Deadlines::new(partition.timing().election_max_ms);
         let tracker = SessionTracker { env: env.clone(), deadlines: Arc::new(Mutex::new(deadlines)) };
         self.0.write().expect("no panic while the lock is held").insert(id.clone(), tracker.clone());
         let partition = partition.clone();
-        env.spawn.spawn("session-tracker", Box::pin(async move { tracker.run(partition, stop).await }));
+        env.spawn.spawn("session-tracker", Box::pin(async move { tracker.run(ticker, partition, stop).await }));
     }
 
     /// Drops the tracker of a removed replica.
@@ -137,7 +137,7 @@ impl SessionTracker {
         self.deadlines.lock().expect("no panic while the lock is held")
     }
 
-    async fn run(self, partition: Partition, stop: CancellationToken) {
+    async fn run(self, ticker: Ticker, partition: Partition, stop: CancellationToken) {
         let mut leadership = partition.leadership();
         let mut led_term = None;
         loop {
@@ -168,8 +168,13 @@ impl SessionTracker {
                 let (this, partition) = (self.clone(), partition.clone());
                 self.env.spawn.spawn("expiry", Box::pin(async move { this.propose(&partition, due).await }));
             }
+            // Without sessions there are no consumers either, so no timer is urgent.
+            let tick_ms = match partition.with_machine(Machine::session_count) {
+                0 => partition.timing().heartbeat_ms.max(limits::EXPIRY_TICK_MS),
+                _ => limits::EXPIRY_TICK_MS,
+            };
             tokio::select! {
-                () = tokio::time::sleep(Duration::from_millis(limits::EXPIRY_TICK_MS)) => {}
+                () = ticker.next_multiple(Duration::from_millis(tick_ms)) => {}
                 changed = leadership.changed() => if changed.is_err() { return },
                 () = stop.cancelled() => return,
             }
