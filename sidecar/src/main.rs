@@ -15,6 +15,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
+// Operations allocate and free in batches, which overflow the small caches of glibc's allocator
+// (docs/design/transport.md).
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Coordination for applications in Kubernetes: the sidecar.
 #[derive(Parser)]
 #[command(name = "coterie-sidecar", version)]
