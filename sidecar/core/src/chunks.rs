@@ -57,6 +57,8 @@ struct Items<K, V> {
 
 /// Fingerprints that are compared in one branch-free block.
 const FINGERPRINT_BLOCK: usize = 32;
+/// So few keys are compared sooner than a fingerprint is computed.
+const COMPARED_DIRECTLY_MAX: usize = 4;
 
 impl<K, V> Items<K, V> {
     /// Returns the index of `key`, or the index at which to insert it.
@@ -76,15 +78,20 @@ impl<K, V> Items<K, V> {
     where
         K: Borrow<Q>,
     {
+        if self.pairs.len() <= COMPARED_DIRECTLY_MAX {
+            return self.pairs.iter().position(|(existing, _)| existing.borrow() == key);
+        }
         let wanted = fingerprint(key);
         let is_at = |at: &usize| self.fingerprints[*at] == wanted && self.pairs[*at].0.borrow() == key;
-        let blocks = self.fingerprints.chunks(FINGERPRINT_BLOCK).enumerate();
-        let likely = blocks.filter(|(_, block)| block.iter().fold(false, |any, other| any | (*other == wanted)));
-        let indexes = |(block_index, block): (usize, &[u16])| {
+        for (block_index, block) in self.fingerprints.chunks(FINGERPRINT_BLOCK).enumerate() {
             let first = block_index * FINGERPRINT_BLOCK;
-            first..first + block.len()
-        };
-        likely.flat_map(indexes).find(is_at)
+            if block.iter().fold(false, |any, other| any | (*other == wanted))
+                && let Some(at) = (first..first + block.len()).find(is_at)
+            {
+                return Some(at);
+            }
+        }
+        None
     }
 }
 
