@@ -14,7 +14,7 @@ use std::time::Duration;
 use coterie_core::command::{self, Entries, EntryPage, Event, GroupView, MapView, PrimitiveView};
 use coterie_core::limits::PAGE_BYTES_MAX;
 use coterie_core::machine::Machine;
-use coterie_core::{ErrorCode, EventId, PartitionId, Primitive, Rejection};
+use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, PrimitiveKind, Rejection};
 use coterie_proto::peer;
 use coterie_replication::{EncodedEvent, Partition, WatchItem, Watcher};
 use futures_util::stream::{self, Stream};
@@ -127,6 +127,23 @@ fn join_view(view: PrimitiveView, chunks: &mut Entries) -> PrimitiveView {
     entries.extend(view.entries.iter().map(|(key, entry)| (key.clone(), entry.clone())));
     view.entries = entries;
     PrimitiveView::Map(view)
+}
+
+/// Returns the next item of a watch that concerns `sidecar`. Without this filter, each of a queue's sidecars would be
+/// sent the tasks of all of them. Cancel-safe.
+pub async fn next_item_for(
+    sidecar: Option<&MemberName>,
+    watcher: &mut Watcher,
+    local: &Partition,
+) -> Option<WatchItem> {
+    loop {
+        match (watcher.next().await?, sidecar) {
+            (WatchItem::Event(event), Some(sidecar))
+                if event.primitive.kind == PrimitiveKind::Queue
+                    && local.with_machine(|machine| machine.is_delivered_elsewhere(&event, sidecar)) => {}
+            (item, _) => return Some(item),
+        }
+    }
 }
 
 /// Checks that a watch can start with a snapshot of the primitive.
@@ -383,6 +400,7 @@ impl Watch {
             key: self.primitive.to_string(),
             after: self.cursor.after.map(|after| command::encode(&after).into()).unwrap_or_default(),
             side: self.router.0.peers.fork().epoch_id(),
+            watcher: self.router.0.own.0.clone(),
         };
         let limit = Duration::from_millis(limits::ATTEMPT_MS_MAX);
         match tokio::time::timeout(limit, client.watch(request)).await {

@@ -32,7 +32,7 @@ use crate::base::versions::WireVersions;
 use crate::cluster;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::memory_management;
-use crate::routing::watch::{PeerWatchFrame, check_exists};
+use crate::routing::watch::{PeerWatchFrame, check_exists, next_item_for};
 use crate::services::admin;
 use crate::services::api::error::RpcResult;
 use crate::transport::client::from_wire;
@@ -286,7 +286,7 @@ impl LinkHandler for Service {
             }
             Body::Propose(request) => {
                 let count = request.bodies.len();
-                let response = Body::Proposed(self.propose_here(request).await);
+                let response = Body::Proposed(Box::pin(self.propose_here(request)).await);
                 // The writes were applied, but their response is too large to send.
                 let unknown = || Rejection::new(ErrorCode::Unknown, too_large().message);
                 Some(if is_too_large(&response) { Body::Proposed(not_proposed(count, &unknown())) } else { response })
@@ -520,16 +520,17 @@ impl Peer for Service {
         };
         let watcher = local.watch(&primitive, after);
         let stop = self.context.stopping();
+        let sidecar = Some(MemberName(request.watcher)).filter(|name| !name.0.is_empty());
         let frames = futures_util::stream::unfold(
-            (watcher, local, stop, own),
-            move |(mut watcher, local, stop, own)| async move {
+            (watcher, sidecar, local, stop, own),
+            move |(mut watcher, sidecar, local, stop, own)| async move {
                 let tick = tokio::time::sleep(Duration::from_millis(limits::STALENESS_TICK_MS));
                 let frames = tokio::select! {
-                    item = watcher.next() => PeerWatchFrame::from_item(item?),
+                    item = next_item_for(sidecar.as_ref(), &mut watcher, &local) => PeerWatchFrame::from_item(item?),
                     () = tick => vec![PeerWatchFrame::Staleness(local.stale_ms())],
                     () = stop.cancelled() => return None,
                 };
-                own.accepts(fork).then(|| (futures_util::stream::iter(frames), (watcher, local, stop, own)))
+                own.accepts(fork).then(|| (futures_util::stream::iter(frames), (watcher, sidecar, local, stop, own)))
             },
         );
         let frames = frames.flatten().map(|frame| Ok(peer::WatchFrame { frame: command::encode(&frame).into() }));

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use super::{Consumer, ConsumerLosses, Queue, Task, TaskState, addressed, after, unknown};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{
-    Addressee, AwaitMode, DeadLetterSelection, EventKind, Outcome, QueueEvent, QueueOp, Reply, Settlement, Submission,
-    TaskTimes,
+    Addressee, AwaitMode, DeadLetterSelection, Event, EventKind, Outcome, QueueEvent, QueueOp, Reply, Settlement,
+    Submission, TaskTimes,
 };
-use crate::ids::{ConsumerId, EventId, GroupName, MemberId, QueueId, QueueName, Revision, SessionId, TaskId};
+use crate::ids::{
+    ConsumerId, EventId, GroupName, MemberId, MemberName, QueueId, QueueName, Revision, SessionId, TaskId,
+};
 use crate::limits::{CONSUMERS_MAX, CREDIT_MAX, DEAD_LETTERS_PER_COMMAND_MAX, QUEUES_MAX};
 use crate::machine::context::ApplyContext;
 use crate::machine::sessions::SessionResource;
@@ -92,6 +94,15 @@ impl Machine {
                 Ok(Reply::Done)
             }
         }
+    }
+
+    /// Returns whether an event delivers a task to a consumer that is known to be on another sidecar.
+    pub fn is_delivered_elsewhere(&self, event: &Event, sidecar: &MemberName) -> bool {
+        let EventKind::Queue(QueueEvent::Delivered(delivery)) = &event.kind else { return false };
+        let queue = QueueId::parse(&event.primitive.name).and_then(|id| self.queues.by_id.get(&id));
+        let consumer = queue.and_then(|queue| queue.consumers.get(&delivery.consumer));
+        let session = consumer.and_then(|consumer| self.sessions.live().get(&consumer.session));
+        session.is_some_and(|session| session.member != *sidecar)
     }
 
     /// Returns an existing queue for writing.

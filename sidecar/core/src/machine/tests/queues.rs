@@ -598,3 +598,17 @@ proptest! {
         prop_assert_eq!(restore(&chunks(&partition.machine)).unwrap(), partition.machine);
     }
 }
+
+#[test]
+fn a_delivery_concerns_only_the_sidecar_of_its_consumer() {
+    let (mut partition, [session, ..]) = partition();
+    let consumer = partition.consumer(session);
+    partition.ok(queue(QueueOp::Credit { consumer, credit: 1 }));
+    let delivered = partition.send(queue(QueueOp::Submit(submission("a")))).events.remove(0);
+    let EventKind::Queue(QueueEvent::Delivered(delivery)) = &delivered.kind else { panic!("{delivered:?}") };
+    let settled = partition.send(settle(delivery, Settlement::Done(None))).events.remove(0);
+    let is_elsewhere = |event, sidecar: &str| partition.machine.is_delivered_elsewhere(event, &sidecar.into());
+    assert!(!is_elsewhere(&delivered, "pod-1"));
+    assert!(is_elsewhere(&delivered, "pod-2"));
+    assert!(!is_elsewhere(&settled, "pod-2"), "a producer on any sidecar may wait for the result");
+}
