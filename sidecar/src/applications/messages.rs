@@ -21,7 +21,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::command::{Query, QueryResult};
+use coterie_core::command::QueryResult;
 use coterie_core::{ErrorCode, GroupName, MemberId, MemberName, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
@@ -272,12 +272,63 @@ impl Messages {
         let overloaded = |_| overloaded("this sidecar has too many messages or bytes in flight");
         let _permit = self.0.sent.try_acquire().map_err(overloaded)?;
         let _bytes = self.0.sent_bytes.try_acquire_many(byte_permits(value)).map_err(overloaded)?;
-        let (mut kind, mut backoff, mut last) = (ReadKind::Stale, Backoff::new(), None);
-        let key = (partition.clone(), group.clone(), to, connection.to_owned());
-        // Queue first, and resolve the recipient while earlier messages are sent.
-        let resolved = self.resolve_recipient(partition, group, to, kind, deadline);
-        let (turn, resolved) = join(self.wait_for_turn(key, deadline), resolved).await;
-        let (mut turn, mut resolved, mut first_rejection) = (Some(turn?), Some(resolved), None);
+        let mut misrouted = None;
+        // The usual case needs no turn: the local replica knows the recipient, and no earlier message waits.
+        if let Some((member, sidecar)) = self.resolve_at_once(partition, group, to) {
+            let (partition, connection) = (partition.clone(), connection.to_owned());
+            let address = ReceiverAddress { partition, group: group.clone(), member, connection };
+            let mut sending = pin!(self.route(&sidecar, address, to == Recipient::Leader, value.clone(), deadline));
+            let (answer, was_sent) = match poll!(&mut sending) {
+                Poll::Ready(answer) => (answer, false),
+                Poll::Pending => (sending.await, true),
+            };
+            match answer {
+                Err(rejection) if is_misrouted(rejection.code) => misrouted = was_sent.then_some(rejection),
+                answer => return answer.map(|reply| (member, reply)),
+            }
+        }
+        // Boxed, because every message would otherwise carry the size of this rare path.
+        Box::pin(self.send_in_turn((partition, group), to, connection, value, deadline, misrouted)).await
+    }
+
+    /// Returns the recipient's member ID and sidecar, if a message to it can be sent without waiting.
+    fn resolve_at_once(
+        &self,
+        partition: &PartitionId,
+        group: &GroupName,
+        to: Recipient,
+    ) -> Option<(MemberId, MemberName)> {
+        if !self.turns().is_empty() {
+            return None;
+        }
+        match self.0.parts.router.read_locally(partition, &to.query(group))?.ok()?.answer {
+            QueryResult::Member(found) => found,
+            _ => None,
+        }
+    }
+
+    /// Sends a message after all earlier ones with its key, and looks for its recipient again if that has moved.
+    /// `misrouted` is the rejection of an attempt that was sent already, and so has had its turn.
+    async fn send_in_turn(
+        &self,
+        (partition, group): (&PartitionId, &GroupName),
+        to: Recipient,
+        connection: &str,
+        value: &Bytes,
+        deadline: Deadline,
+        misrouted: Option<Rejection>,
+    ) -> Result<(MemberId, Option<Bytes>), Rejection> {
+        let (mut kind, mut backoff, mut last) = (ReadKind::Linearizable, Backoff::new(), None);
+        let (mut turn, mut resolved) = (None, None);
+        if misrouted.is_none() {
+            kind = ReadKind::Stale;
+            let key = (partition.clone(), group.clone(), to, connection.to_owned());
+            // Queue first, and resolve the recipient while earlier messages are sent.
+            let resolving = self.resolve_recipient(partition, group, to, kind, deadline);
+            let (taken, found) = join(self.wait_for_turn(key, deadline), resolving).await;
+            (turn, resolved) = (Some(taken?), Some(found));
+        }
+        let mut first_rejection = misrouted.filter(|_| to != Recipient::Leader);
         loop {
             let mut is_listed = false;
             let sent = async {
@@ -343,12 +394,7 @@ impl Messages {
         kind: ReadKind,
         deadline: Deadline,
     ) -> Result<(MemberId, MemberName), Rejection> {
-        let member = match to {
-            Recipient::Member(member) => Some(member),
-            Recipient::Leader => None,
-        };
-        let query = Query::Member { group: group.clone(), member };
-        match self.0.parts.router.read(partition, query, kind, deadline).await?.answer {
+        match self.0.parts.router.read(partition, to.query(group), kind, deadline).await?.answer {
             QueryResult::Member(found) => found.ok_or_else(|| member_unknown(to, group)),
             _ => Err(unexpected_reply("reading a group")),
         }
@@ -363,7 +409,7 @@ impl Messages {
         value: Bytes,
         deadline: Deadline,
     ) -> Result<Option<Bytes>, Rejection> {
-        let MessagesParts { env, own, run, presences, peers, .. } = &self.0.parts;
+        let MessagesParts { env, own, presences, peers, .. } = &self.0.parts;
         let left = deadline.remaining(env);
         // Client sidecars may share a name. Only a data directory makes a name unique.
         let is_local = || presences.session_state(&address.group_address(), address.member, false).is_some();
@@ -378,8 +424,19 @@ impl Messages {
         if peers.can_call(sidecar) {
             return self.send_to_sidecar(sidecar, message, left).await;
         }
-        // The sidecar has no address, but it has opened a reverse link to every member that it knows.
-        let mut last_rejection = member_unreachable(sidecar, MemberId(member), "no member has a reverse link to it");
+        Box::pin(self.send_through_relay(sidecar, message, left)).await
+    }
+
+    /// Sends a message to a sidecar without an address, which has opened a reverse link to every member that it knows.
+    async fn send_through_relay(
+        &self,
+        sidecar: &MemberName,
+        message: peer::Message,
+        left: Duration,
+    ) -> Result<Option<Bytes>, Rejection> {
+        let MessagesParts { run, peers, .. } = &self.0.parts;
+        let mut last_rejection =
+            member_unreachable(sidecar, MemberId(message.member), "no member has a reverse link to it");
         // The member to try first differs between sidecars, to spread the load.
         let first_relay = usize::from(run.to_le_bytes()[0]);
         let relays = peers.members_by_connection(self.relays().get(sidecar), first_relay);

@@ -226,7 +226,7 @@ impl Tasks {
                 return Ok(TaskStatus::Settled(result));
             }
             if has_missed || !is_complete {
-                let status = self.status(address, task, deadline).await?;
+                let status = Box::pin(self.status(address, task, deadline)).await?;
                 if matches!(status, TaskStatus::Settled(_)) {
                     return Ok(status);
                 }
@@ -234,7 +234,7 @@ impl Tasks {
             match tokio::time::timeout(until.remaining(&self.0.env), waiting).await {
                 Ok(Ok(result)) => return Ok(TaskStatus::Settled(result)),
                 Ok(Err(_)) if !until.passed(&self.0.env) => has_missed = true,
-                Ok(Err(_)) | Err(_) => return self.status(address, task, deadline).await,
+                Ok(Err(_)) | Err(_) => return Box::pin(self.status(address, task, deadline)).await,
             }
         }
     }
@@ -317,15 +317,14 @@ impl Tasks {
     /// Runs `change` on a queue's feed. If there is none, starts one at `revision`.
     fn with_feed<T>(&self, address: &QueueAddress, revision: Revision, change: impl FnOnce(&mut QueueFeed) -> T) -> T {
         let mut feeds = self.feeds();
-        let is_new = !feeds.contains_key(address);
-        let feed = feeds.entry(address.clone()).or_insert_with(|| QueueFeed::after(revision));
-        feed.used = true;
-        let changed = change(feed);
-        drop(feeds);
-        if is_new {
-            let (tasks, address) = (self.clone(), address.clone());
-            self.spawn("queue-feed", async move { tasks.run_feed(address, revision).await });
+        if let Some(feed) = feeds.get_mut(address) {
+            feed.used = true;
+            return change(feed);
         }
+        let changed = change(feeds.entry(address.clone()).or_insert_with(|| QueueFeed::after(revision)));
+        drop(feeds);
+        let (tasks, address) = (self.clone(), address.clone());
+        self.spawn("queue-feed", async move { tasks.run_feed(address, revision).await });
         changed
     }
 
@@ -355,11 +354,12 @@ impl Tasks {
     async fn follow(&self, address: &QueueAddress, mut watch: Watch, after: &mut EventId) -> bool {
         let mut idle_check = tokio::time::interval(Duration::from_millis(FEED_LINGER_MS));
         idle_check.tick().await;
+        let mut stopped = std::pin::pin!(self.0.stopping.cancelled());
         loop {
             let item = tokio::select! {
                 item = watch.next() => item,
                 _ = idle_check.tick() => if self.remove_if_idle(address) { return true } else { continue },
-                () = self.0.stopping.cancelled() => return false,
+                () = &mut stopped => return false,
             };
             let Some(item) = item else { return false };
             match self.apply_update(address, item, after) {
@@ -377,9 +377,7 @@ impl Tasks {
             WatchUpdate::Event(event) => {
                 *after = event.id;
                 match &event.kind {
-                    EventKind::Queue(QueueEvent::Delivered(delivery)) => {
-                        feed.deliver(event.id.revision, delivery.clone())
-                    }
+                    EventKind::Queue(QueueEvent::Delivered(delivery)) => feed.deliver(event.id.revision, delivery),
                     EventKind::Queue(QueueEvent::Settled { task, result }) => feed.record_result(*task, result.clone()),
                     // Dropping the feed wakes the waiting producers, which then read the status.
                     EventKind::Queue(QueueEvent::Deleted) => {
@@ -431,7 +429,7 @@ impl Tasks {
             let Some(last) = held.iter().map(|delivery| delivery.task).max() else { return Ok(true) };
             after = last;
             if let Some(feed) = self.feeds().get_mut(address) {
-                held.into_iter().for_each(|delivery| feed.deliver(read.revision, delivery));
+                held.iter().for_each(|delivery| feed.deliver(read.revision, delivery));
             }
         }
     }

@@ -204,12 +204,17 @@ impl Router {
         deadline: Deadline,
     ) -> Result<Read, Rejection> {
         if kind == ReadKind::Stale
-            && let Some(local) = self.0.partitions.get(partition).filter(Partition::has_caught_up)
+            && let Some(read) = self.read_locally(partition, &query)
         {
-            return local.read_stale(&query);
+            return read;
         }
         let mut answers = Box::pin(self.read_all(partition, vec![query], kind, deadline)).await;
         answers.pop().expect("one result for each query")
+    }
+
+    /// Runs a stale read on the local replica. Returns `None` without one that has caught up.
+    pub fn read_locally(&self, partition: &PartitionId, query: &Query) -> Option<Result<Read, Rejection>> {
+        self.0.partitions.get(partition).filter(Partition::has_caught_up).map(|local| local.read_stale(query))
     }
 
     /// Reads a group linearizably. Returns `None` if it does not exist.

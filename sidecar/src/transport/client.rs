@@ -317,10 +317,10 @@ impl Peers {
         // Use only the newest link of each process, so that none receives the message twice.
         let links: BTreeMap<u64, Link> = self.reverse_links().get(member).into_iter().flatten().cloned().collect();
         if links.len() < 2 || self.route(member).is_some() {
-            return self.call(member, Body::Message(message), timeout).await;
+            return self.link(member)?.call(Body::Message(message), timeout).await;
         }
         let calls = links.values().map(|link| link.call(Body::Message(message.clone()), timeout)).collect();
-        shared_name::answer_of_holder(calls).await
+        Box::pin(shared_name::answer_of_holder(calls)).await
     }
 
     fn channel(&self, to: Destination, monitor: Monitor) -> Channel {

@@ -1,5 +1,6 @@
 //! Where messages go.
 
+use coterie_core::command::Query;
 use coterie_core::{GroupName, MemberId, PartitionId};
 
 use crate::routing::location::GroupAddress;
@@ -30,4 +31,15 @@ pub enum Recipient {
     Member(MemberId),
     /// The group's leader, once there is one.
     Leader,
+}
+
+impl Recipient {
+    /// Returns the query for this recipient's member ID and sidecar.
+    pub(super) fn query(self, group: &GroupName) -> Query {
+        let member = match self {
+            Self::Member(member) => Some(member),
+            Self::Leader => None,
+        };
+        Query::Member { group: group.clone(), member }
+    }
 }

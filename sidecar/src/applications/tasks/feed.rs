@@ -90,11 +90,11 @@ impl QueueFeed {
         Self { complete_after, used: true, ..Self::default() }
     }
 
-    pub(super) fn deliver(&mut self, revision: Revision, delivery: Delivery) {
+    pub(super) fn deliver(&mut self, revision: Revision, delivery: &Delivery) {
         self.delivered_through = self.delivered_through.max(revision);
         // Other sidecars deliver to their own consumers.
         if let Some(consumer) = self.consumers.get_mut(&delivery.consumer) {
-            consumer.deliver(delivery);
+            consumer.deliver(delivery.clone());
         }
     }
 
@@ -156,7 +156,7 @@ mod tests {
         assert!(waiting.try_recv() == Err(oneshot::error::TryRecvError::Closed) && feed.complete_after == task(20_000));
         let delivery = |attempt| Delivery { consumer: ConsumerId(7), task: task(5), attempt, value: "a".into() };
         for attempt in [1, 1, 2] {
-            feed.deliver(Revision(20_001), delivery(attempt));
+            feed.deliver(Revision(20_001), &delivery(attempt));
         }
         assert_eq!((tasks.try_recv(), tasks.try_recv()), (Ok(delivery(1)), Ok(delivery(2))), "each attempt once");
         assert_eq!(tasks.try_recv(), Err(mpsc::error::TryRecvError::Empty));

@@ -59,6 +59,11 @@ impl Tasks {
         }
     }
 
+    /// Returns whether a consumer has ended here of which the partition may not know yet.
+    pub fn has_departures(&self, address: &QueueAddress) -> bool {
+        self.reports().departures.contains_key(address)
+    }
+
     /// Waits until the partition knows of the consumers that have ended here, so that it does not pick one for a new
     /// task.
     pub async fn await_departures(&self, address: &QueueAddress, deadline: Deadline) {

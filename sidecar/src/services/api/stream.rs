@@ -28,7 +28,7 @@ use tonic::{Status, Streaming};
 use super::call::RequestMetadata;
 use super::map_feed::MapMessage;
 use super::ops::entries::EntryWrite;
-use super::ops::tasks::SubmittedTask;
+use super::ops::tasks::submissions::SubmittedTask;
 use super::ops::{Caller, OperationClass, Ops};
 use crate::applications::locks::LockGuard;
 use crate::base::limits::{
@@ -40,9 +40,10 @@ use crate::routing::location::PrimitiveLocation;
 mod batching;
 mod coalescing;
 mod encoding;
+mod tasks;
 mod unary;
 
-use batching::{CompletedOperation, OperationTicket, PendingBatches};
+use batching::{CompletedOperation, Completion, OperationTicket, PendingBatches};
 use coalescing::ResultCoalescer;
 use encoding::{RESULT_OVERHEAD_BYTES, encoded_size, failure, response, too_large};
 use unary::value_bytes;
@@ -90,7 +91,7 @@ struct ActiveWatch {
     cancelled: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
-/// The location of a map or a lock, under the names that the request used.
+/// The location of a primitive, under the names that the request used.
 struct CachedLocation {
     kind: PrimitiveKind,
     name: String,
@@ -185,7 +186,7 @@ impl OperationStream {
     }
 
     fn has_capacity(&self) -> bool {
-        self.window < STREAM_WINDOW && self.window_bytes < STREAM_WINDOW_BYTES
+        self.window < STREAM_WINDOW && self.window_bytes < STREAM_WINDOW_BYTES && self.ready_bytes < RESULTS_BYTES
     }
 
     /// Reads and starts operations while the window has capacity.
@@ -215,9 +216,14 @@ impl OperationStream {
         self.window += 1;
         self.window_bytes += bytes;
         if let Err(rejection) = self.try_start(operation, bytes) {
-            self.ops.count::<()>("stream", &Err(rejection.clone()));
-            self.complete(id, failure(&rejection), bytes);
+            self.reject(id, bytes, "stream", rejection);
         }
+    }
+
+    /// Completes an operation that could not start, and counts it under this label.
+    fn reject(&mut self, id: u64, bytes: usize, operation: &'static str, rejection: Rejection) {
+        self.complete(id, failure(&rejection), bytes);
+        self.ops.count::<()>(operation, &Err(rejection));
     }
 
     fn try_start(&mut self, operation: v1::Operation, bytes: usize) -> Result<(), Rejection> {
@@ -318,7 +324,7 @@ impl OperationStream {
         let (map, partition_group) = request.map();
         let location = self.locations.find(&self.ops, PrimitiveKind::Map, map, partition_group)?;
         if self.ops.can_batch(&location, &mut request)? {
-            return self.batches.add_write(&location, ticket, request);
+            return self.batches.add_entry_write(&location, ticket, request);
         }
         let (ops, OperationTicket { id, bytes, call, .. }) = (self.ops.clone(), ticket);
         self.running.push(Box::pin(async move {
@@ -395,10 +401,17 @@ impl OperationStream {
         match update {
             Progress::Completed { id, response, bytes } => self.complete_cancellable(id, response, bytes),
             Progress::BatchCompleted(done) => {
-                self.coalescer.completed(done.len());
-                for CompletedOperation { id, response, bytes } in done {
-                    self.complete(id, response, bytes);
+                let (operations, ready) = (done.len(), self.ready.len());
+                for CompletedOperation { id, completion, bytes } in done {
+                    match completion {
+                        Completion::Response(response) => self.complete(id, response, bytes),
+                        Completion::Submitted(submitted) => self.handle_submitted(id, bytes, submitted),
+                        Completion::Duplicate(submission) => self.await_submission(id, bytes, submission),
+                    }
                 }
+                let results = self.ready.len() - ready;
+                self.coalescer.completed(results);
+                self.coalescer.left(operations - results);
             }
             Progress::LockAcquired { id, guard } => {
                 let (token, revision) = (guard.token().0, guard.revision().0);
@@ -435,15 +448,7 @@ impl OperationStream {
                 }
                 self.running.push(Box::pin(next_event(watching)));
             }
-            Progress::TaskSubmitted { id, submitted, bytes } if submitted.waits() => {
-                self.leave_window(bytes);
-                self.running.push(Box::pin(async move {
-                    Progress::WaitCompleted { id, response: Response::Submit(submitted.wait_for_result().await) }
-                }));
-            }
-            Progress::TaskSubmitted { id, submitted, bytes } => {
-                self.complete(id, Response::Submit(submitted.state()), bytes)
-            }
+            Progress::TaskSubmitted { id, submitted, bytes } => self.handle_submitted(id, bytes, submitted),
             Progress::WaitCompleted { id, response } => self.complete_outside_window(id, response),
             Progress::WatchEnded { id } => {
                 self.cancels.remove(&id);

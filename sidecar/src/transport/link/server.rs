@@ -120,7 +120,7 @@ impl<S: LinkHandler> LinkServer<S> {
 
     /// Serves requests until either side ends the link.
     pub(crate) async fn run(mut self, mut requests: impl Stream<Item = Result<Frames, Status>> + Unpin) {
-        let stop = self.service.stopping();
+        let mut stopped = std::pin::pin!(self.service.stopping().cancelled_owned());
         // Raft calls and keep-alives: few and small, and never blocked by application requests.
         let mut urgent = FuturesUnordered::new();
         // Application requests.
@@ -129,7 +129,7 @@ impl<S: LinkHandler> LinkServer<S> {
             let has_capacity = self.queue.has_capacity();
             tokio::select! {
                 biased;
-                () = stop.cancelled() => break,
+                () = &mut stopped => break,
                 Some(answer) = urgent.next(), if !urgent.is_empty() => {
                     if !queue_response(&self.queue, answer) {
                         break;

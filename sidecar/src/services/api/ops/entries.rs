@@ -1,13 +1,12 @@
 //! Put, get and delete. They always run in batches, each for one partition; a unary call is a batch of one.
 
-use coterie_core::command::{Command, Condition, Entry, Envelope, MapOp, Query, QueryResult, Reply};
-use coterie_core::{PartitionId, PrimitiveKind, Revision, validate};
+use coterie_core::command::{Command, Condition, Entry, MapOp, Query, QueryResult, Reply};
+use coterie_core::{PrimitiveKind, Revision, validate};
 use coterie_proto::v1;
 use coterie_replication::{Read, ReadKind};
 
 use super::fences::{check_fence, map_command};
 use super::{OperationClass, Ops, Result, read_kind, unexpected_reply};
-use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::ParsedMetadata;
@@ -119,9 +118,9 @@ impl Ops {
                 true => router.record(location, caller.deadline).await?,
                 false => router.confirm_location(location, caller.deadline).await?,
             };
-            let batch = vec![Envelope { request: Some(caller.request), command: check_fence(&location, command)? }];
-            let mut results = self.write_entries(&location.partition, batch, caller.deadline).await;
-            let (revision, previous_revision) = results.next().expect("one result for each write")?;
+            let command = check_fence(&location, command)?;
+            let written = router.write(caller.request, &location.partition, command, caller.deadline).await;
+            let (revision, previous_revision) = revisions(written)?;
             Ok(W::response(revision, previous_revision))
         })
         .await
@@ -136,19 +135,13 @@ impl Ops {
         let is_located = if W::CREATES_MAP { location.is_recorded } else { location.is_settled };
         Ok(is_located && self.resolve_known_fence(request.fence_mut())?)
     }
+}
 
-    /// Writes a batch. Returns for each write, in order, its revision and the revision that it replaced.
-    pub(in crate::services::api) async fn write_entries(
-        &self,
-        partition: &PartitionId,
-        batch: Vec<Envelope>,
-        deadline: Deadline,
-    ) -> impl Iterator<Item = Result<(u64, u64)>> + use<> {
-        let results = self.backend().router.write_all(partition, batch, deadline).await;
-        results.into_iter().map(|result| match result? {
-            (_, Reply::Written { revision, previous }) => Ok((revision.0, previous.0)),
-            _ => Err(unexpected_reply()),
-        })
+/// Returns the revision of a write to an entry, and the revision that it replaced.
+pub(in crate::services::api) fn revisions(written: Result<(Revision, Reply)>) -> Result<(u64, u64)> {
+    match written? {
+        (_, Reply::Written { revision, previous }) => Ok((revision.0, previous.0)),
+        _ => Err(unexpected_reply()),
     }
 }
 

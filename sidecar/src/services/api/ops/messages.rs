@@ -13,6 +13,9 @@ use crate::base::limits::PEER_CONNECT_MS_MAX;
 use crate::base::rejections::invalid;
 use crate::services::api::call::ParsedMetadata;
 
+/// The label of a reply in metrics.
+const REPLY: &str = "reply_message";
+
 impl Ops {
     /// Sends a message to a group member and waits for the reply.
     pub async fn send(&self, call: ParsedMetadata, request: v1::SendRequest) -> Result<v1::SendResponse> {
@@ -67,12 +70,19 @@ impl Ops {
 
     /// Replies to a message.
     pub async fn reply(&self, call: ParsedMetadata, request: v1::ReplyRequest) -> Result<v1::ReplyResponse> {
-        self.run("reply_message", call, OperationClass::Ordinary, async |_| {
-            let v1::ReplyRequest { message, value } = request;
-            validate::value(value.as_ref().map_or(0, |value| value.len()))?;
-            self.backend().messages.reply(message, value)?;
-            Ok(v1::ReplyResponse {})
-        })
-        .await
+        self.run(REPLY, call, OperationClass::Ordinary, async |_| self.send_reply(request)).await
+    }
+
+    /// Replies to a message, as an operation of a stream. It never waits, so it needs no permit and no deadline.
+    pub(in crate::services::api) fn reply_at_once(&self, request: v1::ReplyRequest) -> Result<v1::ReplyResponse> {
+        let replied = self.check_state(OperationClass::Ordinary).and_then(|()| self.send_reply(request));
+        self.count(REPLY, &replied);
+        replied
+    }
+
+    fn send_reply(&self, v1::ReplyRequest { message, value }: v1::ReplyRequest) -> Result<v1::ReplyResponse> {
+        validate::value(value.as_ref().map_or(0, |value| value.len()))?;
+        self.backend().messages.reply(message, value)?;
+        Ok(v1::ReplyResponse {})
     }
 }

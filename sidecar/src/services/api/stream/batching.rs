@@ -1,26 +1,28 @@
 //! Batches the reads and writes of a stream by partition: one request to the leader, one wait, one response.
 //!
 //! ```text
-//!   put a ─┐                    ┌─► partition 1: put a, put c
+//!   put a ─┐                    ┌─► partition 1: put a, ack c
 //!   get b ─┼─► one message ─────┼─► partition 1: get b
-//!   put c ─┘                    └─► partition 2: …
+//!   ack c ─┘                    └─► partition 2: …
 //! ```
 //! A batch never waits to fill: it is sent as soon as the stream has nothing more to read. Each operation has its own
 //! result.
 
-use coterie_core::command::{Command, Envelope, Query};
-use coterie_core::{PartitionId, Rejection};
+use coterie_core::command::{Command, Envelope, Query, Reply};
+use coterie_core::{PartitionId, Rejection, Revision};
 use coterie_proto::v1;
 use coterie_proto::v1::result::Response;
 use coterie_replication::ReadKind;
 use futures_util::future::{BoxFuture, FutureExt as _};
 
-use super::encoding::response;
+use super::encoding::{failure, response};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{PARTITION_BATCH_BYTES_MAX, PARTITION_BATCH_MAX};
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::RequestMetadata;
 use crate::services::api::ops::entries::{self, EntryWrite};
+use crate::services::api::ops::tasks::settlements::PendingSettlement;
+use crate::services::api::ops::tasks::submissions::{PendingSubmission, SubmittedTask};
 use crate::services::api::ops::{OperationPermit, Ops};
 
 /// The bookkeeping of one operation of a stream.
@@ -35,8 +37,58 @@ pub(super) struct OperationTicket {
 /// The result of one operation of a batch.
 pub(super) struct CompletedOperation {
     pub(super) id: u64,
-    pub(super) response: Response,
+    pub(super) completion: Completion,
     pub(super) bytes: usize,
+}
+
+/// What an operation has once its batch is done.
+pub(super) enum Completion {
+    Response(Response),
+    /// The task was accepted, and its producer may wait for the result.
+    Submitted(SubmittedTask),
+    /// The task is a duplicate, whose status must be read. The other operations of the batch do not wait for that.
+    Duplicate(BoxFuture<'static, Result<SubmittedTask, Rejection>>),
+}
+
+/// What turns the result of a write into a [`Completion`].
+pub(super) enum PendingWrite {
+    Entry { operation: &'static str, answer: fn(u64, u64) -> Response },
+    Submission(PendingSubmission),
+    Settlement { operation: &'static str, pending: PendingSettlement, answer: fn(v1::SettleResponse) -> Response },
+}
+
+impl PendingWrite {
+    fn complete(self, ops: &Ops, written: Result<(Revision, Reply), Rejection>, deadline: Deadline) -> Completion {
+        match (self, written) {
+            (Self::Entry { operation, answer }, written) => {
+                let written = entries::revisions(written);
+                ops.count(operation, &written);
+                Completion::Response(response(written, |(revision, previous)| answer(revision, previous)))
+            }
+            (Self::Settlement { operation, pending, answer }, written) => {
+                let settled = pending.finish(ops, written);
+                ops.count(operation, &settled);
+                Completion::Response(response(settled, answer))
+            }
+            (Self::Submission(pending), Ok((_, Reply::Task(task)))) => {
+                ops.count(PendingSubmission::OPERATION, &Ok(()));
+                Completion::Submitted(pending.accept(ops, task, deadline))
+            }
+            (Self::Submission(pending), Ok((_, reply))) => {
+                let ops = ops.clone();
+                Completion::Duplicate(Box::pin(async move {
+                    let submitted = pending.finish(&ops, reply, deadline).await;
+                    ops.count(PendingSubmission::OPERATION, &submitted);
+                    submitted
+                }))
+            }
+            (Self::Submission(_), Err(rejection)) => {
+                let response = failure(&rejection);
+                ops.count::<()>(PendingSubmission::OPERATION, &Err(rejection));
+                Completion::Response(response)
+            }
+        }
+    }
 }
 
 /// The batches that have not been sent.
@@ -57,9 +109,7 @@ struct Batch<T> {
 
 struct BatchedWrite {
     command: Command,
-    /// The operation's label in metrics.
-    name: &'static str,
-    answer: fn(u64, u64) -> Response,
+    pending: PendingWrite,
 }
 
 struct BatchedRead {
@@ -68,17 +118,15 @@ struct BatchedRead {
 }
 
 impl<T> Batch<T> {
-    /// Adds an operation to a matching batch with capacity, or to a new one.
+    /// Adds an operation to the last matching batch, so that submissions keep their order, or to a new one.
     fn add(batches: &mut Vec<Self>, partition: &PartitionId, kind: ReadKind, ticket: OperationTicket, operation: T) {
         let timeout_ms = ticket.call.timeout_ms;
-        let fits = |batch: &&mut Self| {
-            batch.timeout_ms == timeout_ms
-                && batch.kind == kind
-                && batch.partition == *partition
-                && batch.operations.len() < PARTITION_BATCH_MAX
-                && batch.bytes + ticket.bytes <= PARTITION_BATCH_BYTES_MAX
+        let matches =
+            |batch: &&mut Self| batch.timeout_ms == timeout_ms && batch.kind == kind && batch.partition == *partition;
+        let has_capacity = |batch: &&mut Self| {
+            batch.operations.len() < PARTITION_BATCH_MAX && batch.bytes + ticket.bytes <= PARTITION_BATCH_BYTES_MAX
         };
-        if let Some(batch) = batches.iter_mut().find(fits) {
+        if let Some(batch) = batches.iter_mut().rfind(matches).filter(has_capacity) {
             batch.bytes += ticket.bytes;
             batch.operations.push((ticket, operation));
             return;
@@ -89,16 +137,26 @@ impl<T> Batch<T> {
 }
 
 impl PendingBatches {
-    pub(super) fn add_write<W: EntryWrite>(
+    pub(super) fn add_entry_write<W: EntryWrite>(
         &mut self,
         location: &PrimitiveLocation,
         ticket: OperationTicket,
         request: W,
     ) -> Result<(), Rejection> {
         let answer = |revision, previous_revision| W::to_stream(W::response(revision, previous_revision));
-        let write = BatchedWrite { command: entries::entry_command(location, request)?, name: W::OPERATION, answer };
-        Batch::add(&mut self.writes, &location.partition, ReadKind::Linearizable, ticket, write);
+        let command = entries::entry_command(location, request)?;
+        self.add_write(&location.partition, ticket, command, PendingWrite::Entry { operation: W::OPERATION, answer });
         Ok(())
+    }
+
+    pub(super) fn add_write(
+        &mut self,
+        partition: &PartitionId,
+        ticket: OperationTicket,
+        command: Command,
+        pending: PendingWrite,
+    ) {
+        Batch::add(&mut self.writes, partition, ReadKind::Linearizable, ticket, BatchedWrite { command, pending });
     }
 
     pub(super) fn add_get(
@@ -133,17 +191,15 @@ async fn write(ops: Ops, batch: Batch<BatchedWrite>) -> Vec<CompletedOperation> 
     let deadline = Deadline::after_ms(&ops.backend().env, batch.timeout_ms);
     let router = &ops.backend().router;
     let mut requests = Vec::with_capacity(batch.operations.len());
-    let mut pending = Vec::with_capacity(batch.operations.len());
-    for (ticket, BatchedWrite { command, name, answer }) in batch.operations {
+    let mut writes = Vec::with_capacity(batch.operations.len());
+    for (ticket, BatchedWrite { command, pending }) in batch.operations {
         let request = ticket.call.request.unwrap_or_else(|| router.mint());
         requests.push(Envelope { request: Some(request), command });
-        pending.push((ticket, name, answer));
+        writes.push((ticket, pending));
     }
-    let answers = ops.write_entries(&batch.partition, requests, deadline).await;
-    let done = pending.into_iter().zip(answers).map(|((ticket, name, answer), written)| {
-        let OperationTicket { id, bytes, .. } = ticket;
-        ops.count(name, &written);
-        CompletedOperation { id, response: response(written, |(revision, previous)| answer(revision, previous)), bytes }
+    let answers = router.write_all(&batch.partition, requests, deadline).await;
+    let done = writes.into_iter().zip(answers).map(|((OperationTicket { id, bytes, .. }, pending), written)| {
+        CompletedOperation { id, completion: pending.complete(&ops, written, deadline), bytes }
     });
     done.collect()
 }
@@ -161,7 +217,7 @@ async fn read(ops: Ops, batch: Batch<BatchedRead>) -> Vec<CompletedOperation> {
         let OperationTicket { id, bytes, .. } = ticket;
         let entry = entries::entry_response(key, answer);
         ops.count("get_entry", &entry);
-        CompletedOperation { id, response: response(entry, Response::Get), bytes }
+        CompletedOperation { id, completion: Completion::Response(response(entry, Response::Get)), bytes }
     });
     done.collect()
 }

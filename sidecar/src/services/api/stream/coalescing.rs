@@ -4,6 +4,9 @@
 //! stream's reads and writes are in flight than are completed, for at most [`COALESCE_DELAY_MAX`]. A lone operation never
 //! waits. Any other result, such as an event or a lock, ends the wait. A wait that gains nothing shows that operations
 //! are slow, so the next messages are sent at once.
+//!
+//! A receiver that sends several replies at once is busy, and more messages for it are likely. The results of those
+//! replies wait in the same way.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -20,6 +23,8 @@ const UNDELAYED_MESSAGES: usize = 64;
 pub(super) struct ResultCoalescer {
     in_flight: usize,
     completed: usize,
+    /// The unsent results of replies.
+    replies: usize,
     /// The end of the current wait, and the number of results when it started.
     until: Option<(Pin<Box<Sleep>>, usize)>,
     /// How many more messages are sent without delay.
@@ -38,16 +43,27 @@ impl ResultCoalescer {
         self.completed += count;
     }
 
+    /// Counts writes that are done and whose results come later, such as submissions that wait for a consumer.
+    pub(super) fn left(&mut self, count: usize) {
+        self.in_flight -= count;
+    }
+
+    /// Counts the result of a reply.
+    pub(super) fn replied(&mut self) {
+        self.replies += 1;
+    }
+
     /// Records that the completed results were sent.
     pub(super) fn sent(&mut self) {
-        self.completed = 0;
+        (self.completed, self.replies) = (0, 0);
         self.until = None;
         self.undelayed = self.undelayed.saturating_sub(1);
     }
 
     /// Returns whether the `ready` results should wait. If so, the task is woken when the wait ends.
     pub(super) fn waits(&mut self, cx: &mut Context<'_>, ready: usize) -> bool {
-        if self.completed == 0 || ready > self.completed || self.completed >= self.in_flight || self.undelayed > 0 {
+        let expects_more = (1..self.in_flight).contains(&self.completed) || self.replies > 1;
+        if !expects_more || ready > self.completed + self.replies || self.undelayed > 0 {
             return false;
         }
         let begin = || (Box::pin(tokio::time::sleep(COALESCE_DELAY_MAX)), self.completed);
@@ -69,6 +85,18 @@ mod tests {
 
     async fn waits(coalescer: &mut ResultCoalescer, ready: usize) -> bool {
         poll_fn(|cx| Poll::Ready(coalescer.waits(cx, ready))).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_results_of_several_replies_wait_briefly_for_the_next_message() {
+        let mut coalescer = ResultCoalescer::default();
+        coalescer.replied();
+        assert!(!waits(&mut coalescer, 1).await, "a lone reply never waits");
+        coalescer.replied();
+        assert!(waits(&mut coalescer, 2).await);
+        assert!(!waits(&mut coalescer, 3).await, "a message is ready too");
+        tokio::time::advance(COALESCE_DELAY_MAX).await;
+        assert!(!waits(&mut coalescer, 2).await, "they have waited long enough");
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! The operations of a stream that run as their unary calls: groups, task queues and messages.
+//! Starts the operations of a stream on groups, task queues and messages. Most run as their unary calls.
 //!
 //! An operation that waits for another application leaves the window meanwhile, because that application may respond
 //! over this same stream. This applies to the result of a task and the reply to a message. Each has its own limit.
@@ -9,7 +9,7 @@ use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use futures_util::stream::{BoxStream, StreamExt as _};
 
-use super::encoding::{failure, response};
+use super::encoding::response;
 use super::{OperationStream, Progress, WatchMessage};
 use crate::services::api::call::RequestMetadata;
 
@@ -34,7 +34,7 @@ fn watch_messages<T: 'static>(
 }
 
 impl OperationStream {
-    /// Starts an operation that runs as its unary call. Returns any other request to the caller.
+    /// Starts an operation on a group, a task queue or a message. Returns any other request to the caller.
     pub(super) fn start_unary(
         &mut self,
         id: u64,
@@ -73,17 +73,12 @@ impl OperationStream {
             };
         }
         match request {
-            Request::Submit(request) => self.running.push(Box::pin(async move {
-                match ops.submit_task(Ok(call), request).await {
-                    Ok(submitted) => Progress::TaskSubmitted { id, submitted, bytes },
-                    Err(rejection) => Progress::Completed { id, response: failure(&rejection), bytes },
-                }
-            })),
+            Request::Submit(request) => self.start_submission(id, bytes, call, request),
             Request::WaitTask(request) => waits!(WaitTask, wait_task, request),
             Request::Consume(request) => watch!(Consume, consume, request),
-            Request::Ack(request) => once!(Ack, ack, request),
-            Request::Fail(request) => once!(Fail, fail, request),
-            Request::Requeue(request) => once!(Requeue, requeue, request),
+            Request::Ack(request) => self.start_settlement(id, bytes, call, request.into(), Response::Ack),
+            Request::Fail(request) => self.start_settlement(id, bytes, call, request.into(), Response::Fail),
+            Request::Requeue(request) => self.start_settlement(id, bytes, call, request.into(), Response::Requeue),
             Request::Extend(request) => once!(Extend, extend, request),
             Request::GetQueue(request) => once!(GetQueue, get_queue, request),
             Request::ListDead(request) => once!(ListDead, list_dead, request),
@@ -94,7 +89,10 @@ impl OperationStream {
             Request::PurgeWaiting(request) => once!(PurgeWaiting, purge_waiting, request),
             Request::Send(request) => waits!(Send, send, request),
             Request::Receive(request) => watch!(Receive, receive, request),
-            Request::Reply(request) => once!(Reply, reply, request),
+            Request::Reply(request) => {
+                self.coalescer.replied();
+                self.complete(id, response(ops.reply_at_once(request), Response::Reply), bytes);
+            }
             Request::CreateGroup(request) => once!(CreateGroup, create, request),
             Request::ListGroups(request) => once!(ListGroups, list, request),
             Request::ListMaps(request) => once!(ListMaps, list_maps, request),
