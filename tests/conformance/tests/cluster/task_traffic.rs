@@ -1,0 +1,112 @@
+//! How tasks travel: in the batches of a stream, and to the sidecars that watch their queue.
+
+use std::collections::BTreeMap;
+
+use coterie_cli::local::{LocalCluster, PARTITION_GROUP};
+use coterie_client::Client;
+use coterie_conformance::harness::start_cluster;
+use coterie_conformance::{eventually, run};
+use coterie_core::routing::partition_of;
+use coterie_proto::peer::peer_client::PeerClient;
+use coterie_proto::v1::operation::Request;
+use coterie_proto::v1::operations_client::OperationsClient;
+use coterie_proto::v1::result::Response;
+use coterie_proto::{peer, v1};
+use futures_util::stream;
+
+const GROUP: &str = "crew";
+const QUEUE: &str = "mail";
+
+/// Sends the requests in one message of a stream, and returns their results in the same order.
+async fn send_together(cluster: &LocalCluster, requests: impl IntoIterator<Item = Request>) -> Vec<Response> {
+    let operation = |(id, request)| v1::Operation { id, request: Some(request), ..Default::default() };
+    let batch = v1::OperationBatch { operations: (0..).zip(requests).map(operation).collect() };
+    let mut client = OperationsClient::connect(cluster.endpoint(0)).await.expect("connect");
+    let mut batches = client.stream(stream::iter([batch])).await.expect("open the stream").into_inner();
+    let mut results = BTreeMap::new();
+    while let Some(batch) = batches.message().await.expect("read the stream") {
+        results.extend(batch.results.into_iter().map(|result| (result.id, result.response.expect("a response"))));
+    }
+    results.into_values().collect()
+}
+
+fn submit(value: impl Into<bytes::Bytes>, key: &str, priority: u32) -> Request {
+    let (group, queue, key, value) = (GROUP.to_owned(), QUEUE.to_owned(), key.to_owned(), value.into());
+    Request::Submit(v1::SubmitRequest { group, queue, value, key, priority, detached: true, ..Default::default() })
+}
+
+fn ack(task: u64, attempt: u32) -> Request {
+    let (group, queue) = (GROUP.to_owned(), QUEUE.to_owned());
+    Request::Ack(v1::AckRequest { group, queue, task, attempt, ..Default::default() })
+}
+
+/// Returns the task of a submission, 0 for an ack, or the code of a failure.
+fn outcome(response: &Response) -> Result<u64, &str> {
+    match response {
+        Response::Submit(state) => Ok(state.task),
+        Response::Ack(_) => Ok(0),
+        Response::Failure(failure) => Err(&failure.code),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn the_task_operations_of_one_message_keep_their_order_and_have_their_own_results() {
+    run(async {
+        let cluster = start_cluster().await;
+        let group = Client::connect(&cluster.endpoint(1)).expect("a valid endpoint").group(GROUP);
+        group.create(None).await.expect("create");
+        // The second large value starts another batch, which the small one after it must not overtake.
+        let large = || submit(vec![0; 200_000], "", 0);
+        let requests = [submit("a", "once", 0), submit("b", "", 256), large(), submit("c", "once", 0), large()];
+        let submitted = send_together(&cluster, requests.into_iter().chain([submit("d", "", 0)])).await;
+        let outcomes: Vec<_> = submitted.iter().map(outcome).collect();
+        assert_eq!((outcomes[1], outcomes[3]), (Err("invalid_argument"), outcomes[0]));
+        let tasks = [0, 2, 4, 5].map(|at| outcomes[at].expect("accepted"));
+        assert!(tasks.is_sorted_by(|earlier, later| earlier < later), "{tasks:?}");
+
+        let mut consumer = group.queue(QUEUE).consume(2);
+        let mut held = Vec::new();
+        for _ in 0..2 {
+            held.push(consumer.next().await.expect("a task").expect("a task"));
+        }
+        let acks = [ack(tasks[0], 1), ack(tasks[0], 1), ack(tasks[1], 0), ack(tasks[1], 1)];
+        let acked = send_together(&cluster, acks).await;
+        let outcomes: Vec<_> = acked.iter().map(outcome).collect();
+        assert_eq!(outcomes, [Ok(0), Err("task_unknown"), Err("invalid_argument"), Ok(0)]);
+    });
+}
+
+#[test]
+fn a_sidecar_without_a_replica_is_sent_only_the_tasks_of_its_own_consumers() {
+    run(async {
+        let cluster = start_cluster().await;
+        let group = Client::connect(&cluster.endpoint(0)).expect("a valid endpoint").group(GROUP);
+        group.create(None).await.expect("create");
+        let member = cluster.member(0);
+        let client = PeerClient::connect(format!("http://127.0.0.1:{}", member.peer_port)).await.expect("connect");
+        let mut watches = Vec::new();
+        // A release before this filter names no watcher.
+        for (watcher, gets_task) in [(member.name.as_str(), true), ("another", false), ("", true)] {
+            let partition = peer::Partition { group: PARTITION_GROUP.into(), index: partition_of("group", GROUP, 3) };
+            let (partition, key, watcher) = (Some(partition), format!("queue/{GROUP}/{QUEUE}"), watcher.to_owned());
+            let request = peer::WatchRequest { partition, key, watcher, ..Default::default() };
+            let frames = eventually("the replica has the group", || async {
+                client.clone().watch(request.clone()).await.map_err(|status| status.to_string())
+            });
+            watches.push((frames.await.into_inner(), gets_task));
+        }
+        let queue = group.queue(QUEUE);
+        let mut consumer = queue.consume(1);
+        queue.submit("the task").await.expect("submit");
+        consumer.next().await.expect("a task").expect("a task").fail("the result").await.expect("fail");
+
+        for (mut frames, gets_task) in watches {
+            let mut seen = String::new();
+            while !seen.contains("the result") {
+                seen += &String::from_utf8_lossy(&frames.message().await.expect("read").expect("a frame").frame);
+            }
+            assert_eq!(seen.contains("the task"), gets_task);
+        }
+    });
+}
