@@ -23,7 +23,11 @@ const SIDECAR_LIMITS_FILE: &str = "sidecar/src/base/limits.rs";
 /// For each of those: the constant, what it bounds, and what happens beyond it.
 const SIDECAR_LIMITS: &[(&str, &str, &str)] = &[
     ("CONNECTIONS_MAX", "The connections of applications.", "further connections wait"),
-    ("OPERATIONS_MAX", "The map and lock operations in flight on all operations streams.", "`overloaded`"),
+    (
+        "OPERATIONS_MAX",
+        "The map and lock operations, submissions and settlements in flight on all operations streams.",
+        "`overloaded`",
+    ),
     ("OPERATIONS_BYTES_MAX", "The values of those operations.", "`overloaded`"),
     ("STREAM_WINDOW", "The operations in flight on one stream.", "the stream is not read"),
     ("STREAM_WINDOW_BYTES", "The values in flight on one stream.", "the stream is not read"),

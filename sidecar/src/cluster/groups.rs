@@ -41,6 +41,12 @@ pub(super) async fn declare_partition_groups(context: &ClusterContext) {
         let candidates: Option<Vec<Candidate>> =
             group.members.iter().map(|member| view.registry.members.get(member).map(Candidate::from)).collect();
         let Some(candidates) = candidates else { continue };
+        // The default depends on the versions of all voters, which a new cluster learns as they register.
+        let mut voters = context.config().management.iter().flat_map(|management| &management.members);
+        let is_new = view.machine_version == version::V1;
+        if group.partitions.is_none() && is_new && !voters.all(|voter| view.registry.members.contains_key(voter)) {
+            continue;
+        }
         let supported = view.registry.members.values().map(|member| member.machine_version).min();
         let count = group.partitions_to_create(supported.unwrap_or(version::V1));
         let partitions = match placement::place(count, group.replicas, &candidates) {
@@ -97,8 +103,9 @@ fn describe_conflict(
         ("replication", [declared.is_asynchronous, recorded.is_asynchronous].map(|it| mode_label(it).to_owned())),
     ];
     let (key, [configured, is]) = both.into_iter().find(|(_, [configured, is])| configured != is)?;
+    let own_key = if key == "partitions" && declared.is_of_profile { "profile-partitions" } else { key };
     Some(format!(
-        "this member's file has `{key}: {configured}` for the partition group `{name}`, which exists with `{key}: {is}`: \
+        "this member's file has `{own_key}: {configured}` for the partition group `{name}`, which exists with `{key}: {is}`: \
          use the cluster's value, or give the group another name"
     ))
 }

@@ -40,8 +40,8 @@ pub const RESERVE_SEGMENTS_HARD: u64 = 1;
 /// in that time.
 pub const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often the volume is measured while one segment is filled. A measurement resolves a path, which costs a tenth of a
-/// flush.
+/// How often the volume is measured while one segment is filled. A measurement resolves a path, which is too slow for
+/// every flush.
 pub const MEASUREMENTS_PER_SEGMENT: u64 = 64;
 
 /// Bytes of its batch buffer that the writer keeps between batches.

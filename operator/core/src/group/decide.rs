@@ -217,6 +217,12 @@ fn validate(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Re
     if let Some(partitions) = partitions.filter(|count| within(*count, 128).is_none()) {
         problems.push(format!("spec.partitions is {partitions}: it must be from 1 to 128"));
     }
+    // The API server's rule sees no change when the field is added.
+    let existing = view.group(name).map(|known| known.spec.partitions);
+    if let Some((wanted, existing)) = partitions.zip(existing).filter(|(wanted, is)| u32::try_from(*wanted) != Ok(*is))
+    {
+        problems.push(format!("spec.partitions is {wanted}, but the group has {existing}, which is immutable: remove the field, or make a new PartitionGroup"));
+    }
     if within(*replicas, data_members).is_none() {
         let (owner, fix) = match dedicated {
             Some(_) => ("the PartitionGroup", "raise spec.dedicated.members"),
@@ -250,11 +256,10 @@ fn validate(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Re
         return Err(problems);
     }
     let count = |number: i32| u32::try_from(number).unwrap_or(1);
-    let unnamed = view.group(name).map_or(PARTITIONS_DEFAULT, |known| known.spec.partitions);
     Ok(GroupSpec {
         name: name.to_owned(),
         protocol: protocol.to_owned(),
-        partitions: partitions.map_or(unnamed, count),
+        partitions: partitions.map_or(existing.unwrap_or(PARTITIONS_DEFAULT), count),
         replicas: count(*replicas),
         members,
         min_in_sync: primary_backup.as_ref().map_or(1, |options| count(options.min_in_sync)),

@@ -75,6 +75,14 @@ fn without_a_number_a_new_group_gets_one_partition_and_an_existing_group_keeps_i
 }
 
 #[test]
+fn a_number_that_is_added_to_an_existing_group_must_be_its_own() {
+    let data = group("data", 1, json!({"spec": {"partitions": 4}}));
+    let decided = decide(&data, &[], Some(&cluster(json!({}))), &with_data(0));
+    let expected = "spec.partitions is 4, but the group has 3, which is immutable";
+    assert!(matches!(&decided, Decision::Invalid(why) if format!("{why:?}").contains(expected)), "{decided:?}");
+}
+
+#[test]
 fn a_group_reports_leader_and_term_of_each_partition() {
     let data = group("data", 1, json!({}));
     let view = with_data(2);

@@ -118,6 +118,8 @@ pub struct PartitionGroup {
     pub members: Vec<MemberName>,
     /// Whether the members were listed explicitly. Replicas then never move to others.
     pub is_pinned: bool,
+    /// Whether a profile creates it.
+    pub is_of_profile: bool,
     /// The replicas of each partition: one on every member for Raft, else the primary and its backups.
     pub replicas: u32,
     /// The number of in-sync replicas that a write needs in a primary-backup group; 1 for Raft.

@@ -311,8 +311,16 @@ impl Rules<'_> {
                 self.invalid(format!("{}.type", it.key), cause, fix);
             }
             let is_pinned = it.by.is_none() && !it.group.members.is_empty();
-            let group =
-                PartitionGroup { protocol, partitions, members, is_pinned, replicas, min_in_sync, is_asynchronous };
+            let group = PartitionGroup {
+                protocol,
+                partitions,
+                members,
+                is_pinned,
+                is_of_profile: it.by.is_some(),
+                replicas,
+                min_in_sync,
+                is_asynchronous,
+            };
             groups.insert(name, group);
         }
         self.partitions("profile-partitions".to_owned(), self.builder.profile_partitions);

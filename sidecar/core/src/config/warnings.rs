@@ -13,7 +13,14 @@ pub(super) fn collect(builder: &Builder) -> Vec<Problem> {
     let texts = texts.into_iter().map(|(key, text)| (key.to_owned(), text));
     let zones = builder.members.iter().map(|member| (format!("cluster.members.{}.zone", member.name), &member.zone));
     let invisible = texts.chain(zones).filter_map(|(key, text)| invisible::find(&key, text.as_ref()?));
-    undeclared_member(builder).into_iter().chain(invisible).collect()
+    undeclared_member(builder).into_iter().chain(unused_partitions(builder)).chain(invisible).collect()
+}
+
+fn unused_partitions(builder: &Builder) -> Option<Problem> {
+    let is_used = builder.profiles.iter().any(|profile| *profile != Profile::Client);
+    let cause = "has no effect, because no profile creates a partition group";
+    let fix = "set `partition-groups.<name>.partitions` instead";
+    builder.profile_partitions.filter(|_| !is_used).map(|_| Problem::invalid("profile-partitions", cause, fix))
 }
 
 fn undeclared_member(builder: &Builder) -> Option<Problem> {

@@ -347,6 +347,12 @@ impl OperationStream {
         Ok(())
     }
 
+    /// Sends the pending batches. An operation that starts afterwards reaches its partition after them.
+    fn dispatch_batches(&mut self) {
+        self.coalescer.started(self.batches.len());
+        self.running.extend(self.batches.dispatch(&self.ops));
+    }
+
     /// Runs an operation with a stream of results, until that ends or is cancelled.
     fn watch(
         &mut self,
@@ -534,8 +540,7 @@ impl Stream for OperationStream {
                 let last = this.batch().map(Ok);
                 return Poll::Ready(last.or_else(|| outcome.err().map(Err)));
             }
-            this.coalescer.started(this.batches.len());
-            this.running.extend(this.batches.dispatch(&this.ops));
+            this.dispatch_batches();
             let mut progress = false;
             while this.ready_bytes < RESULTS_BYTES {
                 match this.running.poll_next_unpin(cx) {

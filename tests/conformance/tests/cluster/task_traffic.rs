@@ -19,7 +19,10 @@ const QUEUE: &str = "mail";
 
 /// Sends the requests in one message of a stream, and returns their results in the same order.
 async fn send_together(cluster: &LocalCluster, requests: impl IntoIterator<Item = Request>) -> Vec<Response> {
-    let operation = |(id, request)| v1::Operation { id, request: Some(request), ..Default::default() };
+    // Only operations with the same timeout share a batch.
+    let timeout_ms = |id| if id == 2 { 29_000 } else { 30_000 };
+    let operation =
+        |(id, request)| v1::Operation { id, timeout_ms: timeout_ms(id), request: Some(request), ..Default::default() };
     let batch = v1::OperationBatch { operations: (0..).zip(requests).map(operation).collect() };
     let mut client = OperationsClient::connect(cluster.endpoint(0)).await.expect("connect");
     let mut batches = client.stream(stream::iter([batch])).await.expect("open the stream").into_inner();
@@ -56,7 +59,7 @@ fn the_task_operations_of_one_message_keep_their_order_and_have_their_own_result
         let cluster = start_cluster().await;
         let group = Client::connect(&cluster.endpoint(1)).expect("a valid endpoint").group(GROUP);
         group.create(None).await.expect("create");
-        // The second large value starts another batch, which the small one after it must not overtake.
+        // The third operation has a batch of its own, which the later ones must not overtake.
         let large = || submit(vec![0; 200_000], "", 0);
         let requests = [submit("a", "once", 0), submit("b", "", 256), large(), submit("c", "once", 0), large()];
         let submitted = send_together(&cluster, requests.into_iter().chain([submit("d", "", 0)])).await;

@@ -27,6 +27,8 @@ fn the_groups_of_profiles_can_have_more_partitions_and_still_move_to_new_members
         accepted(&format!("{MEMBERS}profiles: [consensus, data-grid]\nprofile-partitions: 3\n{own}")).partition_groups;
     let shapes = groups.iter().map(|(name, it)| (name.as_str(), it.partitions, it.is_pinned));
     assert_eq!(shapes.collect::<Vec<_>>(), [("data", Some(3), false), ("own", None, false), ("raft", Some(3), false)]);
+    let unused = accepted(&format!("{MEMBERS}{MANAGEMENT}profile-partitions: 3\n")).warnings;
+    assert!(format!("{unused:?}").contains("has no effect"), "{unused:?}");
     invalid(
         &format!("{MEMBERS}profiles: [consensus]\nprofile-partitions: 0\n"),
         &["line 15: profile-partitions: has the number 0; expected a whole number from 1 to 128"],

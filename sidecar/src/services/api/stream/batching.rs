@@ -118,15 +118,16 @@ struct BatchedRead {
 }
 
 impl<T> Batch<T> {
-    /// Adds an operation to the last matching batch, so that submissions keep their order, or to a new one.
+    /// Adds an operation to the last batch of its partition, so that submissions keep their order, or to a new one.
     fn add(batches: &mut Vec<Self>, partition: &PartitionId, kind: ReadKind, ticket: OperationTicket, operation: T) {
         let timeout_ms = ticket.call.timeout_ms;
-        let matches =
-            |batch: &&mut Self| batch.timeout_ms == timeout_ms && batch.kind == kind && batch.partition == *partition;
-        let has_capacity = |batch: &&mut Self| {
-            batch.operations.len() < PARTITION_BATCH_MAX && batch.bytes + ticket.bytes <= PARTITION_BATCH_BYTES_MAX
+        let matches = |batch: &&mut Self| batch.kind == kind && batch.partition == *partition;
+        let fits = |batch: &&mut Self| {
+            batch.timeout_ms == timeout_ms
+                && batch.operations.len() < PARTITION_BATCH_MAX
+                && batch.bytes + ticket.bytes <= PARTITION_BATCH_BYTES_MAX
         };
-        if let Some(batch) = batches.iter_mut().rfind(matches).filter(has_capacity) {
+        if let Some(batch) = batches.iter_mut().rfind(matches).filter(fits) {
             batch.bytes += ticket.bytes;
             batch.operations.push((ticket, operation));
             return;

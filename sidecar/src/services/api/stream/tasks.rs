@@ -30,6 +30,7 @@ impl OperationStream {
         let Some((ticket, group, address)) =
             batchable.filter(|(.., address)| !self.ops.backend().tasks.has_departures(address))
         else {
+            self.dispatch_batches();
             let ops = self.ops.clone();
             return self.await_submission(id, bytes, async move { ops.submit_task(Ok(call), request).await });
         };
@@ -52,6 +53,7 @@ impl OperationStream {
         let batchable =
             self.admit_to_batch(id, bytes, call, [&request.group, &request.partition_group, &request.queue]);
         let Some((ticket, group, address)) = batchable else {
+            self.dispatch_batches();
             let ops = self.ops.clone();
             return self.running.push(Box::pin(async move {
                 Progress::Completed { id, response: response(ops.settle(Ok(call), request).await, answer), bytes }
