@@ -218,7 +218,7 @@ fn validate(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Re
         problems.push(format!("spec.partitions is {partitions}: it must be from 1 to 128"));
     }
     // The API server's rule sees no change when the field is added.
-    let existing = view.group(name).map(|known| known.spec.partitions);
+    let existing = view.group(name).filter(|known| known.state != "deleting").map(|known| known.spec.partitions);
     if let Some((wanted, existing)) = partitions.zip(existing).filter(|(wanted, is)| u32::try_from(*wanted) != Ok(*is))
     {
         problems.push(format!("spec.partitions is {wanted}, but the group has {existing}, which is immutable: remove the field, or make a new PartitionGroup"));
