@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used)] // helpers of tests
 
 mod common;
+#[path = "api_primitives/deliveries.rs"]
+mod deliveries;
 #[path = "api_primitives/http_clients.rs"]
 mod http_clients;
 #[path = "api_primitives/listings.rs"]

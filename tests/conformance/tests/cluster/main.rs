@@ -15,5 +15,5 @@ mod primitives;
 mod recoveries;
 mod replication;
 mod snapshots;
-mod task_traffic;
+mod task_batches;
 mod tasks;

@@ -1,17 +1,15 @@
-//! How tasks travel: in the batches of a stream, and to the sidecars that watch their queue.
+//! Submissions and settlements that share a message of a stream.
 
 use std::collections::BTreeMap;
 
-use coterie_cli::local::{LocalCluster, PARTITION_GROUP};
+use coterie_cli::local::LocalCluster;
 use coterie_client::Client;
 use coterie_conformance::harness::start_cluster;
-use coterie_conformance::{eventually, run};
-use coterie_core::routing::partition_of;
-use coterie_proto::peer::peer_client::PeerClient;
+use coterie_conformance::run;
+use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::operations_client::OperationsClient;
 use coterie_proto::v1::result::Response;
-use coterie_proto::{peer, v1};
 use futures_util::stream;
 
 const GROUP: &str = "crew";
@@ -77,39 +75,5 @@ fn the_task_operations_of_one_message_keep_their_order_and_have_their_own_result
         let acked = send_together(&cluster, acks).await;
         let outcomes: Vec<_> = acked.iter().map(outcome).collect();
         assert_eq!(outcomes, [Ok(0), Err("task_unknown"), Err("invalid_argument"), Ok(0)]);
-    });
-}
-
-#[test]
-fn a_sidecar_without_a_replica_is_sent_only_the_tasks_of_its_own_consumers() {
-    run(async {
-        let cluster = start_cluster().await;
-        let group = Client::connect(&cluster.endpoint(0)).expect("a valid endpoint").group(GROUP);
-        group.create(None).await.expect("create");
-        let member = cluster.member(0);
-        let client = PeerClient::connect(format!("http://127.0.0.1:{}", member.peer_port)).await.expect("connect");
-        let mut watches = Vec::new();
-        // A release before this filter names no watcher.
-        for (watcher, gets_task) in [(member.name.as_str(), true), ("another", false), ("", true)] {
-            let partition = peer::Partition { group: PARTITION_GROUP.into(), index: partition_of("group", GROUP, 3) };
-            let (partition, key, watcher) = (Some(partition), format!("queue/{GROUP}/{QUEUE}"), watcher.to_owned());
-            let request = peer::WatchRequest { partition, key, watcher, ..Default::default() };
-            let frames = eventually("the replica has the group", || async {
-                client.clone().watch(request.clone()).await.map_err(|status| status.to_string())
-            });
-            watches.push((frames.await.into_inner(), gets_task));
-        }
-        let queue = group.queue(QUEUE);
-        let mut consumer = queue.consume(1);
-        queue.submit("the task").await.expect("submit");
-        consumer.next().await.expect("a task").expect("a task").fail("the result").await.expect("fail");
-
-        for (mut frames, gets_task) in watches {
-            let mut seen = String::new();
-            while !seen.contains("the result") {
-                seen += &String::from_utf8_lossy(&frames.message().await.expect("read").expect("a frame").frame);
-            }
-            assert_eq!(seen.contains("the task"), gets_task);
-        }
     });
 }
