@@ -16,7 +16,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use coterie_core::{PrimitiveKind, Rejection, Revision};
+use coterie_core::{PrimitiveKind, Rejection};
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use coterie_proto::{shared, v1};
@@ -31,21 +31,21 @@ use super::ops::entries::EntryWrite;
 use super::ops::tasks::submissions::SubmittedTask;
 use super::ops::{Caller, OperationClass, Ops};
 use crate::applications::locks::LockGuard;
-use crate::base::limits::{
-    EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_LOCATIONS_MAX, STREAM_WINDOW, STREAM_WINDOW_BYTES,
-};
+use crate::base::limits::{EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_WINDOW, STREAM_WINDOW_BYTES};
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
 
 mod batching;
 mod coalescing;
 mod encoding;
+mod locations;
 mod tasks;
 mod unary;
 
 use batching::{CompletedOperation, Completion, OperationTicket, PendingBatches};
 use coalescing::ResultCoalescer;
 use encoding::{RESULT_OVERHEAD_BYTES, encoded_size, failure, response, too_large};
+use locations::LocationCache;
 use unary::value_bytes;
 
 /// One message of a watch.
@@ -89,53 +89,6 @@ struct ActiveWatch {
     id: u64,
     events: WatchMessages,
     cancelled: Pin<Box<WaitForCancellationFutureOwned>>,
-}
-
-/// The location of a primitive, under the names that the request used.
-struct CachedLocation {
-    kind: PrimitiveKind,
-    name: String,
-    partition_group: String,
-    location: Arc<PrimitiveLocation>,
-}
-
-/// Recorded locations, valid until the cluster view changes.
-#[derive(Default)]
-struct LocationCache {
-    cached: VecDeque<CachedLocation>,
-    view_revision: Revision,
-}
-
-impl LocationCache {
-    fn find(
-        &mut self,
-        ops: &Ops,
-        kind: PrimitiveKind,
-        name: &str,
-        group: &str,
-    ) -> Result<Arc<PrimitiveLocation>, Rejection> {
-        let matches =
-            |cached: &&CachedLocation| cached.kind == kind && cached.name == name && cached.partition_group == group;
-        if let Some(cached) = self.cached.iter().find(matches) {
-            return Ok(Arc::clone(&cached.location));
-        }
-        let location = Arc::new(ops.locate(kind, name, group)?);
-        if location.is_recorded {
-            self.cached.truncate(STREAM_LOCATIONS_MAX - 1);
-            let (name, partition_group) = (name.to_owned(), group.to_owned());
-            self.cached.push_front(CachedLocation { kind, name, partition_group, location: Arc::clone(&location) });
-        }
-        Ok(location)
-    }
-
-    /// Clears the cache if the cluster view has changed.
-    fn refresh(&mut self, ops: &Ops) {
-        let now = ops.backend().cluster_view.view().map_or(Revision(0), |view| view.revision);
-        if now != self.view_revision {
-            self.cached.clear();
-            self.view_revision = now;
-        }
-    }
 }
 
 /// Serves one stream of operations, and yields its results.
