@@ -6,11 +6,11 @@ use coterie_proto::v1::consume_response::Kind;
 use coterie_proto::v1::tasks_client::TasksClient;
 use coterie_proto::{peer, v1};
 
-use crate::common::Sidecar;
+use super::start;
 
 #[tokio::test]
 async fn a_sidecar_without_a_replica_is_sent_only_the_tasks_of_its_own_consumers() {
-    let sidecar = Sidecar::start().await;
+    let sidecar = start().await;
     let (group, queue) = (|| "crew".to_owned(), || "mail".to_owned());
     sidecar.groups().await.create(v1::CreateGroupRequest { group: group(), ..Default::default() }).await.unwrap();
     let address = sidecar.node.context().config().local.address.clone().unwrap();
