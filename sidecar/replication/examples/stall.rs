@@ -63,16 +63,17 @@ fn no_peer(to: &Target) -> transport::Error {
 
 async fn open(env: &Env, dir: &Path) -> Partition {
     let log = Log::open(env, dir, log::Options::default()).unwrap();
+    let ticker = Ticker::start(env, Timing::NORMAL);
     let options = Options {
         id: PartitionId { group: "data".into(), index: 1 },
         node: NodeId(1),
         member: MemberName("one".to_owned()),
         generation: 0,
-        capacity: coterie_replication::Capacity::start(env, Ticker::start(env, Timing::NORMAL), Some(log.clone())),
+        capacity: coterie_replication::Capacity::start(env, ticker.clone(), Some(log.clone())),
         log,
         snapshots: Arc::new(Snapshots::new(env, dir).unwrap()),
         transport: Arc::new(NoPeers),
-        ticker: Ticker::start(env, Timing::NORMAL),
+        ticker,
         snapshot_entries: 10_000,
         machine_version: coterie_core::version::MACHINE_VERSION,
         env: env.clone(),

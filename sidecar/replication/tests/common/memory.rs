@@ -110,6 +110,7 @@ impl MemoryCluster {
     fn open(&mut self, node: u64, run: Run) {
         let memory = Arc::new(coterie_env::FixedMemory(self.memory_limit_bytes));
         let env = Env { memory, ..self.management.env.clone() };
+        let ticker = Ticker::start(&env, Timing::NORMAL);
         let partition = Partition::in_memory(MemoryOptions {
             id: self.id.clone(),
             node: NodeId(node),
@@ -121,8 +122,8 @@ impl MemoryCluster {
             is_asynchronous: self.is_asynchronous,
             transport: Arc::new(Links { own: node, net: self.net.clone() }),
             configuration_manager: Arc::new(ManagementClient { own: node, management: self.management.clone() }),
-            capacity: coterie_replication::Capacity::start(&env, Ticker::start(&env, Timing::NORMAL), None),
-            ticker: Ticker::start(&env, Timing::NORMAL),
+            capacity: coterie_replication::Capacity::start(&env, ticker.clone(), None),
+            ticker,
             machine_version: coterie_core::version::MACHINE_VERSION,
             env,
         });

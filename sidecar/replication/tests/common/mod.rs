@@ -429,16 +429,17 @@ impl Cluster {
         let options = log::Options { segment_bytes: SEGMENT_BYTES, ..log::Options::default() };
         let log = Log::open(&env, dir, options).unwrap();
         machine.log = Some(log.clone());
+        let ticker = Ticker::start(&env, self.timing);
         let options = Options {
             id: self.id.clone(),
             node: NodeId(node),
             member: machine.member.clone(),
             generation: self.generation,
-            capacity: Capacity::start(&env, Ticker::start(&env, self.timing), Some(log.clone())),
+            capacity: Capacity::start(&env, ticker.clone(), Some(log.clone())),
             log,
             snapshots: Arc::new(Snapshots::new(&env, dir).unwrap()),
             transport: Arc::new(Links { own: node, net: self.net.clone() }),
-            ticker: Ticker::start(&env, self.timing),
+            ticker,
             snapshot_entries: self.snapshot_entries,
             machine_version: machine.machine_version,
             env,
