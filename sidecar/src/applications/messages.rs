@@ -46,12 +46,12 @@ use crate::base::retry::Backoff;
 use crate::base::session_state::SessionState;
 use crate::routing::router::Router;
 use crate::transport::CallError;
-use crate::transport::client::{Peers, rejection_of, to_wire};
+use crate::transport::client::{Peers, rejection_of};
 
 mod address;
 mod errors;
 
-pub use address::{ReceiverAddress, Recipient};
+pub use address::{OutgoingMessage, ReceiverAddress, Recipient};
 use errors::{
     is_misrouted, is_undelivered, member_unknown, member_unreachable, not_receiving, outcome_unknown, overloaded,
 };
@@ -261,47 +261,46 @@ impl Messages {
     ///
     /// # Errors
     /// `member_unknown`, `member_unreachable`, `not_receiving`: it was not delivered. `unknown`: it may have been.
-    pub async fn send(
-        &self,
-        (partition, group): (&PartitionId, &GroupName),
-        to: Recipient,
-        connection: &str,
-        value: &Bytes,
-        deadline: Deadline,
-    ) -> Result<(MemberId, Option<Bytes>), Rejection> {
+    pub async fn send(&self, message: OutgoingMessage<'_>) -> Result<(MemberId, Option<Bytes>), Rejection> {
         let overloaded = |_| overloaded("this sidecar has too many messages or bytes in flight");
         let _permit = self.0.sent.try_acquire().map_err(overloaded)?;
-        let _bytes = self.0.sent_bytes.try_acquire_many(byte_permits(value)).map_err(overloaded)?;
+        let _bytes = self.0.sent_bytes.try_acquire_many(byte_permits(message.value)).map_err(overloaded)?;
         let mut misrouted = None;
         // The usual case needs no turn: the local replica knows the recipient, and no earlier message waits.
-        if let Some((member, sidecar)) = self.resolve_at_once(partition, group, to) {
-            let (partition, connection) = (partition.clone(), connection.to_owned());
-            let address = ReceiverAddress { partition, group: group.clone(), member, connection };
-            let mut sending = pin!(self.route(&sidecar, address, to == Recipient::Leader, value.clone(), deadline));
-            let (answer, was_sent) = match poll!(&mut sending) {
-                Poll::Ready(answer) => (answer, false),
-                Poll::Pending => (sending.await, true),
-            };
-            match answer {
+        if let Some((member, sidecar)) = self.resolve_at_once(&message) {
+            let mut was_sent = false;
+            match self.attempt(&message, member, &sidecar, || was_sent = true).await {
                 Err(rejection) if is_misrouted(rejection.code) => misrouted = was_sent.then_some(rejection),
                 answer => return answer.map(|reply| (member, reply)),
             }
         }
         // Boxed, because every message would otherwise carry the size of this rare path.
-        Box::pin(self.send_in_turn((partition, group), to, connection, value, deadline, misrouted)).await
+        Box::pin(self.send_in_turn(&message, misrouted)).await
+    }
+
+    /// Sends a message to a resolved recipient, and waits for the reply. Calls `on_sent` as soon as the message is on its
+    /// way.
+    async fn attempt(
+        &self,
+        message: &OutgoingMessage<'_>,
+        member: MemberId,
+        sidecar: &MemberName,
+        on_sent: impl FnOnce(),
+    ) -> Result<Option<Bytes>, Rejection> {
+        let mut sending = pin!(self.route(message, member, sidecar));
+        if let Poll::Ready(answer) = poll!(&mut sending) {
+            return answer;
+        }
+        on_sent();
+        sending.await
     }
 
     /// Returns the recipient's member ID and sidecar, if a message to it can be sent without waiting.
-    fn resolve_at_once(
-        &self,
-        partition: &PartitionId,
-        group: &GroupName,
-        to: Recipient,
-    ) -> Option<(MemberId, MemberName)> {
+    fn resolve_at_once(&self, message: &OutgoingMessage<'_>) -> Option<(MemberId, MemberName)> {
         if !self.turns().is_empty() {
             return None;
         }
-        match self.0.parts.router.read_locally(partition, &to.query(group))?.ok()?.answer {
+        match self.0.parts.router.read_locally(message.partition, &message.query())?.ok()?.answer {
             QueryResult::Member(found) => found,
             _ => None,
         }
@@ -311,20 +310,17 @@ impl Messages {
     /// `misrouted` is the rejection of an attempt that was sent already, and so has had its turn.
     async fn send_in_turn(
         &self,
-        (partition, group): (&PartitionId, &GroupName),
-        to: Recipient,
-        connection: &str,
-        value: &Bytes,
-        deadline: Deadline,
+        message: &OutgoingMessage<'_>,
         misrouted: Option<Rejection>,
     ) -> Result<(MemberId, Option<Bytes>), Rejection> {
+        let OutgoingMessage { partition, group, to, connection, deadline, .. } = *message;
         let (mut kind, mut backoff, mut last) = (ReadKind::Linearizable, Backoff::new(), None);
         let (mut turn, mut resolved) = (None, None);
         if misrouted.is_none() {
             kind = ReadKind::Stale;
             let key = (partition.clone(), group.clone(), to, connection.to_owned());
             // Queue first, and resolve the recipient while earlier messages are sent.
-            let resolving = self.resolve_recipient(partition, group, to, kind, deadline);
+            let resolving = self.resolve_recipient(message, kind);
             let (taken, found) = join(self.wait_for_turn(key, deadline), resolving).await;
             (turn, resolved) = (Some(taken?), Some(found));
         }
@@ -334,24 +330,13 @@ impl Messages {
             let sent = async {
                 let (member, sidecar) = match resolved.take() {
                     Some(resolved) => resolved?,
-                    None => self.resolve_recipient(partition, group, to, kind, deadline).await?,
+                    None => self.resolve_recipient(message, kind).await?,
                 };
                 is_listed = true;
                 if let Some(first_rejection) = first_rejection.take() {
                     return Err(first_rejection);
                 }
-                let (partition, connection) = (partition.clone(), connection.to_owned());
-                let address = ReceiverAddress { partition, group: group.clone(), member, connection };
-                let mut sending = pin!(self.route(&sidecar, address, to == Recipient::Leader, value.clone(), deadline));
-                let answer = match poll!(&mut sending) {
-                    Poll::Ready(answer) => answer,
-                    // The message has been sent.
-                    Poll::Pending => {
-                        turn = None;
-                        sending.await
-                    }
-                };
-                Ok::<_, Rejection>((member, answer?))
+                Ok::<_, Rejection>((member, self.attempt(message, member, &sidecar, || turn = None).await?))
             };
             let sent = sent.await;
             let is_over = deadline.passed(&self.0.parts.env) || self.0.parts.stopping.is_cancelled();
@@ -388,14 +373,11 @@ impl Messages {
     /// Returns the recipient's member ID and sidecar.
     async fn resolve_recipient(
         &self,
-        partition: &PartitionId,
-        group: &GroupName,
-        to: Recipient,
+        message: &OutgoingMessage<'_>,
         kind: ReadKind,
-        deadline: Deadline,
     ) -> Result<(MemberId, MemberName), Rejection> {
-        match self.0.parts.router.read(partition, to.query(group), kind, deadline).await?.answer {
-            QueryResult::Member(found) => found.ok_or_else(|| member_unknown(to, group)),
+        match self.0.parts.router.read(message.partition, message.query(), kind, message.deadline).await?.answer {
+            QueryResult::Member(found) => found.ok_or_else(|| member_unknown(message.to, message.group)),
             _ => Err(unexpected_reply("reading a group")),
         }
     }
@@ -403,24 +385,19 @@ impl Messages {
     /// Routes a message to the member's sidecar: locally, directly or through a relay.
     async fn route(
         &self,
+        message: &OutgoingMessage<'_>,
+        member: MemberId,
         sidecar: &MemberName,
-        address: ReceiverAddress,
-        to_leader: bool,
-        value: Bytes,
-        deadline: Deadline,
     ) -> Result<Option<Bytes>, Rejection> {
         let MessagesParts { env, own, presences, peers, .. } = &self.0.parts;
-        let left = deadline.remaining(env);
+        let left = message.deadline.remaining(env);
         // Client sidecars may share a name. Only a data directory makes a name unique.
-        let is_local = || presences.session_state(&address.group_address(), address.member, false).is_some();
+        let is_local = || presences.session_state(&message.receiver(member).group_address(), member, false).is_some();
         if sidecar == own && (peers.sender().node != 0 || is_local()) {
-            return self.deliver(address, to_leader, value, left).await;
+            let (to_leader, value) = (message.to == Recipient::Leader, message.value.clone());
+            return self.deliver(message.receiver(member), to_leader, value, left).await;
         }
-        let ReceiverAddress { partition, group, member, connection } = address;
-        let (partition, group, member) = (Some(to_wire(&partition)), group.0, member.0);
-        let (timeout_ms, relay_target) = (0, String::new());
-        let message =
-            peer::Message { partition, group, member, connection, value, timeout_ms, to_leader, sidecar: relay_target };
+        let message = message.to_wire(member);
         if peers.can_call(sidecar) {
             return self.send_to_sidecar(sidecar, message, left).await;
         }

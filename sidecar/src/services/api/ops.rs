@@ -193,6 +193,17 @@ impl Ops {
         class: OperationClass,
         serve: impl AsyncFnOnce(Caller) -> Result<T>,
     ) -> Result<T> {
+        self.run_without_id(op, call, class, async |call, deadline| serve(self.caller(call, deadline)).await).await
+    }
+
+    /// Like [`Ops::run`], but mints no request ID. An operation that writes nothing needs none.
+    async fn run_without_id<T>(
+        &self,
+        op: &'static str,
+        call: ParsedMetadata,
+        class: OperationClass,
+        serve: impl AsyncFnOnce(RequestMetadata, Deadline) -> Result<T>,
+    ) -> Result<T> {
         let served = async {
             let call = call?;
             let admitted = match &self.permit {
@@ -200,7 +211,7 @@ impl Ops {
                 None => self.admit_request(call.timeout_ms)?,
             };
             self.check_state(class)?;
-            serve(self.caller(call, admitted.deadline)).await
+            serve(call, admitted.deadline).await
         };
         let result = served.await;
         self.count(op, &result);

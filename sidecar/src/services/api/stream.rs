@@ -20,9 +20,8 @@ use coterie_core::{PrimitiveKind, Rejection};
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use coterie_proto::{shared, v1};
-use futures_util::future::BoxFuture;
+use futures_util::future::{AbortHandle, Abortable, BoxFuture, Pending, abortable, pending};
 use futures_util::stream::{BoxStream, FuturesUnordered, ReadyChunks, Stream, StreamExt as _};
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Status, Streaming};
 
 use super::call::RequestMetadata;
@@ -58,6 +57,10 @@ enum WatchMessage {
 /// The messages of a watch, in chunks of all that are ready.
 type WatchMessages = ReadyChunks<BoxStream<'static, WatchMessage>>;
 
+/// Completes when the application cancels the operation. Every message has one, and a `CancellationToken` would take
+/// several locks for each.
+type Cancelled = Abortable<Pending<()>>;
+
 /// What an operation in flight has produced.
 enum Progress {
     /// An operation completed. `bytes` is its share of the window.
@@ -88,7 +91,7 @@ impl From<Vec<CompletedOperation>> for Progress {
 struct ActiveWatch {
     id: u64,
     events: WatchMessages,
-    cancelled: Pin<Box<WaitForCancellationFutureOwned>>,
+    cancelled: Cancelled,
 }
 
 /// Serves one stream of operations, and yields its results.
@@ -103,7 +106,7 @@ pub struct OperationStream {
     window: usize,
     window_bytes: usize,
     /// The operations that can be cancelled, by ID.
-    cancels: BTreeMap<u64, CancellationToken>,
+    cancels: BTreeMap<u64, AbortHandle>,
     lock_guards: Vec<LockGuard>,
     locations: LocationCache,
     /// Unsent results, each with its approximate size.
@@ -184,7 +187,7 @@ impl OperationStream {
         let request = request.ok_or_else(|| invalid("request", "is missing, or not known to this version"))?;
         if let Request::Cancel(v1::Cancel {}) = request {
             if let Some(cancel) = self.cancels.get(&id) {
-                cancel.cancel();
+                cancel.abort();
             }
             self.window -= 1;
             return Ok(());
@@ -236,26 +239,26 @@ impl OperationStream {
             Request::ReleaseLock(request) => {
                 let location =
                     self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-                self.running.push(Box::pin(async move {
+                self.run_after_batches(async move {
                     let _capacity = capacity;
                     let released = ops.release_lock_at(&caller, &location, &request).await;
                     ops.count("release_lock", &released);
                     Progress::LockReleased { id, response: response(released, Response::ReleaseLock) }
-                }));
+                });
             }
             Request::Acquire(request) => {
                 let location =
                     self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-                let cancel = self.cancellable(id)?;
-                self.running.push(Box::pin(async move {
+                let cancelled = self.cancellable(id)?;
+                self.run_after_batches(async move {
                     let _capacity = capacity;
                     tokio::select! {
                         update = acquire(ops, caller, location, id, request) => update,
-                        () = cancel.cancelled_owned() => {
+                        _ = cancelled => {
                             Progress::Completed { id, response: Response::Ended(v1::Ended {}), bytes }
                         }
                     }
-                }));
+                });
             }
             Request::Watch(request) => {
                 let location = self.locations.find(&ops, PrimitiveKind::Map, &request.map, &request.partition_group)?;
@@ -280,10 +283,10 @@ impl OperationStream {
             return self.batches.add_entry_write(&location, ticket, request);
         }
         let (ops, OperationTicket { id, bytes, call, .. }) = (self.ops.clone(), ticket);
-        self.running.push(Box::pin(async move {
+        self.run_after_batches(async move {
             let written = ops.write_entry(Ok(call), request).await;
             Progress::Completed { id, response: response(written, W::to_stream), bytes }
-        }));
+        });
         Ok(())
     }
 
@@ -294,13 +297,19 @@ impl OperationStream {
             return self.batches.add_get(&location, ticket, request);
         }
         let (ops, OperationTicket { id, bytes, call, .. }) = (self.ops.clone(), ticket);
-        self.running.push(Box::pin(async move {
+        self.run_after_batches(async move {
             Progress::Completed { id, response: response(ops.get_entry(Ok(call), request).await, Response::Get), bytes }
-        }));
+        });
         Ok(())
     }
 
-    /// Sends the pending batches. An operation that starts afterwards reaches its partition after them.
+    /// Runs a request to a partition that is not part of a batch. The batches of earlier operations start first.
+    fn run_after_batches(&mut self, operation: impl Future<Output = Progress> + Send + 'static) {
+        self.dispatch_batches();
+        self.running.push(Box::pin(operation));
+    }
+
+    /// Sends the pending batches.
     fn dispatch_batches(&mut self) {
         self.coalescer.started(self.batches.len());
         self.running.extend(self.batches.dispatch(&self.ops));
@@ -313,12 +322,11 @@ impl OperationStream {
         bytes: usize,
         open: impl Future<Output = Result<BoxStream<'static, WatchMessage>, Rejection>> + Send + 'static,
     ) -> Result<(), Rejection> {
-        let cancel = self.cancellable(id)?;
+        let mut cancelled = self.cancellable(id)?;
         self.running.push(Box::pin(async move {
-            let mut cancelled = Box::pin(cancel.cancelled_owned());
             let opened = tokio::select! {
                 opened = open => opened,
-                () = &mut cancelled => return Progress::Completed { id, response: Response::Ended(v1::Ended {}), bytes },
+                _ = &mut cancelled => return Progress::Completed { id, response: Response::Ended(v1::Ended {}), bytes },
             };
             match opened {
                 Ok(events) => {
@@ -340,20 +348,20 @@ impl OperationStream {
         of: fn(T) -> Response,
         serve: impl Future<Output = (Result<T, Rejection>, Ops)> + Send + 'static,
     ) {
-        self.running.push(Box::pin(async move {
+        self.run_after_batches(async move {
             let (result, ops) = serve.await;
             ops.count(name, &result);
             Progress::Completed { id, response: response(result, of), bytes }
-        }));
+        });
     }
 
-    fn cancellable(&mut self, id: u64) -> Result<CancellationToken, Rejection> {
+    fn cancellable(&mut self, id: u64) -> Result<Cancelled, Rejection> {
         if self.cancels.contains_key(&id) {
             return Err(invalid("id", format_args!("{id} belongs to an open operation; choose another")));
         }
-        let cancel = CancellationToken::new();
-        self.cancels.insert(id, cancel.clone());
-        Ok(cancel)
+        let (cancelled, cancel) = abortable(pending());
+        self.cancels.insert(id, cancel);
+        Ok(cancelled)
     }
 
     fn handle_progress(&mut self, update: Progress) {
@@ -549,7 +557,7 @@ async fn acquire(
 async fn next_event(mut watching: ActiveWatch) -> Progress {
     let messages = tokio::select! {
         messages = watching.events.next() => messages,
-        () = &mut watching.cancelled => None,
+        _ = &mut watching.cancelled => None,
     };
     match messages {
         Some(messages) => Progress::WatchMessages { messages: Some(messages), watching },

@@ -1,16 +1,18 @@
 //! Operations on direct messages.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_core::{MemberId, validate};
+use coterie_core::{GroupName, MemberId, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::receive_response::Kind;
 use futures_util::stream::BoxStream;
 
 use super::{OperationClass, Ops, Result};
-use crate::applications::messages::{Message, MessageStream, ReceiverAddress, Recipient};
+use crate::applications::messages::{Message, MessageStream, OutgoingMessage, ReceiverAddress, Recipient};
 use crate::base::limits::PEER_CONNECT_MS_MAX;
 use crate::base::rejections::invalid;
+use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::ParsedMetadata;
 
 /// The label of a reply in metrics.
@@ -19,16 +21,29 @@ const REPLY: &str = "reply_message";
 impl Ops {
     /// Sends a message to a group member and waits for the reply.
     pub async fn send(&self, call: ParsedMetadata, request: v1::SendRequest) -> Result<v1::SendResponse> {
-        self.run("send_message", call, OperationClass::Ordinary, async |caller| {
+        self.send_at(call, None, request).await
+    }
+
+    /// Like [`Ops::send`], for a caller that may know the group's location already.
+    pub(in crate::services::api) async fn send_at(
+        &self,
+        call: ParsedMetadata,
+        known: Option<Arc<PrimitiveLocation>>,
+        request: v1::SendRequest,
+    ) -> Result<v1::SendResponse> {
+        self.run_without_id("send_message", call, OperationClass::Ordinary, async |_, deadline| {
             let v1::SendRequest { group, partition_group, member, connection, value } = request;
-            let location = self.locate_group(&group, &partition_group, caller.deadline).await?;
-            let (group, partition) = (location.group_name(), location.partition);
+            let location = match known.filter(|location| location.is_settled) {
+                Some(location) => location,
+                // Boxed, because every message of a stream would otherwise carry the size of this path.
+                None => Arc::new(Box::pin(self.locate_group(&group, &partition_group, deadline)).await?),
+            };
             validate::name("connection", &connection)?;
             validate::value(value.len())?;
             let to = if member == 0 { Recipient::Leader } else { Recipient::Member(MemberId(member)) };
-            let messages = &self.backend().messages;
-            let sent = messages.send((&partition, &group), to, &connection, &value, caller.deadline);
-            let (member, reply) = sent.await?;
+            let (partition, group) = (&location.partition, &GroupName(group));
+            let message = OutgoingMessage { partition, group, to, connection: &connection, value: &value, deadline };
+            let (member, reply) = self.backend().messages.send(message).await?;
             Ok(v1::SendResponse { member: member.0, reply })
         })
         .await

@@ -3,7 +3,7 @@
 //! An operation that waits for another application leaves the window meanwhile, because that application may respond
 //! over this same stream. This applies to the result of a task and the reply to a message. Each has its own limit.
 
-use coterie_core::Rejection;
+use coterie_core::{PrimitiveKind, Rejection};
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
@@ -45,22 +45,21 @@ impl OperationStream {
         let ops = self.ops.clone();
         // Each macro takes the variant of the response and the method that serves the request.
         macro_rules! once {
-            ($of:ident, $method:ident, $request:ident) => {{
-                self.dispatch_batches();
-                self.running.push(Box::pin(async move {
+            ($of:ident, $method:ident, $request:ident) => {
+                self.run_after_batches(async move {
                     let done = ops.$method(Ok(call), $request).await;
                     Progress::Completed { id, response: response(done, |done| Response::$of(done.into())), bytes }
-                }))
-            }};
+                })
+            };
         }
         macro_rules! waits {
-            ($of:ident, $method:ident, $request:ident) => {{
-                let cancel = self.cancellable(id)?;
+            ($of:ident, $method:ident, $($argument:ident),+) => {{
+                let cancelled = self.cancellable(id)?;
                 self.leave_window(bytes);
                 self.running.push(Box::pin(async move {
                     let response = tokio::select! {
-                        done = ops.$method(Ok(call), $request) => response(done, |done| Response::$of(done.into())),
-                        () = cancel.cancelled_owned() => Response::Ended(v1::Ended {}),
+                        done = ops.$method(Ok(call), $($argument),+) => response(done, |done| Response::$of(done.into())),
+                        _ = cancelled => Response::Ended(v1::Ended {}),
                     };
                     Progress::WaitCompleted { id, response }
                 }));
@@ -88,7 +87,11 @@ impl OperationStream {
             Request::ListWaiting(request) => once!(ListWaiting, list_waiting, request),
             Request::CancelTask(request) => once!(CancelTask, cancel_task, request),
             Request::PurgeWaiting(request) => once!(PurgeWaiting, purge_waiting, request),
-            Request::Send(request) => waits!(Send, send, request),
+            Request::Send(request) => {
+                let known = self.locations.find(&ops, PrimitiveKind::Group, &request.group, &request.partition_group);
+                let known = known.ok();
+                waits!(Send, send_at, known, request);
+            }
             Request::Receive(request) => watch!(Receive, receive, request),
             Request::Reply(request) => {
                 self.coalescer.replied();
