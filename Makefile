@@ -97,7 +97,9 @@ fuzz: needs-cargo ## fuzz every parser of untrusted input for so many seconds: m
 	@command -v c++ >/dev/null || { echo 'a C++ compiler is missing: sudo apt-get install g++' >&2; exit 1; }
 	CARGO="$(CARGO)" tests/fuzz/fuzz.sh "$(SECONDS)"
 
-lint: needs-cargo ## formatting and clippy, warnings are errors
+lint: needs-cargo ## formatting, clippy and ShellCheck, warnings are errors
+	@if command -v shellcheck >/dev/null; then git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --severity warning; \
+	else echo 'ShellCheck: SKIPPED, it is missing: sudo apt-get install shellcheck'; fi
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 

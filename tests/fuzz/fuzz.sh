@@ -10,9 +10,10 @@ cargo=${CARGO:-cargo}
 host=$(rustc -vV | sed -n 's/^host: //p')
 if [ $# = 0 ]; then
   "$cargo" build --release --quiet
-  set -- $(sed -n 's/^path = "targets\/\(.*\)\.rs"$/\1/p' Cargo.toml)
+  mapfile -t targets < <(sed -n 's/^path = "targets\/\(.*\)\.rs"$/\1/p' Cargo.toml)
+  set -- "${targets[@]}"
 else
-  "$cargo" build --release --quiet $(printf -- '--bin %s ' "$@")
+  "$cargo" build --release --quiet "${@/#/--bin=}"
 fi
 for target; do
   program=target/$host/release/$target corpus=target/corpus/$target log=target/$target.log
