@@ -2,6 +2,7 @@
 #
 # To build from source:
 #   docker build --tag coterie:0.1.0 .            (or: buildah build --tag coterie:0.1.0 .)
+# The sidecar is built with profile-guided optimization. `--build-arg PGO=no` builds a slower one in less time.
 #
 # To package prebuilt binaries: only the last stage runs, and the compiler's image is not pulled. The
 # directory holds coterie-sidecar, coterie-operator, coterie and coterie-worker; BASE has the C library that they were
@@ -15,11 +16,14 @@ ARG BASE=gcr.io/distroless/cc-debian12:nonroot
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
+ARG PGO=yes
+RUN mkdir /binaries \
+ && if [ "$PGO" = no ]; then cargo build --release --locked --bin coterie-sidecar && cp target/release/coterie-sidecar /binaries/; \
+    else rustup component add llvm-tools && release/pgo.sh && cp target/pgo/coterie-sidecar /binaries/; fi
 # `coterie` also runs in the application's containers, which may lack any library, so it is linked statically.
-RUN cargo build --release --locked --bin coterie-sidecar --bin coterie-operator --bin coterie-worker \
+RUN cargo build --release --locked --bin coterie-operator --bin coterie-worker \
  && cargo rustc --release --locked --package coterie-cli --bin coterie -- -C target-feature=+crt-static \
- && mkdir /binaries \
- && cp target/release/coterie-sidecar target/release/coterie-operator target/release/coterie target/release/coterie-worker /binaries/
+ && cp target/release/coterie-operator target/release/coterie target/release/coterie-worker /binaries/
 
 FROM scratch AS binaries
 COPY --from=build /binaries/ /

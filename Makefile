@@ -7,6 +7,8 @@ SEEDS ?= 500
 FROM ?= 1
 SECONDS ?= 10
 ROUNDS ?= 2
+# Whether `make bench` and `make image` build the sidecar with profile-guided optimization. `no` takes a third of the time.
+PGO ?= yes
 # The first release. The last commits of machine versions 2 and 3 are 07f4f18 and 4a58996: make test-upgrade RELEASED=4a58996
 RELEASED := c794394
 SHELL := /bin/bash
@@ -20,7 +22,7 @@ TEST := $(CARGO) test --workspace
 UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --test reference --test api_reference --test conventions
 E2E := target/debug/coterie-e2e
 
-.PHONY: help demo bench bench-scale test test-all test-go test-python sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo pgo bench bench-scale test test-all test-go test-python sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-e2e
 
 help: ## list these targets
@@ -30,9 +32,17 @@ demo: needs-cargo ## build and run the demo: three members, three applications, 
 	$(CARGO) build --bin coterie-sidecar --bin coterie --bin coterie-worker --bin coterie-demo
 	target/debug/coterie-demo
 
+pgo: needs-cargo ## build the sidecar as the image has it, with profile-guided optimization: target/pgo/coterie-sidecar
+	CARGO="$(CARGO)" release/pgo.sh
+
 bench: needs-cargo ## the same load on Coterie, etcd and NATS, in alternating rounds: make bench BENCH='--quick --only write'
+ifeq ($(PGO),no)
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench -- $(BENCH)
+else
+	$(MAKE) --no-print-directory pgo
+	$(CARGO) run --release --quiet --package coterie-bench -- --sidecar "$${COTERIE_PGO_DIR:-$${CARGO_TARGET_DIR:-target}/pgo}/coterie-sidecar" $(BENCH)
+endif
 
 bench-scale: needs-cargo ## the cost of joins and of lock names as they accumulate: make bench-scale SCALE='locks --count 200000'
 	$(CARGO) build --release --package coterie-sidecar
@@ -121,8 +131,8 @@ generate: needs-cargo ## regenerate the CRDs, the OpenAPI document, the referenc
 	client/python/generate.sh
 
 image: ## build the container image with docker or buildah: make image IMAGE=registry/coterie:0.1.0
-	@if command -v docker >/dev/null; then docker build --tag "$(IMAGE)" .; \
-	elif command -v buildah >/dev/null; then buildah build --tag "$(IMAGE)" .; \
+	@if command -v docker >/dev/null; then docker build --build-arg "PGO=$(PGO)" --tag "$(IMAGE)" .; \
+	elif command -v buildah >/dev/null; then buildah build --build-arg "PGO=$(PGO)" --tag "$(IMAGE)" .; \
 	else echo 'docker or buildah is missing: sudo apt-get install --no-install-recommends buildah' >&2; exit 1; fi
 
 e2e: needs-e2e ## the core scenarios on a real Kubernetes: KUBECONFIG, else kind, else tests/kube (root)

@@ -11,7 +11,8 @@ use crate::system::{Storage, System};
 
 /// Puts the same load on Coterie, etcd and NATS, in alternating rounds, and compares them.
 #[derive(Parser)]
-#[command(name = "coterie-bench", version)]
+// The last of a repeated option counts, so `BENCH` can name another sidecar than the Makefile does.
+#[command(name = "coterie-bench", version, args_override_self = true)]
 pub struct Options {
     /// The number of rounds. Each starts fresh clusters, and the median is reported.
     #[arg(long, default_value_t = 3)]

@@ -108,7 +108,7 @@ impl<'a> Rounds<'a> {
             thousands(curve.writes)
         ));
         self.curves.push(curve);
-        drop(cluster);
+        cluster.shut_down().await?;
         std::fs::remove_dir_all(&setup.directory).context("remove the members' data")
     }
 
@@ -156,7 +156,7 @@ impl<'a> Rounds<'a> {
         if !steps.is_empty() {
             self.add_figure(system, peer_tls, FigureKind::LoadedRss, measure::rss_mib(&*cluster)?);
         }
-        drop(cluster);
+        cluster.shut_down().await?;
         std::fs::remove_dir_all(&setup.directory).context("remove the members' data")
     }
 
@@ -228,7 +228,7 @@ impl<'a> Rounds<'a> {
             }
             self.progress.end(&format!("ms: {}", all.join(" ")));
         }
-        drop(cluster);
+        cluster.shut_down().await?;
         std::fs::remove_dir_all(&setup.directory).context("remove the members' data")
     }
 

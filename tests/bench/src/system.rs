@@ -88,6 +88,10 @@ pub trait Cluster: Send + Sync {
     async fn stop(&self, index: usize) -> Result<()>;
     /// Restarts a member, and waits until all members serve.
     async fn restart(&self, index: usize) -> Result<()>;
+    /// Ends all members. By default they are killed.
+    async fn shut_down(self: Box<Self>) -> Result<()> {
+        Ok(())
+    }
     /// Opens a new connection to a member.
     async fn connect(&self, index: usize) -> Result<Arc<dyn Connection>>;
 }

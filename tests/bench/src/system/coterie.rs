@@ -118,6 +118,11 @@ impl Cluster for Members {
         self.wait_ready().await
     }
 
+    /// Stops the members with SIGTERM, because an instrumented build writes its profile when it exits.
+    async fn shut_down(self: Box<Self>) -> Result<()> {
+        self.cluster.stop_all().await.context("stop the members").map(drop)
+    }
+
     async fn connect(&self, index: usize) -> Result<Arc<dyn Connection>> {
         connect(self.cluster.endpoint(index)).await
     }

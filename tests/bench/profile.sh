@@ -1,0 +1,50 @@
+#!/usr/bin/env bash
+# Prints where the machine's CPU time goes during one load, by part and by function.
+#
+#   tests/bench/profile.sh SIDECAR OPTION…      the options of coterie-bench that select the load
+#
+# It needs perf, the right to profile the kernel, and a sidecar with symbols. An inlined function counts for its caller.
+set -euo pipefail
+
+sidecar=$1; shift
+command -v perf >/dev/null || { echo 'perf is missing: sudo apt-get install linux-perf' >&2; exit 1; }
+directory=${CARGO_TARGET_DIR:-target}/bench/profile
+mkdir -p "$directory"
+
+# The start and the stop are a few percent of the samples.
+perf record --quiet --all-cpus --freq 2000 --output "$directory/perf.data" -- \
+  "${CARGO_TARGET_DIR:-target}/release/coterie-bench" --sidecar "$sidecar" --directory "$directory" \
+  --system coterie --tls off --rounds 1 --seconds 8 "$@" 2>&1 | grep -E '/s, p50|^coterie-bench:'
+
+perf report --input "$directory/perf.data" --stdio --quiet --show-nr-samples --sort comm,dso,symbol --field-separator $'\t' 2>/dev/null |
+  awk -F '\t' -v member="$(basename "$sidecar" | cut -c -15)" '
+    function part(thread, object, symbol) {
+      if (thread == "swapper") return "idle, and interrupts"
+      if (thread ~ /^(tokio-|coterie-bench)/) return "load generator"
+      if (thread != member && thread !~ /^coterie-/) return "other processes"
+      if (object ~ /^\[kernel/) return thread == member ? "kernel: sockets and wake-ups" : "kernel: disk"
+      if (symbol ~ /^_*mi_|^alloc::(raw_vec|alloc)|__rust_/) return "allocation"
+      if (object ~ /^libc/ && symbol ~ /mem(move|cpy|cmp|set)/) return "copying and comparing"
+      if (object ~ /^libc/ && symbol ~ /recv|send|write|read|epoll|syscall/) return "kernel: sockets and wake-ups"
+      if (symbol ~ /^(<|core::ptr::drop_in_place<)?(h2|hyper|hyper_util|http|http_body_util|tonic)::/) return "HTTP/2 and gRPC"
+      if (symbol ~ /^(<|core::ptr::drop_in_place<)?(tokio|tokio_util|mio)::/) return "runtime, locks and clocks"
+      if (symbol ~ /prost|coterie_proto|postcard|serde|bytes::/) return "encoding and decoding"
+      if (symbol ~ /coterie_sidecar/) return "API, router and links"
+      if (symbol ~ /openraft|coterie_replication|coterie_store|crc32c/) return "replication and log"
+      if (symbol ~ /coterie_core/) return "state machine"
+      return "runtime, locks and clocks"
+    }
+    {
+      for (field = 2; field <= 5; field++) gsub(/^ +| +$/, "", $field)
+      symbol = substr($5, 5)
+      name = part($3, $4, symbol)
+      all += $2; parts[name] += $2
+      if (name !~ /^(idle|load|other|kernel)/) functions[substr(symbol, 1, 110)] += $2
+    }
+    END {
+      for (name in parts) printf "%5.1f%%  %s\n", 100 * parts[name] / all, name | "sort -rn"
+      close("sort -rn")
+      print "the largest functions of the members, outside the kernel:"
+      fflush()
+      for (name in functions) printf "%5.1f%%  %s\n", 100 * functions[name] / all, name | "sort -rn | sed -n 1,8p"
+    }'
