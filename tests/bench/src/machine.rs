@@ -72,6 +72,16 @@ pub fn rss_mib(pid: u32) -> Result<f64> {
     Ok(kib / 1024.0)
 }
 
+/// Drops a program from the page cache, so that it is next read from disk. The kernel caches a file that was just written
+/// in larger units, and maps those whole, which adds up to 2 MiB to the resident memory of its processes.
+pub fn evict(program: &Path) -> Result<()> {
+    let file = fs::File::open(program).with_context(|| format!("open {}", program.display()))?;
+    // Only clean pages are dropped. A read-only file system has no others, and may reject the flush.
+    let _ = file.sync_data();
+    let evicted = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+    evicted.with_context(|| format!("drop {} from the page cache", program.display()))
+}
+
 /// Returns the CPU time that a process has used.
 pub fn cpu(pid: u32) -> Result<Duration> {
     let stat =

@@ -40,8 +40,9 @@ async fn run(options: &Options) -> Result<()> {
             System::Etcd => etcd::BINARY.find(options.etcd.as_deref()),
             System::Nats => nats::BINARY.find(options.nats_server.as_deref()),
             System::Coterie => sidecar(options.sidecar.as_deref()),
-        };
-        binaries.insert(system, binary?);
+        }?;
+        machine::evict(&binary)?;
+        binaries.insert(system, binary);
     }
     let started = machine::describe();
     let mut rounds = Rounds::new(options, binaries)?;
