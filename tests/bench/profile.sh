@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints where the machine's CPU time goes during one load, by part and by function.
+# Prints where the machine's busy CPU time goes during one load, by part and by function.
 #
 #   tests/bench/profile.sh SIDECAR OPTION…      the options of coterie-bench that select the load
 #
@@ -11,7 +11,6 @@ command -v perf >/dev/null || { echo 'perf is missing: sudo apt-get install linu
 directory=${CARGO_TARGET_DIR:-target}/bench/profile
 mkdir -p "$directory"
 
-# The start and the stop are a few percent of the samples.
 perf record --quiet --all-cpus --freq 2000 --output "$directory/perf.data" -- \
   "${CARGO_TARGET_DIR:-target}/release/coterie-bench" --sidecar "$sidecar" --directory "$directory" \
   --system coterie --tls off --rounds 1 --seconds 8 "$@" 2>&1 | grep -E '/s, p50|^coterie-bench:'
@@ -19,7 +18,6 @@ perf record --quiet --all-cpus --freq 2000 --output "$directory/perf.data" -- \
 perf report --input "$directory/perf.data" --stdio --quiet --show-nr-samples --sort comm,dso,symbol --field-separator $'\t' 2>/dev/null |
   awk -F '\t' -v member="$(basename "$sidecar" | cut -c -15)" '
     function part(thread, object, symbol) {
-      if (thread == "swapper") return "idle, and interrupts"
       if (thread ~ /^(tokio-|coterie-bench)/) return "load generator"
       if (thread != member && thread !~ /^coterie-/) return "other processes"
       if (object ~ /^\[kernel/) return thread == member ? "kernel: sockets and wake-ups" : "kernel: disk"
@@ -29,6 +27,7 @@ perf report --input "$directory/perf.data" --stdio --quiet --show-nr-samples --s
       if (symbol ~ /^(<|core::ptr::drop_in_place<)?(h2|hyper|hyper_util|http|http_body_util|tonic)::/) return "HTTP/2 and gRPC"
       if (symbol ~ /^(<|core::ptr::drop_in_place<)?(tokio|tokio_util|mio)::/) return "runtime, locks and clocks"
       if (symbol ~ /prost|coterie_proto|postcard|serde|bytes::/) return "encoding and decoding"
+      if (symbol ~ /Replica::apply$/) return "state machine"
       if (symbol ~ /coterie_sidecar/) return "API, router and links"
       if (symbol ~ /openraft|coterie_replication|coterie_store|crc32c/) return "replication and log"
       if (symbol ~ /coterie_core/) return "state machine"
@@ -36,10 +35,11 @@ perf report --input "$directory/perf.data" --stdio --quiet --show-nr-samples --s
     }
     {
       for (field = 2; field <= 5; field++) gsub(/^ +| +$/, "", $field)
+      if ($3 == "swapper") next
       symbol = substr($5, 5)
       name = part($3, $4, symbol)
       all += $2; parts[name] += $2
-      if (name !~ /^(idle|load|other|kernel)/) functions[substr(symbol, 1, 110)] += $2
+      if (name !~ /^(load|other|kernel)/) functions[substr(symbol, 1, 110)] += $2
     }
     END {
       for (name in parts) printf "%5.1f%%  %s\n", 100 * parts[name] / all, name | "sort -rn"
