@@ -55,8 +55,8 @@ pub const QUOTA_RETRY_CHECKS: u32 = 4;
 /// three quarters of the active segment are then left for appends in flight and for deletions.
 pub const FILL_PER_APPENDED_BYTE: u64 = 4;
 
-/// Bytes of the next segment that are zero-filled in one step. A request waits for at most one step, so a step must
-/// take about as long as a flush. A longer one shows in the 99th percentile of writes (docs/benchmarks.md).
+/// Bytes of the next segment that an idle writer zero-fills in one step. The next request waits for that step, so it
+/// must take about as long as a flush. A longer one shows in the 99th percentile of writes (docs/benchmarks.md).
 pub const FILL_STEP_BYTES: u64 = 128 << 10;
 
 /// The longest partition key, in bytes. The key is stored in every record.
