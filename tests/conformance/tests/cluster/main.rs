@@ -15,5 +15,5 @@ mod primitives;
 mod recoveries;
 mod replication;
 mod snapshots;
-mod task_batches;
+mod stream_batches;
 mod tasks;

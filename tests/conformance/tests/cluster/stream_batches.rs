@@ -1,4 +1,4 @@
-//! Submissions and settlements that share a message of a stream.
+//! Operations that share a message of a stream.
 
 use std::collections::BTreeMap;
 
@@ -75,5 +75,24 @@ fn the_task_operations_of_one_message_keep_their_order_and_have_their_own_result
         let acked = send_together(&cluster, acks).await;
         let outcomes: Vec<_> = acked.iter().map(outcome).collect();
         assert_eq!(outcomes, [Ok(0), Err("task_unknown"), Err("invalid_argument"), Ok(0)]);
+    });
+}
+
+#[test]
+fn a_release_does_not_overtake_the_puts_before_it_in_its_message() {
+    run(async {
+        let cluster = LocalCluster::start(1).await.expect("start a cluster with one partition");
+        let put = || Request::Put(v1::PutRequest { map: "work".to_owned(), key: "a".to_owned(), ..Default::default() });
+        let lock = "nightly".to_owned();
+        let acquire = Request::Acquire(v1::AcquireRequest { lock: lock.clone(), ttl_ms: 30_000, ..Default::default() });
+        // The first put creates the map, so that the second joins a batch.
+        let first = send_together(&cluster, [put(), acquire]).await;
+        let [Response::Put(_), Response::Acquire(acquired)] = &first[..] else { panic!("{first:?}") };
+
+        let release =
+            Request::ReleaseLock(v1::ReleaseLockRequest { lock, token: acquired.token, ..Default::default() });
+        let second = send_together(&cluster, [put(), release]).await;
+        let [Response::Put(written), Response::ReleaseLock(released)] = &second[..] else { panic!("{second:?}") };
+        assert!(written.revision < released.revision, "{second:?}");
     });
 }
