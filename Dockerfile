@@ -18,6 +18,7 @@ WORKDIR /src
 COPY . .
 ARG PGO=yes
 RUN mkdir /binaries \
+ && case "$PGO" in yes|no) ;; *) echo "PGO is $PGO; choose yes or no" >&2; exit 1;; esac \
  && if [ "$PGO" = no ]; then cargo build --release --locked --bin coterie-sidecar && cp target/release/coterie-sidecar /binaries/; \
     else rustup component add llvm-tools && release/pgo.sh && cp target/pgo/coterie-sidecar /binaries/; fi
 # `coterie` also runs in the application's containers, which may lack any library, so it is linked statically.

@@ -7,8 +7,11 @@ SEEDS ?= 500
 FROM ?= 1
 SECONDS ?= 10
 ROUNDS ?= 2
-# Whether `make bench` and `make image` build the sidecar with profile-guided optimization. `no` takes a third of the time.
+# Whether `make bench` and `make image` build the sidecar with profile-guided optimization.
 PGO ?= yes
+ifeq ($(filter yes no,$(PGO)),)
+$(error PGO is `$(PGO)`; choose yes or no)
+endif
 # The first release. The last commits of machine versions 2 and 3 are 07f4f18 and 4a58996: make test-upgrade RELEASED=4a58996
 RELEASED := c794394
 SHELL := /bin/bash

@@ -4,7 +4,7 @@
 #   instrumented build ─► the benchmark's loads, on loopback ─► profile ─► optimized build
 #
 # A profile fits only the sources and the compiler that produced it, so none is committed. The last two steps are skipped
-# while the instrumented build has not changed.
+# while the instrumented build, this script and the benchmark are unchanged. RUSTFLAGS is ignored.
 #
 # COTERIE_PGO_DIR  the absolute path of the directory for the profile and the result (default target/pgo)
 set -euo pipefail
@@ -38,10 +38,11 @@ train() { # train BENCH_OPTION…
 mkdir -p "$directory"
 say 'building the instrumented sidecar'
 build "-Cprofile-generate=$directory/raw"
-if [ -e "$directory/coterie-sidecar" ] && cmp -s "$built" "$directory/instrumented"; then
+inputs=$(cat "$built" release/pgo.sh <(find tests/bench/src -type f -print0 | sort -z | xargs -0 cat) | sha256sum)
+if [ -e "$directory/coterie-sidecar" ] && [ "$inputs" = "$(cat "$directory/inputs" 2>/dev/null)" ]; then
   say "$directory/coterie-sidecar is up to date"; exit
 fi
-rm -rf "$directory/coterie-sidecar" "$directory/raw"
+rm -rf "$directory/inputs" "$directory/coterie-sidecar" "$directory/raw"
 cp "$built" "$directory/instrumented"
 
 say 'recording the profile'
@@ -55,4 +56,5 @@ say 'building the optimized sidecar'
 # The linker keeps hot and cold code apart, so an idle sidecar maps fewer pages.
 build "-Cprofile-use=$directory/all.profdata" -Clink-arg=-Wl,-z,keep-text-section-prefix
 cp "$built" "$directory/coterie-sidecar"
+echo "$inputs" >"$directory/inputs"
 say "wrote $directory/coterie-sidecar"
