@@ -25,23 +25,25 @@ perf report --input "$directory/perf.data" --stdio --quiet --show-nr-samples --s
       if (object ~ /^libc/ && symbol ~ /mem(move|cpy|cmp|set)/) return "copying and comparing"
       if (object ~ /^libc/ && symbol ~ /recv|send|write|read|epoll|syscall/) return "kernel: sockets and wake-ups"
       if (symbol ~ /^(<|core::ptr::drop_in_place<)?(h2|hyper|hyper_util|http|http_body_util|tonic)::/) return "HTTP/2 and gRPC"
-      if (symbol ~ /^(<|core::ptr::drop_in_place<)?(tokio|tokio_util|mio)::/) return "runtime, locks and clocks"
+      if (symbol ~ /^(<|core::ptr::drop_in_place<)?(tokio|tokio_util|mio)::/) return "runtime, locks, clocks and the rest"
       if (symbol ~ /prost|coterie_proto|postcard|serde|bytes::/) return "encoding and decoding"
       if (symbol ~ /Replica::apply$/) return "state machine"
       if (symbol ~ /coterie_sidecar/) return "API, router and links"
       if (symbol ~ /openraft|coterie_replication|coterie_store|crc32c/) return "replication and log"
       if (symbol ~ /coterie_core/) return "state machine"
-      return "runtime, locks and clocks"
+      return "runtime, locks, clocks and the rest"
     }
     {
       for (field = 2; field <= 5; field++) gsub(/^ +| +$/, "", $field)
-      if ($3 == "swapper") next
+      if ($3 == "swapper") { idle += $2; next }
       symbol = substr($5, 5)
       name = part($3, $4, symbol)
       all += $2; parts[name] += $2
       if (name !~ /^(load|other|kernel)/) functions[substr(symbol, 1, 110)] += $2
     }
     END {
+      printf "the cores were idle or in interrupts for %.0f%% of the run, with its start and stop; of the rest:\n", 100 * idle / (idle + all)
+      fflush()
       for (name in parts) printf "%5.1f%%  %s\n", 100 * parts[name] / all, name | "sort -rn"
       close("sort -rn")
       print "the largest functions of the members, outside the kernel:"
