@@ -15,7 +15,7 @@
 //! `unknown`.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
@@ -269,30 +269,13 @@ impl Messages {
         // The usual case needs no turn: the local replica knows the recipient, and no earlier message waits.
         if let Some((member, sidecar)) = self.resolve_at_once(&message) {
             let mut was_sent = false;
-            match self.attempt(&message, member, &sidecar, || was_sent = true).await {
+            match notify_when_sent(pin!(self.route(&message, member, &sidecar)), || was_sent = true).await {
                 Err(rejection) if is_misrouted(rejection.code) => misrouted = was_sent.then_some(rejection),
                 answer => return answer.map(|reply| (member, reply)),
             }
         }
         // Boxed, because every message would otherwise carry the size of this rare path.
         Box::pin(self.send_in_turn(&message, misrouted)).await
-    }
-
-    /// Sends a message to a resolved recipient, and waits for the reply. Calls `on_sent` as soon as the message is on its
-    /// way.
-    async fn attempt(
-        &self,
-        message: &OutgoingMessage<'_>,
-        member: MemberId,
-        sidecar: &MemberName,
-        on_sent: impl FnOnce(),
-    ) -> Result<Option<Bytes>, Rejection> {
-        let mut sending = pin!(self.route(message, member, sidecar));
-        if let Poll::Ready(answer) = poll!(&mut sending) {
-            return answer;
-        }
-        on_sent();
-        sending.await
     }
 
     /// Returns the recipient's member ID and sidecar, if a message to it can be sent without waiting.
@@ -336,7 +319,8 @@ impl Messages {
                 if let Some(first_rejection) = first_rejection.take() {
                     return Err(first_rejection);
                 }
-                Ok::<_, Rejection>((member, self.attempt(message, member, &sidecar, || turn = None).await?))
+                let sending = pin!(self.route(message, member, &sidecar));
+                Ok::<_, Rejection>((member, notify_when_sent(sending, || turn = None).await?))
             };
             let sent = sent.await;
             let is_over = deadline.passed(&self.0.parts.env) || self.0.parts.stopping.is_cancelled();
@@ -392,7 +376,7 @@ impl Messages {
         let MessagesParts { env, own, presences, peers, .. } = &self.0.parts;
         let left = message.deadline.remaining(env);
         // Client sidecars may share a name. Only a data directory makes a name unique.
-        let is_local = || presences.session_state(&message.receiver(member).group_address(), member, false).is_some();
+        let is_local = || presences.session_state(&message.group_address(), member, false).is_some();
         if sidecar == own && (peers.sender().node != 0 || is_local()) {
             let (to_leader, value) = (message.to == Recipient::Leader, message.value.clone());
             return self.deliver(message.receiver(member), to_leader, value, left).await;
@@ -419,24 +403,20 @@ impl Messages {
         let relays = peers.members_by_connection(self.relays().get(sidecar), first_relay);
         for (next, relay) in (1..).zip(&relays) {
             let message = peer::Message { sidecar: sidecar.0.clone(), ..message.clone() };
-            let mut sending = pin!(self.send_to_sidecar(relay, message, left));
-            let result = match poll!(&mut sending) {
-                // The message was not sent, so another relay can take it.
-                Poll::Ready(Err(rejection)) if rejection.code == ErrorCode::MemberUnreachable => {
-                    last_rejection = rejection;
-                    continue;
-                }
-                Poll::Ready(result) => result,
-                Poll::Pending => {
-                    self.set_relay(sidecar, relay);
-                    sending.await
-                }
+            let mut was_sent = false;
+            let on_sent = || {
+                was_sent = true;
+                self.set_relay(sidecar, relay);
             };
-            // Later messages may have arrived, so this one is not resent. The next ones use another relay.
-            if result.as_ref().is_err_and(|rejection| rejection.code == ErrorCode::MemberUnreachable) {
-                self.set_relay(sidecar, &relays[next % relays.len()]);
+            match notify_when_sent(pin!(self.send_to_sidecar(relay, message, left)), on_sent).await {
+                Err(rejection) if rejection.code == ErrorCode::MemberUnreachable => last_rejection = rejection,
+                result => return result,
             }
-            return result;
+            // Later messages may have arrived, so a message that was sent is not resent. The next ones use another relay.
+            if was_sent {
+                self.set_relay(sidecar, &relays[next % relays.len()]);
+                break;
+            }
         }
         Err(last_rejection)
     }
@@ -565,6 +545,16 @@ impl Messages {
     fn state(&self) -> MutexGuard<'_, ReceiverTable> {
         self.0.state.lock().expect("no panic while the lock is held")
     }
+}
+
+/// Waits for the reply to a message. Calls `on_sent` as soon as the message is on its way, which is unless `sending`
+/// completes at once.
+async fn notify_when_sent<F: Future>(mut sending: Pin<&mut F>, on_sent: impl FnOnce()) -> F::Output {
+    if let Poll::Ready(answer) = poll!(&mut sending) {
+        return answer;
+    }
+    on_sent();
+    sending.await
 }
 
 /// Returns the number of permits for a value: one per byte.

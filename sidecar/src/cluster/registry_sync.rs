@@ -46,12 +46,7 @@ fn needs_poll(context: &ClusterContext) -> bool {
     let Ok(view) = context.cluster_view().view() else { return true };
     let mut partitions = view.registry.partitions().map(|(id, ..)| id).chain([PartitionId::system()]);
     let hosts_all = partitions.all(|id| context.partitions().is_formed(&id));
-    !hosts_all || may_miss_voter_changes(context)
-}
-
-/// Returns whether the management group's voters may change without this member's replica learning of it.
-fn may_miss_voter_changes(context: &ClusterContext) -> bool {
-    voters::is_awaiting_voters(context) || voters::may_be_removed(context)
+    !hosts_all || voters::is_awaiting_voters(context) || voters::may_be_removed(context)
 }
 
 async fn poll_peer(
@@ -85,7 +80,7 @@ async fn poll_peer(
         }
     }
     let is_awaiting_voters = voters::is_awaiting_voters(context);
-    if has_replica && !may_miss_voter_changes(context) {
+    if has_replica && !is_awaiting_voters && !voters::may_be_removed(context) {
         return Ok(());
     }
     if let Err(rejection) = versions::check(context, answer.machine_version) {

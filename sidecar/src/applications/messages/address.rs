@@ -64,6 +64,10 @@ impl OutgoingMessage<'_> {
         Query::Member { group: self.group.clone(), member }
     }
 
+    pub(super) fn group_address(&self) -> GroupAddress {
+        (self.partition.clone(), self.group.clone())
+    }
+
     /// Returns the address of the receiver, once the recipient is resolved to `member`.
     pub(super) fn receiver(&self, member: MemberId) -> ReceiverAddress {
         let (partition, group, connection) = (self.partition.clone(), self.group.clone(), self.connection.to_owned());

@@ -33,10 +33,14 @@ impl Ops {
     ) -> Result<v1::SendResponse> {
         self.run_without_id("send_message", call, OperationClass::Ordinary, async |_, deadline| {
             let v1::SendRequest { group, partition_group, member, connection, value } = request;
-            let location = match known.filter(|location| location.is_settled) {
-                Some(location) => location,
-                // Boxed, because every message of a stream would otherwise carry the size of this path.
-                None => Arc::new(Box::pin(self.locate_group(&group, &partition_group, deadline)).await?),
+            let location = match known {
+                Some(location) if location.is_settled => location,
+                known => {
+                    let known = known.map(Arc::unwrap_or_clone);
+                    let known = known.map_or_else(|| self.known_group_location(&group, &partition_group), Ok)?;
+                    // Boxed, because every message of a stream would otherwise carry the size of this path.
+                    Arc::new(Box::pin(self.backend().router.confirm_location(known, deadline)).await?)
+                }
             };
             validate::name("connection", &connection)?;
             validate::value(value.len())?;

@@ -1,6 +1,8 @@
 //! Adds the submissions and settlements of a stream to its batches. One that needs another member first, or that is
 //! rejected for its names or for lack of capacity, runs as its unary call.
 
+use std::sync::Arc;
+
 use coterie_core::{PrimitiveKind, Rejection};
 use coterie_proto::v1;
 use coterie_proto::v1::result::Response;
@@ -9,6 +11,7 @@ use super::batching::{OperationTicket, PendingWrite};
 use super::encoding::{failure, response};
 use super::{OperationStream, Progress};
 use crate::applications::tasks::QueueAddress;
+use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::RequestMetadata;
 use crate::services::api::ops::OperationClass;
 use crate::services::api::ops::tasks::settlements::{PendingSettlement, SettleRequest};
@@ -24,16 +27,15 @@ impl OperationStream {
     ) {
         let batchable =
             self.admit_to_batch(id, bytes, call, [&request.group, &request.partition_group, &request.queue]);
-        let Some((ticket, address)) =
-            batchable.filter(|(_, address)| !self.ops.backend().tasks.has_departures(address))
+        let Some((ticket, group, address)) =
+            batchable.filter(|(.., address)| !self.ops.backend().tasks.has_departures(address))
         else {
             let ops = self.ops.clone();
             return self.await_submission(id, bytes, async move { ops.submit_task(Ok(call), request).await });
         };
-        let partition = address.partition.clone();
         match PendingSubmission::prepare(address, request) {
             Ok((command, pending)) => {
-                self.batches.add_write(&partition, ticket, command, PendingWrite::Submission(pending));
+                self.batches.add_write(&group.partition, ticket, command, PendingWrite::Submission(pending));
             }
             Err(rejection) => self.reject(id, bytes, PendingSubmission::OPERATION, rejection),
         }
@@ -49,17 +51,17 @@ impl OperationStream {
     ) {
         let batchable =
             self.admit_to_batch(id, bytes, call, [&request.group, &request.partition_group, &request.queue]);
-        let Some((ticket, address)) = batchable else {
+        let Some((ticket, group, address)) = batchable else {
             let ops = self.ops.clone();
             return self.run_after_batches(async move {
                 Progress::Completed { id, response: response(ops.settle(Ok(call), request).await, answer), bytes }
             });
         };
-        let (operation, partition) = (request.operation, address.partition.clone());
+        let operation = request.operation;
         match PendingSettlement::prepare(address, request) {
             Ok((command, pending)) => {
                 let pending = PendingWrite::Settlement { operation, pending, answer };
-                self.batches.add_write(&partition, ticket, command, pending);
+                self.batches.add_write(&group.partition, ticket, command, pending);
             }
             Err(rejection) => self.reject(id, bytes, operation, rejection),
         }
@@ -91,18 +93,18 @@ impl OperationStream {
         }));
     }
 
-    /// Admits a write to a queue, if it can join a batch.
+    /// Admits a write to a queue, if it can join a batch. Returns also the location of the queue's group.
     fn admit_to_batch(
         &mut self,
         id: u64,
         bytes: usize,
         call: RequestMetadata,
         [group, partition_group, queue]: [&str; 3],
-    ) -> Option<(OperationTicket, QueueAddress)> {
+    ) -> Option<(OperationTicket, Arc<PrimitiveLocation>, QueueAddress)> {
         self.ops.check_state(OperationClass::Ordinary).ok()?;
         let group = self.locations.find(&self.ops, PrimitiveKind::Group, group, partition_group).ok()?;
         let address = self.ops.batchable_queue(&group, queue)?;
         let ticket = OperationTicket { id, bytes, call, _capacity: self.ops.admit_operation(bytes).ok()? };
-        Some((ticket, address))
+        Some((ticket, group, address))
     }
 }
