@@ -43,8 +43,7 @@ ifeq ($(PGO),no)
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench -- $(BENCH)
 else
-	$(MAKE) --no-print-directory pgo
-	$(CARGO) run --release --quiet --package coterie-bench -- --sidecar "$${COTERIE_PGO_DIR:-$${CARGO_TARGET_DIR:-target}/pgo}/coterie-sidecar" $(BENCH)
+	sidecar=$$(CARGO="$(CARGO)" release/pgo.sh); $(CARGO) run --release --quiet --package coterie-bench -- --sidecar "$$sidecar" $(BENCH)
 endif
 
 bench-scale: needs-cargo ## the cost of joins and of lock names as they accumulate: make bench-scale SCALE='locks --count 200000'

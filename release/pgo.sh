@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds coterie-sidecar with profile-guided optimization, into target/pgo/coterie-sidecar.
+# Builds coterie-sidecar with profile-guided optimization, into target/pgo/coterie-sidecar. Prints that path.
 #
 #   instrumented build ─► the benchmark's loads, on loopback ─► profile ─► optimized build
 #
@@ -40,7 +40,7 @@ say 'building the instrumented sidecar'
 build "-Cprofile-generate=$directory/raw"
 inputs=$(cat "$built" release/pgo.sh <(find tests/bench/src -type f -print0 | sort -z | xargs -0 cat) | sha256sum)
 if [ -e "$directory/coterie-sidecar" ] && [ "$inputs" = "$(cat "$directory/inputs" 2>/dev/null)" ]; then
-  say "$directory/coterie-sidecar is up to date"; exit
+  say 'the sidecar is up to date'; echo "$directory/coterie-sidecar"; exit
 fi
 rm -rf "$directory/inputs" "$directory/coterie-sidecar" "$directory/raw"
 cp "$built" "$directory/instrumented"
@@ -57,4 +57,4 @@ say 'building the optimized sidecar'
 build "-Cprofile-use=$directory/all.profdata" -Clink-arg=-Wl,-z,keep-text-section-prefix
 cp "$built" "$directory/coterie-sidecar"
 echo "$inputs" >"$directory/inputs"
-say "wrote $directory/coterie-sidecar"
+echo "$directory/coterie-sidecar"

@@ -15,12 +15,15 @@ perf record --quiet --all-cpus --freq 2000 --output "$directory/perf.data" -- \
   "${CARGO_TARGET_DIR:-target}/release/coterie-bench" --sidecar "$sidecar" --directory "$directory" \
   --system coterie --tls off --rounds 1 --seconds 8 "$@" 2>&1 | grep -E '/s, p50|^coterie-bench:'
 
-perf report --input "$directory/perf.data" --stdio --quiet --show-nr-samples --sort comm,dso,symbol --field-separator $'\t' 2>/dev/null |
-  awk -F '\t' -v member="$(basename "$sidecar" | cut -c -15)" '
-    function part(thread, object, symbol) {
-      if (thread ~ /^(tokio-|coterie-bench)/) return "load generator"
-      if (thread != member && thread !~ /^coterie-/) return "other processes"
-      if (object ~ /^\[kernel/) return thread == member ? "kernel: sockets and wake-ups" : "kernel: disk"
+# A sample is `THREAD PID ADDRESS SYMBOL (OBJECT)`. Threads of different programs have the same names, so a process is known
+# by the program that it has samples in.
+perf script --input "$directory/perf.data" --fields comm,pid,ip,sym,dso 2>/dev/null |
+  sed -E 's/^ *(.*[^ ]) +(-?[0-9]+) +[0-9a-f]+ (.*) \(([^(]*\/)?([^/(]*)\)$/\2\t\1\t\5\t\3/' | sort | uniq -c | sed -E 's/^ *([0-9]+) /\1\t/' >"$directory/samples"
+awk -F '\t' -v member="$(basename "$sidecar")" '
+    function part(program, thread, object, symbol) {
+      if (program == "coterie-bench") return "load generator"
+      if (program != member) return "other processes"
+      if (object ~ /^\[kernel/) return thread ~ /^tokio-/ || index(member, thread) == 1 ? "kernel: sockets and wake-ups" : "kernel: disk"
       if (symbol ~ /^_*mi_|^alloc::(raw_vec|alloc)|__rust_/) return "allocation"
       if (object ~ /^libc/ && symbol ~ /mem(move|cpy|cmp|set)/) return "copying and comparing"
       if (object ~ /^libc/ && symbol ~ /recv|send|write|read|epoll|syscall/) return "kernel: sockets and wake-ups"
@@ -33,13 +36,12 @@ perf report --input "$directory/perf.data" --stdio --quiet --show-nr-samples --s
       if (symbol ~ /coterie_core/) return "state machine"
       return "runtime, locks, clocks and the rest"
     }
+    NR == FNR { if ($4 == member || $4 == "coterie-bench") programs[$2] = $4; next }
+    $2 == 0 { idle += $1; next }
     {
-      for (field = 2; field <= 5; field++) gsub(/^ +| +$/, "", $field)
-      if ($3 == "swapper") { idle += $2; next }
-      symbol = substr($5, 5)
-      name = part($3, $4, symbol)
-      all += $2; parts[name] += $2
-      if (name !~ /^(load|other|kernel)/) functions[substr(symbol, 1, 110)] += $2
+      name = part(programs[$2], $3, $4, $5)
+      all += $1; parts[name] += $1
+      if (name !~ /^(load|other|kernel)/) functions[substr($5, 1, 110)] += $1
     }
     END {
       printf "the cores were idle or in interrupts for %.0f%% of the run, with its start and stop; of the rest:\n", 100 * idle / (idle + all)
@@ -49,4 +51,4 @@ perf report --input "$directory/perf.data" --stdio --quiet --show-nr-samples --s
       print "the largest functions of the members, outside the kernel:"
       fflush()
       for (name in functions) printf "%5.1f%%  %s\n", 100 * functions[name] / all, name | "sort -rn | sed -n 1,8p"
-    }'
+    }' "$directory/samples" "$directory/samples"
