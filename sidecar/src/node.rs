@@ -12,7 +12,7 @@ use coterie_env::Env;
 use coterie_env::spawn::BoxFuture;
 use coterie_proto::v1;
 use coterie_replication::Partition;
-use futures_util::TryFutureExt as _;
+use futures_util::{TryFutureExt as _, future};
 
 use crate::applications::locks::Locks;
 use crate::applications::messages::Messages;
@@ -78,7 +78,16 @@ impl Node {
     }
 
     /// Starts a sidecar with different storage sizes and versions, for simulations.
-    pub async fn start_with(options: Options, sizes: Sizes, versions: Versions) -> Result<Self, Error> {
+    pub fn start_with(
+        options: Options,
+        sizes: Sizes,
+        versions: Versions,
+    ) -> future::BoxFuture<'static, Result<Self, Error>> {
+        // An `async fn` is compiled in the crate that awaits it. Without the box, each test would compile the servers.
+        Box::pin(Self::assemble_and_listen(options, sizes, versions))
+    }
+
+    async fn assemble_and_listen(options: Options, sizes: Sizes, versions: Versions) -> Result<Self, Error> {
         let Options { env, config, data_directory, api_socket, api_token } = options;
         let (inner, refusal) = Box::pin(assembly::assemble(env, config, &data_directory, sizes, versions)).await?;
         let node = Self(Arc::new(inner));
@@ -218,7 +227,7 @@ impl Node {
                     tracing::warn!(partition = %id, "leadership transfer failed during drain");
                 }
             });
-            futures_util::future::join_all(transfers).await;
+            future::join_all(transfers).await;
         };
         if tokio::time::timeout(Duration::from_millis(limits::DRAIN_MS_MAX), transfers_done).await.is_err() {
             tracing::warn!("drain timed out");
@@ -246,7 +255,7 @@ impl Node {
             cluster::clients::unregister(self.context(), self.context().name().clone(), deadline).await;
         }
         let leaving = self.transferable().map(|(_, partition)| async move { partition.leave().await });
-        let leaving = futures_util::future::join_all(leaving);
+        let leaving = future::join_all(leaving);
         if tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), leaving).await.is_err() {
             tracing::info!("leaving the in-sync sets timed out, peers will detect the stop by timeout");
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, MemberName, PartitionId, Primitive};
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use tokio::sync::{mpsc, watch};
 
@@ -80,7 +81,12 @@ impl std::fmt::Debug for Partition {
 impl Partition {
     /// Opens a Raft replica from the store: it restores the snapshot and replays the committed part of the log. A
     /// replica that was never formed waits for [`Partition::form`], or for a leader whose membership includes it.
-    pub async fn open(options: Options) -> Result<Self, Error> {
+    pub fn open(options: Options) -> BoxFuture<'static, Result<Self, Error>> {
+        // An `async fn` is compiled in the crate that awaits it. The box keeps all of Raft in this one.
+        Box::pin(Self::open_raft(options))
+    }
+
+    async fn open_raft(options: Options) -> Result<Self, Error> {
         let (closing, closed) = watch::channel(false);
         let Options { id, member, generation, ticker, .. } = &options;
         let settings =
