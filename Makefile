@@ -25,7 +25,7 @@ TEST := $(CARGO) test --workspace
 UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --test reference --test api_reference --test conventions
 E2E := target/debug/coterie-e2e
 
-.PHONY: help demo pgo bench bench-scale test test-all test-go test-python sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo pgo bench bench-scale test test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-e2e
 
 help: ## list these targets
@@ -56,11 +56,13 @@ test: needs-cargo ## the quick check: lint without the tests' code, unit tests, 
 	$(CARGO) build --workspace --bin coterie --bin coterie-sidecar --test wires
 	$(TEST) $(UNIT_TESTS) --test wires -- --skip ::also_
 
-test-all: test lint deny test-go test-python ## every test that needs neither Kubernetes nor root
+test-all: test lint deny test-go test-python test-sim ## every test that needs neither Kubernetes nor root
 	$(BUILD)
 	$(TEST)
 	COTERIE_TEST_PROTOCOL=primary-backup $(TEST) --test wires
 	target/debug/coterie-demo
+
+test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
 	cd tests/sim && $(CARGO) test --release
 
 test-go: needs-cargo needs-go ## the Go SDK and the manual's Go snippets, against real processes

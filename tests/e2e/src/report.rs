@@ -59,10 +59,14 @@ pub(crate) fn table(rows: &[Row], duration: Duration) {
         for note in &row.measurements {
             println!("    {note}");
         }
-        match &row.outcome {
-            Outcome::Failed(reason) => println!("    {}", reason.lines().next().unwrap_or_default()),
-            Outcome::Skipped(reason) => println!("    {reason}"),
-            Outcome::Passed => {}
+        if let Outcome::Skipped(reason) = &row.outcome {
+            println!("    {reason}");
+        }
+    }
+    // Failures come last, because the end of a log is what people see.
+    for row in rows {
+        if let Outcome::Failed(reason) = &row.outcome {
+            println!("\n{} FAILED: {}", row.scenario.name, reason.lines().next().unwrap_or_default());
         }
     }
     let count = |word: &str| rows.iter().filter(|row| row.outcome.word() == word).count();
