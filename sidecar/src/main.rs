@@ -10,7 +10,8 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Parser, Subcommand};
 use coterie_core::config::{Config, Overrides, log_level};
 use coterie_sidecar::Node;
-use coterie_sidecar::node::Options;
+use coterie_sidecar::base::versions::Versions;
+use coterie_sidecar::node::{Options, Sizes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -107,6 +108,9 @@ struct Run {
     /// The parent of the data directory, if neither the file nor the command line names one.
     #[arg(long, env = "COTERIE_HOME")]
     home: Option<PathBuf>,
+    /// Keep the cluster at or below this machine version, so that it can go back to an earlier release.
+    #[arg(long, env = "COTERIE_MAX_MACHINE_VERSION", value_parser = clap::value_parser!(u32).range(1..))]
+    max_machine_version: Option<u32>,
     #[command(flatten)]
     auth: ApiToken,
 }
@@ -227,7 +231,7 @@ async fn run(run: Run) -> anyhow::Result<()> {
     }
     let options = Options { env: coterie_env::real(), config, data_directory, api_socket, api_token };
     let node = tokio::select! {
-        node = Box::pin(Node::start(options)) => node?,
+        node = Node::start_with(options, Sizes::default(), versions(run.max_machine_version)) => node?,
         // The start may wait long, for example for a certificate.
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
@@ -243,6 +247,19 @@ async fn run(run: Run) -> anyhow::Result<()> {
     }
     tracing::info!(%member, "sidecar stopped");
     Ok(())
+}
+
+fn versions(cap: Option<u32>) -> Versions {
+    let supported = Versions::default();
+    let capped = cap.map_or(supported, |cap| supported.capped(cap));
+    if capped != supported {
+        tracing::warn!(
+            cap = capped.machine,
+            supported = supported.machine,
+            "machine version capped; unset --max-machine-version or COTERIE_MAX_MACHINE_VERSION to finish the upgrade"
+        );
+    }
+    capped
 }
 
 /// Replaces this process with a new run of the same binary. Returns only on failure.

@@ -77,7 +77,7 @@ impl Node {
         Self::start_with(options, Sizes::default(), Versions::default()).await
     }
 
-    /// Starts a sidecar with different storage sizes and versions, for simulations.
+    /// Starts a sidecar with other storage sizes and versions than the default.
     pub fn start_with(
         options: Options,
         sizes: Sizes,

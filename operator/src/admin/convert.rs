@@ -44,6 +44,7 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         leading_applications,
         now_ms,
         default_partition_group,
+        machine_version: _,
     } = response;
     MemberReport {
         cluster_id,
@@ -82,8 +83,18 @@ pub(super) fn survey(member: String, response: admin::SurveyResponse) -> MemberS
 }
 
 fn member(member: admin::MemberStatus) -> members::Member {
-    let admin::MemberStatus { name, r#type: kind, address: _, zone, reachable: _, version, node_id, refused, retired } =
-        member;
+    let admin::MemberStatus {
+        name,
+        r#type: kind,
+        address: _,
+        zone,
+        reachable: _,
+        version,
+        node_id,
+        refused,
+        retired,
+        machine_version: _,
+    } = member;
     members::Member { name, is_persistent: kind == "persistent", zone, version, node_id, refused, is_retired: retired }
 }
 

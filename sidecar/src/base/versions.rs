@@ -2,7 +2,7 @@
 
 use coterie_core::version::MACHINE_VERSION;
 
-/// The versions that a binary supports. Simulations of an upgrade use values other than the default.
+/// The versions that a binary supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
     /// The newest version of the state machine.
@@ -14,6 +14,15 @@ pub struct Versions {
 impl Default for Versions {
     fn default() -> Self {
         Self { machine: MACHINE_VERSION, wire: WireVersions { oldest: 4, newest: 4 } }
+    }
+}
+
+impl Versions {
+    /// Returns the versions of a binary that supports no machine version above `cap`. Such a member keeps its cluster
+    /// from raising the version, so that an earlier release can still take its place.
+    #[must_use]
+    pub fn capped(self, cap: u32) -> Self {
+        Self { machine: self.machine.min(cap), ..self }
     }
 }
 
@@ -52,6 +61,12 @@ impl WireVersions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cap_never_raises_the_supported_machine_version() {
+        assert_eq!(Versions::default().capped(1).machine, 1);
+        assert_eq!(Versions::default().capped(MACHINE_VERSION + 1), Versions::default());
+    }
 
     #[test]
     fn two_releases_use_the_newest_wire_version_that_both_support() {

@@ -238,15 +238,15 @@ impl Admin for Service {
         let default_group = records.as_ref().and_then(|view| view.registry.default_group.clone());
         let members = status.members.into_iter().map(|member| {
             let name = MemberName(member.name);
-            let node_id =
-                records.as_ref().and_then(|view| view.registry.members.get(&name)).map_or(0, |record| record.node.0);
+            let record = records.as_ref().and_then(|view| view.registry.members.get(&name));
             admin::MemberStatus {
                 r#type: member.r#type,
                 address: member.address,
                 zone: member.zone,
                 reachable: member.reachable,
                 version: member.version,
-                node_id,
+                machine_version: record.map_or(0, |record| record.machine_version),
+                node_id: record.map_or(0, |record| record.node.0),
                 refused: member.refused,
                 retired: member.retired,
                 name: name.0,
@@ -261,6 +261,7 @@ impl Admin for Service {
             partition_groups: status.partition_groups.into_iter().map(|group| self.group_state(group)).collect(),
             certificate_expires_s: self.context.certificate_expires_s().unwrap_or_default(),
             default_partition_group: default_group.unwrap_or_default().0,
+            machine_version: records.as_ref().map_or(0, |view| view.machine_version),
             now_ms: self.context.env().clock.wall_ms(),
             leading_applications: u32::try_from(self.presences.leader_count()).unwrap_or(u32::MAX),
         }))

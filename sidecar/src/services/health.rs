@@ -67,6 +67,8 @@ async fn scrape(State(sources): State<Sources>) -> Response {
     let queues = led_queues(&sources.context);
     let scrape = metrics::Scrape {
         status: &status,
+        machine_version: sources.context.cluster_view().view().ok().map(|view| view.machine_version),
+        supported_machine_version: sources.context.versions().machine,
         queues: &queues,
         requests: sources.counters.snapshot(),
         unreachable_members,

@@ -24,6 +24,10 @@ macro_rules! metrics {
 metrics! {
     STATE = gauge "coterie_state" ["state"]
         "1 for the sidecar's current state, 0 for the others.";
+    MACHINE_VERSION = gauge "coterie_machine_version" []
+        "The cluster's active machine version. Absent until this sidecar has found its cluster.";
+    SUPPORTED_MACHINE_VERSION = gauge "coterie_supported_machine_version" []
+        "The newest machine version that this sidecar supports, after any cap.";
     PARTITION_LEADER = gauge "coterie_partition_leader" ["partition_group", "partition"]
         "1 if this member leads the partition and has a quorum.";
     HAS_QUORUM = gauge "coterie_has_quorum" []

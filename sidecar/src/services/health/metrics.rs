@@ -13,6 +13,8 @@ use crate::base::state::SidecarState;
 /// The values of one scrape.
 pub(super) struct Scrape<'a> {
     pub(super) status: &'a StatusResponse,
+    pub(super) machine_version: Option<u32>,
+    pub(super) supported_machine_version: u32,
     pub(super) queues: &'a [(PartitionGroupName, QueueId, QueueStatus)],
     pub(super) requests: Vec<(&'static str, &'static str, u64)>,
     pub(super) unreachable_members: usize,
@@ -31,6 +33,8 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
         &catalog::STATE,
         SidecarState::LABELS.iter().map(|label| ([*label], u64::from(*label == status.state))),
     );
+    text.single(&catalog::MACHINE_VERSION, scrape.machine_version.map(u64::from));
+    text.single(&catalog::SUPPORTED_MACHINE_VERSION, Some(scrape.supported_machine_version.into()));
     text.partitions(&catalog::PARTITION_LEADER, status, |it| u64::from(it.leader == status.member && it.has_quorum));
     let partitions = status.partition_groups.iter().flat_map(|group| &group.partitions);
     text.single(&catalog::HAS_QUORUM, Some(partitions.map(|it| u64::from(it.has_quorum)).min().unwrap_or(0)));
@@ -157,6 +161,8 @@ mod tests {
         let queue = QueueStatus { ready: 4, delayed: 1, consumers: 2, oldest_ms: 17_999, ..QueueStatus::default() };
         let text = render(&Scrape {
             status: &status,
+            machine_version: Some(3),
+            supported_machine_version: 4,
             queues: &[("data".into(), QueueId { group: "g".into(), queue: "mail".into() }, queue)],
             requests: vec![("join", "ok", 3)],
             unreachable_members: 0,
@@ -176,6 +182,8 @@ mod tests {
             "coterie_partition_read_only{partition_group=\"system\",partition=\"1\"} 0",
             "coterie_partition_read_only{partition_group=\"a\\\"b\",partition=\"1\"} 1",
             "coterie_requests_total{op=\"join\",code=\"ok\"} 3",
+            "coterie_machine_version 3",
+            "coterie_supported_machine_version 4",
             "coterie_sessions 2",
             "coterie_memory_data_bytes 70",
             "coterie_memory_budget_bytes 100",
