@@ -94,9 +94,10 @@ chaos: needs-cargo ## kill, pause and fill the disks of real processes, and chec
 	$(BUILD)
 	target/debug/coterie-processes --rounds "$(ROUNDS)" $(if $(SEED),--seed "$(SEED)")
 
-test-upgrade: needs-cargo target/released/$(RELEASED) ## upgrade three members of the first release one by one under load
+test-upgrade: needs-cargo target/released/$(RELEASED) ## upgrade three members of the first release one by one under load, and go back
 	$(BUILD)
-	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED) --folder target/upgrade $(if $(SEED),--seed "$(SEED)")
+	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED) --folder target/upgrade $(if $(SHORT),--revisions 1) \
+		$(if $(SEED),--seed "$(SEED)")
 
 # The sidecar binary of a commit.
 target/released/%:

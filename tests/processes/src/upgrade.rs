@@ -1,10 +1,19 @@
-//! A rolling upgrade under load: three members move from an earlier release to the current build, one at a time.
+//! A rolling upgrade under load, and the way back. Three members are replaced one at a time, in three passes:
+//!
+//! | pass | from | to | machine version |
+//! |---|---|---|---|
+//! | upgrade | the earlier release | this build; the last member is capped | stays |
+//! | way back | this build | the earlier release | stays |
+//! | final upgrade | the earlier release | this build | rises, and the earlier release is refused |
 //!
 //! After each step the replicas are compared. A stale read comes from the local replica and names its revision, so two
 //! responses with the same revision must be equal, whichever release returned them.
 
+mod writer;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,10 +21,13 @@ use coterie_cli::local::{HomeDir, LocalCluster, Plan};
 use coterie_workloads::real::Clients;
 use serde_json::Value;
 
+use writer::Writer;
+
 const MEMBERS: usize = 3;
 /// The management group and the three partitions that the earlier release creates by default. The upgrade keeps them.
 const PARTITIONS: usize = 4;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL: Duration = Duration::from_millis(20);
 /// The resources that the workloads change.
 const RESOURCES: [&str; 7] = [
     "maps/registers/entries",
@@ -26,70 +38,170 @@ const RESOURCES: [&str; 7] = [
     "groups/team/queues/jobs",
     "groups/club/queues/errands",
 ];
-/// At how many revisions all members must agree on each resource after each step.
-const REVISIONS: usize = 5;
 /// The log line of a leader that has raised the machine version of its partition.
 const RAISED: &str = "machine version raised";
+/// The advice of a release that is older than its data.
+const TOO_OLD: &str = "run a newer version";
+/// The longest time for which writes through a running member may fail.
+const FAILURES_MAX: Duration = Duration::from_secs(1);
 
-/// Runs the upgrade, with data and logs in `folder`.
+/// A cluster under load.
+struct Upgrade<'a> {
+    cluster: &'a LocalCluster,
+    clients: &'a Clients,
+    writer: Writer,
+    http: reqwest::Client,
+    /// At how many revisions all members must agree on each resource after each step.
+    revisions: usize,
+    started: Instant,
+}
+
+/// Runs the three passes, with data and logs in `folder`.
 ///
 /// # Errors
-/// Replicas differ, the machine version rises too early or never, or the history violates a guarantee.
-pub(crate) async fn run(seed: u64, released: &Path, folder: &Path) -> Result<()> {
+/// Replicas differ, the machine version rises too early or never, writes fail for too long, or the history violates a
+/// guarantee.
+pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, revisions: usize) -> Result<()> {
     let released = released.canonicalize().with_context(|| format!("find {}", released.display()))?;
     let cluster = LocalCluster::prepare(&Plan { home: HomeDir::At(folder.to_owned()), ..Plan::new(MEMBERS) })?;
     (0..MEMBERS).try_for_each(|member| cluster.spawn_with(member, &released))?;
     cluster.wait_ready(WAIT_TIMEOUT).await?;
     let endpoints: Vec<_> = cluster.members().iter().map(|local| (local.name.clone(), local.endpoint())).collect();
     let clients = Clients::start(seed, &endpoints)?;
-    let upgraded = upgrade(&cluster, &clients).await;
+    let http = reqwest::Client::builder().no_proxy().timeout(WAIT_TIMEOUT).build()?;
+    let upgraded = async {
+        clients.wait_for_writes().await?;
+        let writer = Writer::start(http.clone(), cluster.endpoint(1));
+        let upgrade =
+            Upgrade { cluster: &cluster, clients: &clients, writer, http, revisions, started: Instant::now() };
+        upgrade.run(&released).await
+    };
+    let upgraded = upgraded.await;
     std::fs::write(folder.join("trace"), &clients.history().observations().trace).context("write the trace")?;
     upgraded.with_context(|| format!("the trace and the logs are in {}", folder.display()))
 }
 
-async fn upgrade(cluster: &LocalCluster, clients: &Clients) -> Result<()> {
-    let logged = || (0..MEMBERS).map(|member| cluster.logs(member).matches(RAISED).count()).sum::<usize>();
-    clients.wait_for_writes().await?;
-    // A new cluster starts at the first machine version, and rises to that of the earlier release.
-    let at_start = logged();
-    let raised = || logged() - at_start;
-    for member in 0..MEMBERS {
-        let ended = cluster.stop(member).await?;
-        ensure!(ended.is_some_and(|status| status.success()), "a member of the earlier release exited with {ended:?}");
-        ensure!(raised() == 0, "the machine version rose before the last member was upgraded");
-        cluster.restart(member).await?;
-        clients.wait_for_writes().await?;
-        for resource in RESOURCES {
-            compare(cluster, resource).await.with_context(|| format!("compare the replicas of {resource}"))?;
-        }
-        println!("{} of {MEMBERS} members upgraded: replicas agree", member + 1);
-    }
-    ensure!(raised() >= PARTITIONS, "only {} of {PARTITIONS} partitions raised their machine version", raised());
-    // The earlier release renews locks for 0 ms while it stops. Overlapping holds are still checked.
-    clients.history().observations().holds.iter_mut().for_each(|hold| hold.had_zero_ttl = false);
-    println!("{}", clients.finish().await?);
-    Ok(())
-}
+impl Upgrade<'_> {
+    async fn run(self, released: &Path) -> Result<()> {
+        let (current, last) = (self.cluster.sidecar(), MEMBERS - 1);
+        // A new cluster starts at the first machine version, and rises to that of the earlier release.
+        let at_start = self.count_in_logs(RAISED);
+        let raised = || self.count_in_logs(RAISED) - at_start;
 
-/// Reads a resource from each replica in turn, until all of them have responded at [`REVISIONS`] common revisions.
-async fn compare(cluster: &LocalCluster, resource: &str) -> Result<()> {
-    let http = reqwest::Client::builder().no_proxy().timeout(WAIT_TIMEOUT).build()?;
-    let mut responses: BTreeMap<String, (Value, BTreeSet<usize>)> = BTreeMap::new();
-    let started = Instant::now();
-    while responses.values().filter(|(_, members)| members.len() == MEMBERS).count() < REVISIONS {
-        ensure!(started.elapsed() < WAIT_TIMEOUT, "too few of {} revisions were read on all members", responses.len());
+        for member in 0..last {
+            self.replace(member, current, "this build").await?;
+        }
+        let version = self.machine_version(0).await?;
+        let capped = self.write_capped_program(version)?;
+        self.replace(last, &capped, &format!("this build, capped at machine version {version}")).await?;
         for member in 0..MEMBERS {
-            let url = format!("{}/v1/{resource}?consistency=stale", cluster.endpoint(member));
-            let mut response: Value = http.get(url).send().await?.error_for_status()?.json().await?;
-            // This field comes from the member's clock.
-            response["stale_ms"].take();
-            let revision = response["revision"].as_str().context("the response has no revision")?.to_owned();
-            let (first, members) = responses.entry(revision).or_insert_with(|| (response.clone(), BTreeSet::new()));
-            ensure!(agree(first, &response), "members {members:?} and {member} differ:\n{first}\n{response}");
-            members.insert(member);
+            self.replace(member, released, "the earlier release").await?;
+        }
+        for member in 0..last {
+            self.replace(member, current, "this build").await?;
+        }
+        ensure!(raised() == 0, "the machine version rose before every member supported it");
+        self.replace(last, current, "this build").await?;
+        ensure!(raised() >= PARTITIONS, "only {} of {PARTITIONS} partitions raised their machine version", raised());
+        self.report(&format!("the machine version rose from {version} to {}", self.machine_version(0).await?));
+
+        self.expect_refusal(0, released).await?;
+        self.replace(0, current, "this build").await?;
+
+        let writes = self.writer.stop().await?;
+        println!("{writes}");
+        ensure!(writes.longest_failures <= FAILURES_MAX, "writes failed for longer than {FAILURES_MAX:?}");
+        // The earlier release renews locks for 0 ms while it stops. Overlapping holds are still checked.
+        self.clients.history().observations().holds.iter_mut().for_each(|hold| hold.had_zero_ttl = false);
+        println!("{}", self.clients.finish().await?);
+        Ok(())
+    }
+
+    /// Restarts a member with another program, and compares the replicas.
+    async fn replace(&self, member: usize, program: &Path, description: &str) -> Result<()> {
+        self.restart(member, program).await?;
+        self.cluster.wait_member(member, WAIT_TIMEOUT).await?;
+        self.clients.wait_for_writes().await?;
+        for resource in RESOURCES {
+            self.compare(resource).await.with_context(|| format!("compare the replicas of {resource}"))?;
+        }
+        self.report(&format!("{} runs {description}; replicas agree", self.cluster.member(member).name));
+        Ok(())
+    }
+
+    async fn restart(&self, member: usize, program: &Path) -> Result<()> {
+        self.writer.write_through(self.cluster.endpoint((member + 1) % MEMBERS));
+        let ended = self.cluster.stop(member).await?;
+        ensure!(ended.is_none_or(|status| status.success()), "a member exited with {ended:?}");
+        Ok(self.cluster.spawn_with(member, program)?)
+    }
+
+    /// Starts a program that is older than the member's data, and waits until it says what to do.
+    async fn expect_refusal(&self, member: usize, program: &Path) -> Result<()> {
+        let known = self.cluster.logs(member).len();
+        self.restart(member, program).await?;
+        let started = Instant::now();
+        loop {
+            if let Some(line) = self.cluster.logs(member)[known..].lines().find(|line| line.contains(TOO_OLD)) {
+                self.report(&format!("the earlier release is refused: {line}"));
+                return Ok(self.cluster.kill(member)?);
+            }
+            ensure!(started.elapsed() < WAIT_TIMEOUT, "the earlier release did not log `{TOO_OLD}`");
+            tokio::time::sleep(POLL).await; // waits for a condition
         }
     }
-    Ok(())
+
+    /// Writes a script that runs this build with a cap, and returns its path.
+    fn write_capped_program(&self, version: u32) -> Result<PathBuf> {
+        let (script, link) = (self.cluster.home().join("capped"), self.cluster.home().join("capped.program"));
+        std::os::unix::fs::symlink(self.cluster.sidecar().canonicalize()?, link)?;
+        std::fs::write(
+            &script,
+            format!("#!/bin/sh\nCOTERIE_MAX_MACHINE_VERSION={version} exec \"$0.program\" \"$@\"\n"),
+        )?;
+        std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755))?;
+        Ok(script)
+    }
+
+    /// Returns the active machine version from the metrics of a member that runs this build.
+    async fn machine_version(&self, member: usize) -> Result<u32> {
+        let url = format!("http://127.0.0.1:{}/metrics", self.cluster.member(member).health_port);
+        let metrics = self.http.get(url).send().await?.text().await?;
+        let value = metrics.lines().find_map(|line| line.strip_prefix("coterie_machine_version "));
+        Ok(value.context("the metrics have no machine version")?.parse()?)
+    }
+
+    fn count_in_logs(&self, text: &str) -> usize {
+        (0..MEMBERS).map(|member| self.cluster.logs(member).matches(text).count()).sum()
+    }
+
+    fn report(&self, event: &str) {
+        println!("[{:5.1} s] {event}", self.started.elapsed().as_secs_f64());
+    }
+
+    /// Reads a resource from each replica in turn, until all of them have responded at enough common revisions.
+    async fn compare(&self, resource: &str) -> Result<()> {
+        let mut responses: BTreeMap<String, (Value, BTreeSet<usize>)> = BTreeMap::new();
+        let started = Instant::now();
+        while responses.values().filter(|(_, members)| members.len() == MEMBERS).count() < self.revisions {
+            ensure!(
+                started.elapsed() < WAIT_TIMEOUT,
+                "too few of {} revisions were read on all members",
+                responses.len()
+            );
+            for member in 0..MEMBERS {
+                let url = format!("{}/v1/{resource}?consistency=stale", self.cluster.endpoint(member));
+                let mut response: Value = self.http.get(url).send().await?.error_for_status()?.json().await?;
+                // This field comes from the member's clock.
+                response["stale_ms"].take();
+                let revision = response["revision"].as_str().context("the response has no revision")?.to_owned();
+                let (first, members) = responses.entry(revision).or_insert_with(|| (response.clone(), BTreeSet::new()));
+                ensure!(agree(first, &response), "members {members:?} and {member} differ:\n{first}\n{response}");
+                members.insert(member);
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Returns whether two responses are equal, apart from top-level fields that only the newer release sends.

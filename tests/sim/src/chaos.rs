@@ -107,23 +107,9 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, flush: FlushMode) -> Result<Re
     let before = clients.observations().acknowledged_writes.clone();
     cluster.wait_for("writes after healing", || clients.have_acknowledged_writes(&HOSTS, WRITES_MIN, &before))?;
     cluster.wait_for("the former voters", || history.observations().members.is_reached())?;
-    let configured: Vec<String> = cluster::partitions(seed, cluster.storage)?.iter().map(ToString::to_string).collect();
-    let newest = if faults.upgrade.happens { Release::Newer } else { Release::Older }.versions().machine;
-    cluster.wait_for("the newest machine version in every partition", || {
-        history.observations().versions.common(&configured, &HOSTS) == Some(newest)
-    })?;
-    clients.stop_clients();
-    cluster.wait_for("a final read of every key", || clients.observations().unread_keys.is_empty())?;
-    cluster.wait_for("every task to finish", || clients.observations().are_tasks_done())?;
-    cluster.wait_for("watchers to catch up", || clients.observations().have_watchers_caught_up(&HOSTS))?;
-    let agree = || check_replicas_agree(&configured, &history.observations().digests);
-    cluster.wait_for("replicas that agree", || agree().is_ok()).map_err(|error| match agree() {
-        Err(cause) => error.context(cause),
-        Ok(()) => error,
-    })?;
+    let configured = finish(seed, cluster, if faults.upgrade.happens { Release::Newer } else { Release::Older })?;
 
     let (seen, observed) = (history.observations(), clients.observations());
-    coterie_workloads::check(&observed)?;
     Ok(Report {
         trace: observed.trace.clone(),
         totals: Totals::from_observations(&observed),
@@ -140,7 +126,29 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, flush: FlushMode) -> Result<Re
     })
 }
 
-fn applications(host_run: HostRun) {
+/// Waits until every partition has the machine version of `release`, stops the clients, and checks the replicas and the
+/// clients' history. Returns the names of the partitions.
+pub(crate) fn finish(seed: u64, cluster: &mut Cluster<'_>, release: Release) -> Result<Vec<String>> {
+    let (history, clients) = (cluster.history.clone(), cluster.history.clients.clone());
+    let configured: Vec<String> = cluster::partitions(seed, cluster.storage)?.iter().map(ToString::to_string).collect();
+    cluster.wait_for("the newest machine version in every partition", || {
+        history.observations().versions.common(&configured, &HOSTS) == Some(release.versions().machine)
+    })?;
+    clients.stop_clients();
+    cluster.wait_for("a final read of every key", || clients.observations().unread_keys.is_empty())?;
+    cluster.wait_for("every task to finish", || clients.observations().are_tasks_done())?;
+    cluster.wait_for("watchers to catch up", || clients.observations().have_watchers_caught_up(&HOSTS))?;
+    let agree = || check_replicas_agree(&configured, &history.observations().digests);
+    cluster.wait_for("replicas that agree", || agree().is_ok()).map_err(|error| match agree() {
+        Err(cause) => error.context(cause),
+        Ok(()) => error,
+    })?;
+    coterie_workloads::check(&clients.observations())?;
+    Ok(configured)
+}
+
+/// Starts the clients and the inspector of a host.
+pub(crate) fn applications(host_run: HostRun) {
     let side = ClientContext {
         member: host_run.host.to_owned(),
         run: host_run.number,

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use coterie_core::config::{Config, Overrides, PARTITIONS_DEFAULT};
 use coterie_core::routing::partition_of;
-use coterie_core::{PartitionId, PrimitiveKind};
+use coterie_core::{PartitionId, PrimitiveKind, version};
 use coterie_env::mem::{MemDisk, SeededRandom, SilentSync};
 use coterie_sidecar::Node;
 use coterie_sidecar::base::versions::{Versions, WireVersions};
@@ -49,6 +49,8 @@ const TRACE_TAIL_LINES: usize = 40;
 /// The release that a host runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
+    /// This source tree, capped at the machine version of the first release.
+    First,
     /// The release in this source tree.
     Older,
     /// A next release that exists only in the simulator: see `Machine::count` in `sidecar/core`.
@@ -60,6 +62,7 @@ impl Release {
     pub fn versions(self) -> Versions {
         let older = Versions::default();
         match self {
+            Self::First => older.capped(version::V1),
             Self::Older => older,
             Self::Newer => Versions {
                 machine: older.machine + 1,
@@ -94,8 +97,8 @@ pub struct SimHost {
     pub sizes: Sizes,
     storage: StorageMode,
     random: Arc<SeededRandom>,
-    /// Whether the next process runs the newer release.
-    is_newer: AtomicBool,
+    /// The release of the next process.
+    release: Mutex<Release>,
     run_count: AtomicU32,
     /// Runs with a number below this one are to stop gracefully.
     stops: watch::Sender<u32>,
@@ -118,12 +121,12 @@ impl SimHost {
 
     /// Returns the release of the next process.
     pub fn release(&self) -> Release {
-        if self.is_newer.load(Ordering::Relaxed) { Release::Newer } else { Release::Older }
+        *self.release.lock().expect("no panic while the lock is held")
     }
 
     /// Sets the release of the next process.
     pub fn install(&self, release: Release) {
-        self.is_newer.store(release == Release::Newer, Ordering::Relaxed);
+        *self.release.lock().expect("no panic while the lock is held") = release;
     }
 
     /// Returns whether the sidecar is ready to serve.
@@ -207,7 +210,6 @@ impl Cluster<'_> {
             let (run_count, stops) = (AtomicU32::new(0), watch::Sender::new(0));
             let (is_ready, has_exited, process) =
                 (AtomicBool::default(), AtomicBool::default(), Process::new(seed, host));
-            let is_newer = AtomicBool::default();
             let sim_host = SimHost {
                 host,
                 disk,
@@ -216,7 +218,7 @@ impl Cluster<'_> {
                 sizes,
                 storage,
                 random,
-                is_newer,
+                release: Mutex::new(Release::Older),
                 run_count,
                 stops,
                 is_ready,

@@ -5,6 +5,7 @@
 //! - [`smoke::run`] crashes the leader and then all three sidecars, losing unflushed data. It checks that no
 //!   acknowledged write is missing and that terms keep rising.
 //! - [`stop::run`] stops a sidecar whose application does not give up leadership.
+//! - [`upgrade::run`] upgrades from the first machine version, goes back, and upgrades again.
 //! - [`data_grid::run`] cuts off a member while the management group is in memory.
 
 #[cfg(not(tokio_unstable))]
@@ -28,5 +29,6 @@ pub mod process;
 pub mod smoke;
 pub mod stop;
 pub mod summary;
+pub mod upgrade;
 pub mod volume;
 pub mod world;

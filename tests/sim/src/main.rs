@@ -8,14 +8,14 @@ use anyhow::{Context as _, Result, bail};
 use coterie_mutants::Mutant;
 use coterie_sim::cluster::{FlushMode, StorageMode};
 use coterie_sim::summary::Summary;
-use coterie_sim::{chaos, data_grid, histories, smoke, stop};
+use coterie_sim::{chaos, data_grid, histories, smoke, stop, upgrade};
 
 mod batch;
 
 use batch::Batch;
 
 const USAGE: &str =
-    "usage: coterie-sim SEED [--smoke | --stop | --grid | --in-memory | --histories FOLDER] [--without-flush] [--mutant NAME]
+    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --grid | --in-memory | --histories FOLDER] [--without-flush] [--mutant NAME]
        coterie-sim --seeds COUNT [--from SEED] [--jobs COUNT] [--in-memory | --histories FOLDER]
        coterie-sim --mutants COUNT [--from SEED] [--jobs COUNT]";
 
@@ -32,6 +32,7 @@ enum Simulation {
     Chaos(StorageMode, Option<PathBuf>),
     Smoke,
     Stop,
+    Upgrade,
     DataGrid,
 }
 
@@ -77,6 +78,10 @@ fn run_one(seed: u64, simulation: Simulation, flush: FlushMode) -> Result<()> {
         }
         Simulation::DataGrid => (data_grid::run(seed)?, "all have the same state".to_owned()),
         Simulation::Stop => (stop::run(seed)?, "no two leaders overlapped".to_owned()),
+        Simulation::Upgrade => {
+            let (trace, pause_ms) = upgrade::run(seed)?;
+            (trace, format!("writes paused for at most {pause_ms} ms"))
+        }
     };
     print!("{trace}");
     eprintln!("{summary}");
@@ -96,6 +101,7 @@ fn arguments() -> Result<Invocation> {
             "--smoke" => scripted = Some(Simulation::Smoke),
             "--in-memory" => storage = StorageMode::InMemory,
             "--stop" => scripted = Some(Simulation::Stop),
+            "--upgrade" => scripted = Some(Simulation::Upgrade),
             "--grid" => scripted = Some(Simulation::DataGrid),
             "--mutant" => mutant = Some(parse_mutant(&word()?)?),
             "--histories" => folder = Some(PathBuf::from(word()?)),
