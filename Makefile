@@ -142,7 +142,7 @@ image: ## build the container image with docker or buildah: make image IMAGE=reg
 
 e2e: needs-e2e ## the core scenarios on a real Kubernetes: KUBECONFIG, else kind, else tests/kube (root)
 	$(BUILD)
-	$(E2E) run
+	$(E2E) run $(if $(HALF),--half "$(HALF)")
 
 e2e-all: needs-e2e ## every scenario on a real Kubernetes
 	$(BUILD)
