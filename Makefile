@@ -96,8 +96,8 @@ chaos: needs-cargo ## kill, pause and fill the disks of real processes, and chec
 
 test-upgrade: needs-cargo target/released/$(RELEASED) ## upgrade three members of the first release one by one under load, and go back
 	$(BUILD)
-	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED) --folder target/upgrade $(if $(SHORT),--revisions 1) \
-		$(if $(SEED),--seed "$(SEED)")
+	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED) --folder target/upgrade \
+		--revisions $(if $(filter yes,$(SHORT)),1,5) $(if $(SEED),--seed "$(SEED)")
 
 # The sidecar binary of a commit.
 target/released/%:

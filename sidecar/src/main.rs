@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -108,11 +109,22 @@ struct Run {
     /// The parent of the data directory, if neither the file nor the command line names one.
     #[arg(long, env = "COTERIE_HOME")]
     home: Option<PathBuf>,
-    /// Keep the cluster at or below this machine version, so that it can go back to an earlier release.
-    #[arg(long, env = "COTERIE_MAX_MACHINE_VERSION", value_parser = clap::value_parser!(u32).range(1..))]
-    max_machine_version: Option<u32>,
+    /// Keep the cluster at or below this machine version, so that it can go back to an earlier release. Empty: no cap.
+    #[arg(long, env = "COTERIE_MAX_MACHINE_VERSION", value_parser = parse_cap, default_value = "")]
+    max_machine_version: Cap,
     #[command(flatten)]
     auth: ApiToken,
+}
+
+/// The cap on the machine version, if there is one.
+#[derive(Clone, Copy)]
+struct Cap(Option<NonZeroU32>);
+
+/// Templates unset a variable by leaving it empty.
+fn parse_cap(text: &str) -> Result<Cap, &'static str> {
+    let cap = Some(text.trim()).filter(|text| !text.is_empty()).map(str::parse).transpose();
+    cap.map(Cap)
+        .map_err(|_| "give this option or COTERIE_MAX_MACHINE_VERSION a machine version, such as 1, or leave it empty")
 }
 
 fn main() -> ExitCode {
@@ -249,17 +261,16 @@ async fn run(run: Run) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn versions(cap: Option<u32>) -> Versions {
+fn versions(Cap(cap): Cap) -> Versions {
     let supported = Versions::default();
-    let capped = cap.map_or(supported, |cap| supported.capped(cap));
-    if capped != supported {
-        tracing::warn!(
-            cap = capped.machine,
-            supported = supported.machine,
-            "machine version capped; unset --max-machine-version or COTERIE_MAX_MACHINE_VERSION to finish the upgrade"
-        );
-    }
-    capped
+    let Some(cap) = cap.map(NonZeroU32::get) else { return supported };
+    tracing::warn!(
+        cap,
+        supported = supported.machine,
+        "machine version capped; unset COTERIE_MAX_MACHINE_VERSION or --max-machine-version to finish an upgrade, or if \
+         this member is refused as too old"
+    );
+    supported.capped(cap)
 }
 
 /// Replaces this process with a new run of the same binary. Returns only on failure.

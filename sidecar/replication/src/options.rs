@@ -41,8 +41,8 @@ pub struct Options {
     pub capacity: Capacity,
     /// The number of applied commands between snapshots, normally [`SNAPSHOT_ENTRIES`].
     pub snapshot_entries: u64,
-    /// The newest machine version that this release supports: [`coterie_core::version::MACHINE_VERSION`], except in
-    /// simulations.
+    /// The newest machine version that this release supports: [`coterie_core::version::MACHINE_VERSION`], except under
+    /// a cap and in simulations.
     pub machine_version: u32,
 }
 

@@ -143,6 +143,9 @@ impl Upgrade<'_> {
         let started = Instant::now();
         loop {
             if let Some(line) = self.cluster.logs(member)[known..].lines().find(|line| line.contains(TOO_OLD)) {
+                let url = format!("http://127.0.0.1:{}/readyz", self.cluster.member(member).health_port);
+                let is_ready = self.http.get(url).send().await.is_ok_and(|response| response.status().is_success());
+                ensure!(!is_ready, "the earlier release is ready on newer data");
                 self.report(&format!("the earlier release is refused: {line}"));
                 return Ok(self.cluster.kill(member)?);
             }

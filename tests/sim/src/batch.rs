@@ -37,7 +37,7 @@ const IN_MEMORY: &str = "--in-memory";
 /// The regression seeds for `--in-memory`.
 const REGRESSION_SEEDS_IN_MEMORY: [u64; 6] = [1011, 1014, 1122, 61037, 306534, 20261250];
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
-const SEED_TIMEOUT: Duration = Duration::from_secs(600);
+const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The interval between checks whether a child process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Makes glibc keep a run's memory until exit. Returning and requesting it again costs a fifteenth of the run time.

@@ -113,6 +113,8 @@ impl DataGridObservations {
 /// The observations of the cluster, and the driver's requests to the hosts.
 #[derive(Default)]
 pub struct ClusterObservations {
+    /// The longest time that a write of the upgrade scenario took, with its retries.
+    pub slowest_write_ms: u64,
     /// The groups whose creation was acknowledged.
     pub acknowledged: BTreeSet<String>,
     /// The leader of the group `workers` in each term.

@@ -79,8 +79,8 @@ fn run_one(seed: u64, simulation: Simulation, flush: FlushMode) -> Result<()> {
         Simulation::DataGrid => (data_grid::run(seed)?, "all have the same state".to_owned()),
         Simulation::Stop => (stop::run(seed)?, "no two leaders overlapped".to_owned()),
         Simulation::Upgrade => {
-            let (trace, pause_ms) = upgrade::run(seed)?;
-            (trace, format!("writes paused for at most {pause_ms} ms"))
+            let (trace, slowest_ms) = upgrade::run(seed)?;
+            (trace, format!("the slowest write took {slowest_ms} ms"))
         }
     };
     print!("{trace}");

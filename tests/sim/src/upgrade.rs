@@ -1,31 +1,34 @@
 //! A rolling upgrade from the first machine version, the way back, and the upgrade again, under the clients of the chaos
-//! scenario. Nothing else fails, so writes must hardly pause.
+//! scenario. Nothing else fails, so no write through a running member may take long.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use coterie_proto::v1;
+use coterie_proto::v1::maps_client::MapsClient;
+use coterie_sidecar::SidecarState;
 
-use crate::chaos;
 use crate::cluster::Release::{First, Older};
-use crate::cluster::{Cluster, StorageMode};
-use crate::history::History;
+use crate::cluster::{Cluster, HostRun, StorageMode};
 use crate::world::HOSTS;
+use crate::{application, chaos};
 
 /// The limit on simulated time.
 const SIMULATED_TIME_MAX: Duration = Duration::from_secs(300);
 /// How many writes must be acknowledged on each host after each step.
 const WRITES_MIN: usize = 10;
-/// The longest time without an acknowledged write.
-const PAUSE_MS_MAX: u64 = 1_000;
+/// The longest time that a write may take, with its retries.
+const WRITE_MS_MAX: u64 = 1_000;
+/// The timed writes go to so many maps in turn, and so to every partition.
+const MAPS: u32 = 12;
+const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs the scenario. Returns its trace and the longest pause of writes, in milliseconds.
+/// Runs the scenario. Returns its trace and the duration of the slowest write, in milliseconds.
 pub fn run(seed: u64) -> Result<(String, u64)> {
-    let mut cluster = Cluster::start(seed, SIMULATED_TIME_MAX, StorageMode::OnDisk, chaos::applications);
+    let mut cluster = Cluster::start(seed, SIMULATED_TIME_MAX, StorageMode::OnDisk, applications);
     cluster.sim_hosts().for_each(|sim_host| sim_host.install(First));
     let history = cluster.history.clone();
-    wait_for_writes(&mut cluster, || ())?;
-    let pauses = WritePauses::start(&history);
+    wait_for_writes(&mut cluster)?;
     // In the first pass the last member is capped, which keeps the way back open.
     for releases in [[Older, Older, First], [First; 3], [Older; 3]] {
         for (host, release) in HOSTS.into_iter().zip(releases) {
@@ -35,47 +38,51 @@ pub fn run(seed: u64) -> Result<(String, u64)> {
             cluster.stop(host);
             while cluster.sim_host(host).run_count() == runs || !cluster.sim_host(host).is_ready() {
                 ensure!(cluster.sim.elapsed() < SIMULATED_TIME_MAX, "{host} did not become ready with {release:?}");
-                cluster.advance(Duration::from_millis(1))?;
-                pauses.observe();
+                cluster.advance(INTERVAL)?;
             }
-            wait_for_writes(&mut cluster, || pauses.observe())?;
+            wait_for_writes(&mut cluster)?;
         }
     }
-    let longest_ms = pauses.longest_ms.get();
-    ensure!(longest_ms <= PAUSE_MS_MAX, "no write was acknowledged for {longest_ms} ms");
     chaos::finish(seed, &mut cluster, Older)?;
+    let slowest_ms = history.observations().slowest_write_ms;
+    ensure!(slowest_ms > 0, "no write was timed");
+    ensure!(slowest_ms <= WRITE_MS_MAX, "a write through a running member took {slowest_ms} ms");
     let trace = history.clients.observations().trace.clone();
-    Ok((trace, longest_ms))
+    Ok((trace, slowest_ms))
 }
 
-fn wait_for_writes(cluster: &mut Cluster<'_>, on_step: impl Fn()) -> Result<()> {
+fn wait_for_writes(cluster: &mut Cluster<'_>) -> Result<()> {
     let clients = cluster.history.clients.clone();
     let before = clients.observations().acknowledged_writes.clone();
-    cluster.wait_for("writes on every host", || {
-        on_step();
-        clients.have_acknowledged_writes(&HOSTS, WRITES_MIN, &before)
-    })
+    cluster.wait_for("writes on every host", || clients.have_acknowledged_writes(&HOSTS, WRITES_MIN, &before))
 }
 
-/// Measures the time between acknowledged writes, on any host.
-struct WritePauses<'a> {
-    history: &'a History,
-    writes: Cell<usize>,
-    last_write_ms: Cell<u64>,
-    longest_ms: Cell<u64>,
+fn applications(host_run: HostRun) {
+    tokio::spawn(time_writes(host_run.clone()));
+    chaos::applications(host_run);
 }
 
-impl<'a> WritePauses<'a> {
-    fn start(history: &'a History) -> Self {
-        Self { history, writes: Cell::new(0), last_write_ms: Cell::new(history.now_ms()), longest_ms: Cell::new(0) }
+/// Times one write after the other, from when the sidecar is ready until it begins to stop.
+async fn time_writes(HostRun { host, node, history, .. }: HostRun) {
+    while node.ready().is_err() {
+        tokio::time::sleep(INTERVAL).await;
     }
-
-    fn observe(&self) {
-        let now_ms = self.history.now_ms();
-        self.longest_ms.set(self.longest_ms.get().max(now_ms - self.last_write_ms.get()));
-        let writes = self.history.clients.observations().acknowledged_writes.values().sum();
-        if self.writes.replace(writes) != writes {
-            self.last_write_ms.set(now_ms);
+    let (mut maps, state) = (MapsClient::new(application::channel()), node.context().state());
+    let (mut written, mut started_ms) = (0, history.now_ms());
+    loop {
+        let request =
+            v1::PutRequest { map: format!("timed-{}", written % MAPS), key: host.into(), ..Default::default() };
+        let result = maps.put(request).await;
+        if matches!(*state.borrow(), SidecarState::Draining) {
+            return;
+        }
+        {
+            let mut seen = history.observations();
+            seen.slowest_write_ms = seen.slowest_write_ms.max(history.now_ms() - started_ms);
+        }
+        tokio::time::sleep(INTERVAL).await;
+        if result.is_ok() {
+            (written, started_ms) = (written + 1, history.now_ms());
         }
     }
 }

@@ -35,7 +35,7 @@ fn s125_partitioned_members_continue_and_converge_within_5_s_of_healing() {
 }
 
 #[test]
-fn an_upgrade_and_the_way_back_lose_no_write_and_pause_writes_for_less_than_a_second() {
+fn an_upgrade_and_the_way_back_lose_no_write_and_delay_none_for_more_than_a_second() {
     for seed in ["1", "2", "3"] {
         let trace = passed(&[seed, "--upgrade"]).trace;
         assert_eq!(trace.matches("STOPPED").count(), 9, "seed {seed}: each of three members, three times");

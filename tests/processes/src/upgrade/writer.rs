@@ -22,7 +22,7 @@ pub(super) struct Writer {
 pub(super) struct WriteStats {
     acknowledged: u32,
     failed: u32,
-    /// The longest time from a failure until the write succeeded.
+    /// The longest write, with its retries, of those that had a failed attempt.
     pub(super) longest_failures: Duration,
     /// The longest write with its retries. It depends on the machine's load.
     slowest: Duration,
@@ -47,21 +47,22 @@ impl Writer {
 
 async fn write(http: reqwest::Client, endpoint: watch::Receiver<String>) -> WriteStats {
     let mut stats = WriteStats::default();
-    let (mut write_started, mut first_failure) = (None, None);
+    let (mut write_started, mut has_failed) = (None, false);
     while endpoint.has_changed().is_ok() {
         let url = format!("{}/v1/maps/upgrade-{}/entries/key", *endpoint.borrow(), stats.acknowledged % MAPS);
         let started = *write_started.get_or_insert_with(Instant::now);
         let response = http.put(url).body(stats.acknowledged.to_string()).send().await;
+        let is_acknowledged = response.is_ok_and(|response| response.status().is_success());
+        has_failed |= !is_acknowledged;
         stats.slowest = stats.slowest.max(started.elapsed());
-        if let Some(failed) = first_failure {
-            stats.longest_failures = stats.longest_failures.max(Instant::elapsed(&failed));
+        if has_failed {
+            stats.longest_failures = stats.longest_failures.max(started.elapsed());
         }
-        if response.is_ok_and(|response| response.status().is_success()) {
+        if is_acknowledged {
             stats.acknowledged += 1;
-            (write_started, first_failure) = (None, None);
+            (write_started, has_failed) = (None, false);
         } else {
             stats.failed += 1;
-            first_failure.get_or_insert_with(Instant::now);
         }
         tokio::time::sleep(INTERVAL).await; // plays a client at its own pace
     }
