@@ -62,14 +62,14 @@ fn applications(host_run: HostRun) {
     chaos::applications(host_run);
 }
 
-/// Times one write after the other, from when the sidecar is ready until it begins to stop.
+/// Times one write after the other, from when the sidecar is ready until it or the other clients stop.
 async fn time_writes(HostRun { host, node, history, .. }: HostRun) {
     while node.ready().is_err() {
         tokio::time::sleep(INTERVAL).await;
     }
     let (mut maps, state) = (MapsClient::new(application::channel()), node.context().state());
     let (mut written, mut started_ms) = (0, history.now_ms());
-    loop {
+    while !history.clients.observations().is_stopping {
         let request =
             v1::PutRequest { map: format!("timed-{}", written % MAPS), key: host.into(), ..Default::default() };
         let result = maps.put(request).await;
