@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 
 use crate::lead::supervisor;
 use crate::output::Format;
-use crate::{admin, group, lead, list, probe, up};
+use crate::{admin, demo, group, lead, list, probe, up};
 
 #[cfg(test)]
 mod reference;
@@ -12,6 +12,9 @@ mod reference;
 /// Runs local clusters, inspects and administers a cluster, and runs a command in one place at a time.
 ///
 /// In a pod with a sidecar, this program is `/run/coterie/bin/coterie`.
+///
+/// Under the name `kubectl-coterie`, it is the plugin `kubectl coterie`, with the same commands. The plugin reads no
+/// kubeconfig. To reach the sidecar of a pod, run `kubectl port-forward POD 7300` in another terminal.
 #[derive(Parser, Debug)]
 #[command(name = "coterie", version, after_long_help = GENERAL_HELP)]
 pub struct Cli {
@@ -35,6 +38,7 @@ pub struct Cli {
 #[expect(missing_docs, reason = "a doc comment would replace that help")]
 pub enum Command {
     Up(up::Args),
+    Demo(demo::Args),
     #[command(after_long_help = LEAD_HELP)]
     Lead(lead::Args),
     #[command(name = supervisor::NAME, hide = true)]
@@ -84,8 +88,8 @@ pub enum Command {
 const GENERAL_HELP: &str = "\
 JSON output:
   Results go to standard output, and progress and errors to standard error. 64-bit numbers are
-  strings, and lists are arrays. `up` and `group --watch` print one object per line. `lead` leaves
-  standard output to its command.
+  strings, and lists are arrays. `up`, `demo` and `group --watch` print one object per line. `lead`
+  leaves standard output to its command.
 
 Durations:
   A number of seconds, or a value with units: 30, 500ms, 1h30m, 1d.
@@ -98,7 +102,8 @@ Environment:
   `coterie up` prints the last two.
 
 Exit status:
-  0 on success, 1 on failure, 2 for invalid arguments. `lead` has its own.";
+  0 on success, 1 on failure, 2 for invalid arguments. `lead` has its own. Signal N ends `demo`
+  with 128 + N.";
 
 const LEAD_HELP: &str = "\
 Environment of the command:

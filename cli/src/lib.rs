@@ -4,7 +4,8 @@
 //! |---|---|
 //! | [`args`] | the tree of all commands and options |
 //! | [`up`] | `coterie up` |
-//! | [`local`] | the sidecar processes behind `coterie up`, the demo and the tests |
+//! | [`demo`] | `coterie demo` |
+//! | [`local`] | the sidecar processes behind `coterie up`, `coterie demo` and the tests |
 //! | [`lead`] | `coterie lead` |
 //! | [`probe`] | `coterie probe` |
 //! | [`status`] | `coterie status`, `members`, `partitions` |
@@ -16,7 +17,9 @@
 
 pub mod admin;
 pub mod args;
+pub mod demo;
 pub mod group;
+pub mod invocation;
 pub mod lead;
 pub mod list;
 pub mod local;

@@ -2,18 +2,19 @@
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use coterie_cli::args::{Cli, Command};
 use coterie_cli::lead::supervisor;
 use coterie_cli::output::{Format, log};
 use coterie_cli::status::Section;
-use coterie_cli::{admin, group, lead, list, parse, probe, status, up};
+use coterie_cli::{admin, demo, group, invocation, lead, list, parse, probe, status, up};
 use coterie_client::Client;
 
 // One thread keeps `coterie probe` cheap on a node with many cores.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = parse_arguments();
+    let starts_cluster = matches!(cli.command, Command::Up(_) | Command::Demo(_));
     // A probe's broken pipe is a failed check.
     let is_probe = matches!(cli.command, Command::Probe(_));
     match Box::pin(run(cli)).await {
@@ -21,9 +22,19 @@ async fn main() -> ExitCode {
         Err(error) if !is_probe && is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             log(format_args!("{error:#}"));
+            let is_unreachable = matches!(error.downcast_ref(), Some(coterie_client::Error::Unreachable { .. }));
+            if is_unreachable && !starts_cluster && invocation::is_plugin() {
+                log(invocation::PLUGIN_HINT);
+            }
             ExitCode::FAILURE
         }
     }
+}
+
+fn parse_arguments() -> Cli {
+    let command = Cli::command();
+    let command = if invocation::is_plugin() { command.bin_name(invocation::PLUGIN_COMMAND) } else { command };
+    Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
 }
 
 /// Returns whether the reader of the output has gone away, as in `coterie groups | head`.
@@ -40,6 +51,7 @@ async fn run(Cli { endpoint, output, json, command }: Cli) -> anyhow::Result<u8>
     };
     match command {
         Command::Up(args) => up::run(args, format).await?,
+        Command::Demo(args) => return demo::run(args, format).await,
         Command::Lead(args) => return Box::pin(lead::run(&client()?, args)).await,
         Command::Supervise(args) => return supervisor::run(args).await,
         Command::Probe(args) => probe::run(args, format).await?,

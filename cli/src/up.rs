@@ -7,7 +7,8 @@ use anyhow::Context as _;
 use coterie_core::config::log_level;
 use serde_json::json;
 
-use crate::local::{ApiPorts, HomeDir, LocalCluster, Plan, STOP_GRACE};
+use crate::invocation::{self, quote};
+use crate::local::{ApiPorts, HomeDir, LocalCluster, Plan, STOP_GRACE, find_working_sidecar};
 use crate::output::Format;
 use crate::parse;
 use crate::signals::{SHUTDOWN, Signals};
@@ -17,7 +18,8 @@ mod restart;
 
 /// Runs a cluster of real sidecar processes on this machine until Ctrl-C.
 ///
-/// It prints the members' addresses and process IDs. At the end it deletes the data, unless you pass --dir or --keep.
+/// It prints the members' addresses and process IDs, and commands to try. At the end it deletes the data, unless you
+/// pass --dir or --keep.
 ///
 /// Kill a member to see a failover. The other members keep running, and the killed one restarts with its data after
 /// --restart-delay. For a member that keeps failing, the delay doubles up to 30 s. Each member logs to `sidecar.log` in
@@ -52,9 +54,10 @@ pub struct Args {
 /// Runs until a shutdown signal arrives.
 pub async fn run(args: Args, format: Format) -> anyhow::Result<()> {
     args.log_level.as_deref().map_or(Ok(()), log_level::check).context("--log-level or COTERIE_LOG")?;
+    let sidecar = find_working_sidecar(args.sidecar.as_deref()).await?;
     let mut shutdown = Signals::listen(&SHUTDOWN)?;
     let start = Instant::now();
-    let mut cluster = LocalCluster::prepare(&plan(&args))?;
+    let mut cluster = LocalCluster::prepare(&plan(&args, sidecar))?;
     cluster.set_log_level(args.log_level.clone());
     tokio::select! {
         started = cluster.start_all() => started?,
@@ -68,14 +71,14 @@ pub async fn run(args: Args, format: Format) -> anyhow::Result<()> {
     stop(&cluster, format).await
 }
 
-fn plan(args: &Args) -> Plan {
+fn plan(args: &Args, sidecar: PathBuf) -> Plan {
     let home = match (&args.dir, args.keep) {
         (Some(path), _) => HomeDir::At(path.clone()),
         (None, true) => HomeDir::TemporaryKept,
         (None, false) => HomeDir::Temporary,
     };
     let api_ports = if args.api_port == 0 { ApiPorts::Free } else { ApiPorts::From(args.api_port) };
-    Plan { home, api_ports, sidecar: args.sidecar.clone(), ..Plan::new(args.members.into()) }
+    Plan { home, api_ports, sidecar: Some(sidecar), ..Plan::new(args.members.into()) }
 }
 
 fn print(cluster: &LocalCluster, args: &Args, start: Instant, format: Format) -> std::io::Result<()> {
@@ -96,15 +99,35 @@ fn print(cluster: &LocalCluster, args: &Args, start: Instant, format: Format) ->
     let (member, identity) = (&access.member, access.identity.to_string_lossy());
     let mut lines = vec![table.trim_fmt()];
     lines.extend((args.keep || args.dir.is_some()).then(|| format!("data is kept in {home}")));
+    let suggestions = suggestions(&cluster.endpoint(0));
+    lines.extend(
+        has_token().then(|| "the API requires the token: set the same COTERIE_TOKEN in other terminals".to_owned()),
+    );
+    lines.extend(suggestions.iter().map(|command| format!("try: {command}")));
     lines.extend([
-        format!("try: curl -s {}/v1/status", cluster.endpoint(0)),
-        format!("for `coterie drain`, `transfer` and `voters`: export COTERIE_ADMIN_MEMBER={member} COTERIE_ADMIN_IDENTITY={identity}"),
+        format!("for `coterie drain`, `transfer` and `voters`: export COTERIE_ADMIN_MEMBER={member} COTERIE_ADMIN_IDENTITY={}", quote(&identity)),
         format!("ready after {} ms", start.elapsed().as_millis()),
     ]);
     let ready = json!({
         "event": "ready", "members": members, "directory": home, "admin_member": member, "admin_identity": identity,
+        "try": suggestions,
     });
     format.event(lines.join("\n"), &ready)
+}
+
+/// Returns shell commands that work in another terminal: one shows the cluster, and one wins an election.
+fn suggestions(endpoint: &str) -> [String; 2] {
+    let header = if has_token() { r#" -H "Authorization: Bearer $COTERIE_TOKEN""# } else { "" };
+    let coterie = invocation::command();
+    [
+        format!("curl -s {endpoint}/v1/status{header}"),
+        format!("{coterie} lead hello --endpoint {endpoint} -- sh -c 'echo leading in term $COTERIE_TERM'"),
+    ]
+}
+
+/// Returns whether the members inherit an API token.
+fn has_token() -> bool {
+    std::env::var("COTERIE_TOKEN").is_ok_and(|token| !token.trim().is_empty())
 }
 
 async fn stop(cluster: &LocalCluster, format: Format) -> anyhow::Result<()> {

@@ -12,7 +12,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 
 /// The environment variable with the socket's path.
-const SOCKET: &str = "COTERIE_LEAD_SOCKET";
+pub(crate) const SOCKET: &str = "COTERIE_LEAD_SOCKET";
 /// A `coterie lead` that takes longer to respond counts as stuck.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay after a failed accept.

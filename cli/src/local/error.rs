@@ -5,14 +5,45 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+/// How to get a sidecar, for each way in which this program is installed.
+const GET_SIDECAR: &str = concat!(
+    "A local cluster needs the program coterie-sidecar ",
+    env!("CARGO_PKG_VERSION"),
+    ". Put it next to this program, or pass --sidecar PATH. To get it:\n",
+    "  - the release archive for your system contains both programs: ",
+    env!("CARGO_PKG_REPOSITORY"),
+    "\n  - after `cargo install`, install the package coterie-sidecar in the same way",
+    "\n  - in a checkout, run `cargo build --bins`",
+);
+
 /// The reason why an operation on a local cluster failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The sidecar binary was not found.
-    #[error("coterie-sidecar was not found in {} or in PATH; run `cargo build --bins`, or pass --sidecar", .beside.display())]
+    #[error(
+        "coterie-sidecar was not found next to this program ({}) or in PATH ({})\n{GET_SIDECAR}",
+        .beside.display(),
+        std::env::var_os("PATH").unwrap_or_default().display()
+    )]
     Sidecar {
-        /// The path that was searched.
+        /// The directory of this program.
         beside: PathBuf,
+    },
+    /// The path that the user gave for the sidecar binary is wrong.
+    #[error("{setting} names {}, which is not a file; give the path of the program coterie-sidecar", .path.display())]
+    SidecarPath {
+        /// The option or environment variable.
+        setting: &'static str,
+        /// Its value.
+        path: PathBuf,
+    },
+    /// The sidecar binary does not run on this machine, or is another program.
+    #[error("cannot run the sidecar {}: {cause}\n{GET_SIDECAR}", .path.display())]
+    SidecarUnusable {
+        /// The binary.
+        path: PathBuf,
+        /// What happened when it was asked for its version.
+        cause: String,
     },
     /// A port is in use.
     #[error("port {port} is in use; choose another with --api-port, or let --api-port 0 pick free ports")]

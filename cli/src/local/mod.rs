@@ -15,6 +15,7 @@ pub use error::Error;
 pub use member::LocalMember;
 pub use plan::{ApiPorts, Configure, HomeDir, PARTITION_GROUP, Plan, sharded_groups, standard_groups};
 pub use ready::READY_TIMEOUT;
+pub(crate) use sidecar::find_working_sidecar;
 
 mod certificates;
 mod error;
@@ -25,6 +26,7 @@ mod ports;
 mod process;
 mod ready;
 mod reaper;
+mod sidecar;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -76,7 +78,7 @@ impl LocalCluster {
 
     /// Writes the cluster's certificates and configuration files, without starting a process.
     pub fn prepare(plan: &Plan) -> Result<Self, Error> {
-        let sidecar = process::find_sidecar(plan.sidecar.as_deref())?;
+        let sidecar = sidecar::find(plan.sidecar.as_deref())?;
         let (home, temporary) = create_home(&plan.home)?;
         let authority = Authority::create(&home)?;
         authority.issue(certificates::OPERATOR_DNS_NAME, &home.join("tls"))?;
@@ -180,6 +182,11 @@ impl LocalCluster {
     /// Returns the path of the sidecar binary.
     pub fn sidecar(&self) -> &Path {
         &self.sidecar
+    }
+
+    /// Returns the reaper, for other processes that must not outlive the cluster.
+    pub(crate) fn reaper(&self) -> &Reaper {
+        &self.reaper
     }
 
     /// Starts a member's process, without waiting for it to become ready.

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,8 +14,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::error::Error;
 use super::member::LocalMember;
 use super::reaper::Reaper;
-
-const SIDECAR_BINARY: &str = "coterie-sidecar";
 
 /// A sidecar process. `kill` and `stop` reap it.
 pub(super) struct Process {
@@ -98,19 +96,4 @@ impl Process {
     fn failed(&self, what: &'static str, source: io::Error) -> Error {
         Error::Process { what, member: self.member.name.clone(), source }
     }
-}
-
-/// Finds the sidecar binary: the named one, else the one next to this binary (for a test, in the parent directory),
-/// else the one in PATH.
-pub(super) fn find_sidecar(named: Option<&Path>) -> Result<PathBuf, Error> {
-    let named = named.map(Path::to_owned).or_else(|| std::env::var_os("COTERIE_SIDECAR").map(PathBuf::from));
-    let beside = std::env::current_exe().ok().and_then(|path| path.parent().map(Path::to_owned)).unwrap_or_default();
-    if let Some(path) = named {
-        return if path.is_file() { Ok(path) } else { Err(Error::Sidecar { beside: path }) };
-    }
-    let near = [Some(beside.as_path()), beside.parent()];
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories = near.into_iter().flatten().map(Path::to_owned).chain(std::env::split_paths(&path));
-    let mut candidates = directories.map(|directory| directory.join(SIDECAR_BINARY));
-    candidates.find(|path| path.is_file()).ok_or_else(|| Error::Sidecar { beside: beside.clone() })
 }

@@ -29,7 +29,7 @@ fi
 "#;
 
 /// The shell process that cleans up.
-pub(super) struct Reaper {
+pub(crate) struct Reaper {
     pipe: Mutex<Option<ChildStdin>>,
     child: Child,
 }
@@ -49,12 +49,12 @@ impl Reaper {
     }
 
     /// Registers a process to be killed if this process dies.
-    pub(super) fn add(&self, pid: u32) {
+    pub(crate) fn add(&self, pid: u32) {
         self.send(&format!("+ {pid}\n"));
     }
 
     /// Unregisters a process that has exited, because the system may reuse its ID.
-    pub(super) fn remove(&self, pid: u32) {
+    pub(crate) fn remove(&self, pid: u32) {
         self.send(&format!("- {pid}\n"));
     }
 

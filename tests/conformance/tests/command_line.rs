@@ -6,6 +6,10 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
 use coterie_conformance::{Grpc, Http, Wire as _, eventually, run};
 
+#[path = "command_line/demo.rs"]
+mod demo;
+#[path = "command_line/installed.rs"]
+mod installed;
 #[path = "command_line/lead.rs"]
 mod lead;
 #[path = "command_line/output.rs"]

@@ -44,9 +44,7 @@ impl Shell {
 
     /// Asserts the exit status, and returns the standard output.
     pub(crate) async fn exits(&self, status: i32, line: &str) -> String {
-        let output = tokio::time::timeout(TIMEOUT, self.command(line).output()).await.expect(line).expect("run sh");
-        assert_eq!(output.status.code(), Some(status), "{line}: {output:?}");
-        String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
+        exits(self.command(line), status).await
     }
 
     pub(crate) async fn wait_for_members(&self, group: &str, count: usize) {
@@ -58,7 +56,15 @@ impl Shell {
     }
 }
 
-fn sh(line: &str) -> Command {
+/// Asserts the exit status of a command from [`sh`], and returns the standard output.
+pub(crate) async fn exits(mut command: Command, status: i32) -> String {
+    let line = command.as_std().get_args().last().expect("a line").to_string_lossy().into_owned();
+    let output = tokio::time::timeout(TIMEOUT, command.output()).await.expect(&line).expect("run sh");
+    assert_eq!(output.status.code(), Some(status), "{line}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
+}
+
+pub(crate) fn sh(line: &str) -> Command {
     let path = format!("{}:/usr/bin:/bin", crate::program().parent().expect("a directory").display());
     let mut command = Command::new("env");
     // The tests themselves may run under nohup.
@@ -74,7 +80,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    fn spawn(mut command: Command) -> Self {
+    pub(crate) fn spawn(mut command: Command) -> Self {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("start sh");
         Self { lines: BufReader::new(child.stdout.take().expect("it is piped")).lines(), child }
     }

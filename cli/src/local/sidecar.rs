@@ -1,0 +1,81 @@
+//! Finds the sidecar binary, and checks that it runs.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use super::error::Error;
+use crate::invocation;
+use crate::output::log;
+
+const BINARY: &str = "coterie-sidecar";
+const VARIABLE: &str = "COTERIE_SIDECAR";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// How long the sidecar may take to print its version on a busy machine.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Finds the sidecar binary: the named one, else COTERIE_SIDECAR, else the one next to this binary, else the one in PATH.
+pub(super) fn find(named: Option<&Path>) -> Result<PathBuf, Error> {
+    let variable = std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(|path| (path.into(), VARIABLE));
+    let found = match named.map(|path| (path.to_owned(), "--sidecar")).or(variable) {
+        Some((path, _)) if path.is_file() => path,
+        Some((path, setting)) => return Err(Error::SidecarPath { setting, path }),
+        None => {
+            let beside = own_directory();
+            let directories = beside.iter().cloned().chain(invocation::search_path());
+            let found = directories.map(|directory| directory.join(BINARY)).find(|path| path.is_file());
+            found.ok_or_else(|| Error::Sidecar { beside: beside.unwrap_or_default() })?
+        }
+    };
+    // A path without a slash would be looked up in PATH when it is started.
+    std::path::absolute(&found).map_err(|source| Error::File { what: "find", path: found, source })
+}
+
+/// Returns the directory of this binary. For one of Cargo's tests or examples, it is the directory of the programs.
+fn own_directory() -> Option<PathBuf> {
+    let mut directory = invocation::program().ok()?;
+    directory.pop();
+    if directory.ends_with("deps") || directory.ends_with("examples") {
+        directory.pop();
+    }
+    Some(directory)
+}
+
+/// Finds the sidecar binary like [`find`], and checks that it runs. Another version only causes a warning, because users
+/// try upgrades with it.
+pub(crate) async fn find_working_sidecar(named: Option<&Path>) -> Result<PathBuf, Error> {
+    let path = find(named)?;
+    let version = version(&path).await.map_err(|cause| Error::SidecarUnusable { path: path.clone(), cause })?;
+    if version != VERSION {
+        log(format_args!(
+            "warning: {} is version {version}, but this program is {VERSION}; if the cluster does not start, install \
+             both from one release, or pass --sidecar PATH",
+            path.display()
+        ));
+    }
+    Ok(path)
+}
+
+/// Returns the version that the sidecar prints, or why it prints none.
+async fn version(path: &Path) -> Result<String, String> {
+    let mut command = tokio::process::Command::new(path);
+    let output = command.arg("--version").stdin(Stdio::null()).kill_on_drop(true).output();
+    let output = tokio::time::timeout(VERSION_TIMEOUT, output)
+        .await
+        .map_err(|_| format!("--version did not finish within {VERSION_TIMEOUT:?}"))?
+        .map_err(|error| match error.kind() {
+            std::io::ErrorKind::PermissionDenied => {
+                format!("{error}: it needs `chmod +x`, and a file system that is mounted without noexec")
+            }
+            std::io::ErrorKind::NotFound => "its dynamic loader or interpreter is missing".to_owned(),
+            _ => error.to_string(),
+        })?;
+    let (printed, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    if !output.status.success() {
+        let first = errors.lines().next().map(|line| format!(": {line}")).unwrap_or_default();
+        return Err(format!("--version failed ({}){first}", output.status));
+    }
+    let version = printed.lines().find_map(|line| line.strip_prefix(BINARY)?.split_whitespace().next());
+    let first = printed.lines().next().unwrap_or_default();
+    version.map(str::to_owned).ok_or_else(|| format!("it is another program: --version prints {first:?}"))
+}
