@@ -31,9 +31,9 @@ E2E := target/debug/coterie-e2e
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-demo: needs-cargo ## build and run the demo: three members, three applications, and leaders that are killed
-	$(CARGO) build --bin coterie-sidecar --bin coterie --bin coterie-worker --bin coterie-demo
-	target/debug/coterie-demo
+demo: needs-cargo ## build and run `coterie demo`: three members, three applications, and leaders that are killed
+	$(CARGO) build --bin coterie-sidecar --bin coterie
+	target/debug/coterie demo
 
 pgo: needs-cargo ## build the sidecar as the image has it, with profile-guided optimization: target/pgo/coterie-sidecar
 	CARGO="$(CARGO)" release/pgo.sh
@@ -60,7 +60,7 @@ test-all: test lint deny test-go test-python test-sim ## every test that needs n
 	$(BUILD)
 	$(TEST)
 	COTERIE_TEST_PROTOCOL=primary-backup $(TEST) --test wires
-	target/debug/coterie-demo
+	target/debug/coterie demo
 
 test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
 	cd tests/sim && $(CARGO) test --release

@@ -26,7 +26,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-client", &["coterie-proto"]),
     ("coterie-cli", &["coterie-client", "coterie-core", "coterie-proto"]),
     ("coterie-example-worker", &["coterie-client"]),
-    ("coterie-demo", &["coterie-client", "coterie-cli"]),
     ("coterie-conformance", &["coterie-client", "coterie-cli", "coterie-core", "coterie-proto"]),
     ("coterie-bench", &["coterie-cli", "coterie-core", "coterie-proto"]),
     ("coterie-manual", &["coterie-cli", "coterie-client"]),
