@@ -25,7 +25,7 @@ TEST := $(CARGO) test --workspace
 UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --test reference --test api_reference --test conventions
 E2E := target/debug/coterie-e2e
 
-.PHONY: help demo pgo bench bench-scale test test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo pgo bench bench-scale test test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-e2e
 
 help: ## list these targets
@@ -98,6 +98,12 @@ test-upgrade: needs-cargo target/released/$(RELEASED) ## upgrade three members o
 	$(BUILD)
 	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED) --folder target/upgrade \
 		--revisions $(if $(filter yes,$(SHORT)),1,5) $(if $(SEED),--seed "$(SEED)")
+
+# The test `rules` brings the crate that evaluates CEL.
+test-released: needs-cargo needs-go ## the first release's SDKs, programs, configuration files and manifests against this tree
+	mkdir -p target/test-released
+	$(BUILD) --test rules --message-format json-render-diagnostics >target/test-released/crates.json
+	tests/released/run.sh $(RELEASED)
 
 # The sidecar binary of a commit.
 target/released/%:

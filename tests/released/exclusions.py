@@ -1,0 +1,78 @@
+"""What the released commit has and the tests leave out, each with the reason.
+
+A corrected wrong result and a reworded message are no breaks.
+"""
+
+from collections.abc import Iterable, Mapping
+
+GO_TESTS = {
+    "TestTheWireCodeIsWhatTheGeneratorMakesOfTheProto": "It checks the released tree, and calls no sidecar.",
+}
+
+PYTHON_TESTS = {
+    "test_package.py::test_what_is_generated_is_fresh": "It checks the released tree, and calls no sidecar.",
+    "test_package.py::test_the_types_are_right": "It checks the released tree, and calls no sidecar.",
+}
+
+PYTHON_TESTS_WITH_THE_PRESENT_SDK = {
+    "test_package.py": "It imports a private module. Its README examples run in a test of their own.",
+}
+
+PYTHON_MESSAGES = dict.fromkeys(
+    ["nobody", "is not 1 to 256", "0 is none"], "The present SDK raises the same exception with another message."
+)
+
+HTTP_CALLS = {
+    "/v1/maps/sightings": "It needs a partition group in memory, and the test's cluster has only Raft.",
+}
+
+QUEUE = "POST /v1/groups/{group}/queues/{queue}"
+OPENAPI = {
+    "POST /v1/groups/{group}/members/{member}/messages/{connection} parameters.path.member: pattern changed": (
+        "The pattern is wider: it also accepts `leader`."
+    ),
+    f"{QUEUE}/tasks/{{task}}/fail request application/json.reason: maxLength narrowed": (
+        "The released sidecar has the same limit, which its document omits."
+    ),
+    **dict.fromkeys(
+        [
+            "POST /v1/groups/{group}/members parameters.query.presence: default changed",
+            f"{QUEUE}/tasks parameters.query.delay-ms: default changed",
+            f"{QUEUE}/tasks parameters.query.detached: default changed",
+            f"{QUEUE}/tasks parameters.query.everyone: default changed",
+            f"{QUEUE}/tasks parameters.query.hold-ms: default changed",
+            f"{QUEUE}/tasks parameters.query.retention-ms: default changed",
+            f"{QUEUE}/tasks/{{task}}/extend parameters.query.hold-ms: default changed",
+            "PUT /v1/maps/{map}/entries/{key} parameters.query.if-absent: default changed",
+        ],
+        "The present document omits the default. The sidecar applies the released one: `lease`, 0 or false.",
+    ),
+}
+
+FLAGS = {
+    "coterie lead": {"--grace lacks [default: 4]": "The help writes it as `4s`. A bare number still means seconds."},
+}
+
+CRDS = {
+    "PartitionGroup.spec.partitions: default changed": (
+        "A new group gets one partition instead of three, as docs/operations/upgrade.md says. An existing group keeps "
+        "its number."
+    ),
+}
+
+CHART = {
+    "values.log: pattern changed": (
+        "The chart rejects a mistyped level. It thereby also rejects another crate's name without a level, which the "
+        "released chart accepts: `info,kube_runtime` must be written as `info,kube_runtime=trace`."
+    ),
+}
+
+
+def assert_only_excluded(found: Iterable[str], excluded: Mapping[str, str]) -> None:
+    """Fails unless the differences that a test found are exactly the excluded ones."""
+    __tracebackhide__ = True
+    differences = set(found)
+    wrong = sorted(differences - excluded.keys())
+    wrong += [f"excluded, but not found: {entry}" for entry in excluded if entry not in differences]
+    if wrong:
+        raise AssertionError("\n".join(["", *wrong]))

@@ -1,0 +1,86 @@
+"""The released `.proto` files, OpenAPI document and error codes are parts of the present ones."""
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import exclusions
+from schemas import Direction, Schema, differences
+from support import PRESENT, RELEASED, run, table_rows
+
+
+def test_nothing_in_the_proto_files_is_renamed_renumbered_or_removed() -> None:
+    # FILE is buf's strictest category: it protects generated code as well as the binary and JSON encodings.
+    config = json.dumps({"version": "v2", "breaking": {"use": ["FILE"]}})
+    run("buf", "breaking", ".", "--against", RELEASED / "proto", "--config", config, cwd=PRESENT / "proto")
+
+
+def operations(tree: Path) -> dict[str, Schema]:
+    """Returns the OpenAPI operations by method and path, with all their parameters and without references."""
+    document = json.loads((tree / "sidecar/openapi.json").read_text())
+
+    def resolve(value: Any) -> Any:
+        if isinstance(value, list):
+            return [resolve(item) for item in value]
+        if not isinstance(value, dict):
+            return value
+        target = {}
+        if "$ref" in value:
+            _, _, kind, name = value["$ref"].split("/")
+            target = document["components"][kind][name]
+        return {key: resolve(item) for key, item in {**target, **value}.items()}
+
+    found = {}
+    for path, methods in resolve(document["paths"]).items():
+        shared = methods.pop("parameters", [])
+        for method, operation in methods.items():
+            parameters = shared + operation.get("parameters", [])
+            operation["parameters"] = {
+                "properties": {f"{p['in']}.{p['name']}": p.get("schema", {}) for p in parameters},
+                "required": [f"{p['in']}.{p['name']}" for p in parameters if p.get("required")],
+            }
+            found[f"{method.upper()} {path}"] = operation
+    return found
+
+
+def schemas(operation: Schema) -> dict[str, tuple[Schema, Direction]]:
+    """Returns the schemas of an operation's parameters, request bodies and responses."""
+    found: dict[str, tuple[Schema, Direction]] = {"parameters": (operation["parameters"], "input")}
+    for media, content in operation.get("requestBody", {}).get("content", {}).items():
+        found[f"request {media}"] = (content.get("schema", {}), "input")
+    for status, response in operation["responses"].items():
+        found[f"{status} headers"] = ({"properties": response.get("headers", {})}, "output")
+        for media, content in response.get("content", {}).items():
+            found[f"{status} {media}"] = (content.get("schema", {}), "output")
+    return found
+
+
+def openapi_differences() -> Iterator[str]:
+    present = operations(PRESENT)
+    for route, operation in operations(RELEASED).items():
+        if route not in present:
+            yield f"{route}: is gone"
+            continue
+        if present[route].get("operationId") != operation.get("operationId"):
+            yield f"{route}: operationId changed"
+        present_schemas = schemas(present[route])
+        for part, (schema, direction) in schemas(operation).items():
+            if part in present_schemas:
+                yield from differences(schema, present_schemas[part][0], f"{route} {part}", direction)
+            else:
+                yield f"{route} {part}: is gone"
+
+
+def test_every_route_keeps_its_parameters_and_fields() -> None:
+    exclusions.assert_only_excluded(openapi_differences(), exclusions.OPENAPI)
+
+
+def test_every_error_code_keeps_its_statuses_and_its_advice_to_retry() -> None:
+    section = r"^## `(\w+)`$.*?^\| (\w+ \(\d+\)) \| (\d+) \| (\w+) \|$"
+    released = re.findall(section, (RELEASED / "docs/errors.md").read_text(), re.DOTALL | re.MULTILINE)
+    # The page is generated from the sidecar's table of codes.
+    present = table_rows(PRESENT / "docs/reference/errors.md")
+    assert released
+    assert [code for code, *rest in released if [f"[{code}](#{code})", *rest] not in present] == []
