@@ -1,7 +1,7 @@
 # One image with every Coterie binary, without a shell and without root.
 #
 # To build from source:
-#   docker build --tag coterie:0.1.0 .            (or: buildah build --tag coterie:0.1.0 .)
+#   docker build --tag coterie:dev .            (or: buildah build --tag coterie:dev .)
 # The sidecar is built with profile-guided optimization. `--build-arg PGO=no` builds a slower one in less time.
 #
 # To package prebuilt binaries: only the last stage runs, and the compiler's image is not pulled. The

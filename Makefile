@@ -2,12 +2,13 @@
 
 CARGO ?= cargo
 GO ?= go
-IMAGE ?= coterie:0.1.0
+VERSION := $(shell bash -c '. release/settings.sh && echo "$$version"')
+IMAGE ?= coterie:$(VERSION)
 SEEDS ?= 500
 FROM ?= 1
 SECONDS ?= 10
 ROUNDS ?= 2
-# Whether `make bench` and `make image` build the sidecar with profile-guided optimization.
+# Whether `make bench`, `make image` and `make dist` build the sidecar with profile-guided optimization.
 PGO ?= yes
 ifeq ($(filter yes no,$(PGO)),)
 $(error PGO is `$(PGO)`; choose yes or no)
@@ -24,12 +25,14 @@ TEST := $(CARGO) test --workspace
 # The unit tests, and the test binaries that start no cluster.
 UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --test reference --test api_reference --test conventions
 E2E := target/debug/coterie-e2e
+DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
+	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
 .PHONY: help demo pgo bench bench-scale test test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
-	needs-e2e
+	needs-e2e dist version test-install test-install-short
 
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: needs-cargo ## build and run `coterie demo`: three members, three applications, and leaders that are killed
 	$(CARGO) build --bin coterie-sidecar --bin coterie
@@ -121,6 +124,7 @@ fuzz: needs-cargo ## fuzz every parser of untrusted input for so many seconds: m
 lint: needs-cargo ## formatting, clippy and ShellCheck, warnings are errors
 	@if command -v shellcheck >/dev/null; then git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --severity warning; \
 	else echo 'ShellCheck: SKIPPED, it is missing: sudo apt-get install shellcheck'; fi
+	release/version.sh --check
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 
@@ -141,10 +145,27 @@ generate: needs-cargo ## regenerate the CRDs, the OpenAPI document, the referenc
 	client/go/generate.sh
 	client/python/generate.sh
 
-image: ## build the container image with docker or buildah: make image IMAGE=registry/coterie:0.1.0
+image: ## build the container image with docker or buildah: make image IMAGE=registry/coterie:TAG
 	@if command -v docker >/dev/null; then docker build --build-arg "PGO=$(PGO)" --tag "$(IMAGE)" .; \
 	elif command -v buildah >/dev/null; then buildah build --build-arg "PGO=$(PGO)" --tag "$(IMAGE)" .; \
 	else echo 'docker or buildah is missing: sudo apt-get install --no-install-recommends buildah' >&2; exit 1; fi
+
+dist: needs-cargo ## build the files of a release into target/dist; see docs/releasing.md: make dist VERSION=X.Y.Z
+	$(DIST)
+
+dist-%: needs-cargo
+	$(DIST) $*
+
+version: needs-cargo ## set the version in Cargo.toml and in all its copies: make version VERSION=X.Y.Z
+	CARGO="$(CARGO)" release/version.sh "$(VERSION)"
+
+test-install: needs-go dist ## install target/dist in every documented way, and elect a leader with each: make test-install CASES=python
+	tests/install/run.sh $(CASES)
+
+test-install-short: needs-cargo needs-go ## the same with the debug programs, and without the cases that compile Rust, arm64 and Kubernetes
+	$(BUILD)
+	COTERIE_DIST=target/install/dist COTERIE_PROGRAMS=target/debug release/dist.sh
+	COTERIE_DIST=target/install/dist tests/install/run.sh $(or $(CASES),--short)
 
 e2e: needs-e2e ## the core scenarios on a real Kubernetes: KUBECONFIG, else kind, else tests/kube (root)
 	$(BUILD)

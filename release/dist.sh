@@ -1,0 +1,34 @@
+#!/usr/bin/env bash
+# Builds the files of a release from the working tree. It publishes nothing. docs/releasing.md describes the result.
+#
+#   release/dist.sh [PART…]    default: every part, in the order below, after removing the earlier files
+#
+# COTERIE_VERSION     fail unless the tree has this version
+# COTERIE_DIST        the directory of the result (default target/dist)
+# COTERIE_BASE_URL    where that directory will be served (default: see settings.sh)
+# The parts `programs` and `image` have further settings.
+# shellcheck source=release/common.sh
+. "$(dirname "$0")/common.sh"
+
+# The parts that need only sources come first, so that a missing tool shows before the long build.
+parts=(chart python go crates installer programs notices sbom archives image krew checksums)
+
+[ "${COTERIE_VERSION:-$version}" = "$version" ] ||
+  fail "the tree has version $version, not $COTERIE_VERSION: run 'make version VERSION=$COTERIE_VERSION', and commit"
+release/version.sh --check
+for part in "$@"; do [[ " ${parts[*]} " = *" $part "* ]] || fail "there is no part '$part'; choose from: ${parts[*]}"; done
+
+mkdir -p "$dist" "$staging"
+if [ $# = 0 ]; then
+  need buildah
+  need readelf binutils
+  rm -f "$dist"/{coterie*,install.sh,SHA256SUMS}
+  set -- "${parts[@]}"
+fi
+for part in "$@"; do
+  began=$SECONDS
+  "release/parts/$part.sh"
+  say "$part took $((SECONDS - began)) s"
+done
+(cd "$dist" && find . -maxdepth 1 -type f -printf '%10s  %P\n' | LC_ALL=C sort -k 2)
+say "the files are in $dist"

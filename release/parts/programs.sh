@@ -1,0 +1,61 @@
+#!/usr/bin/env bash
+# Builds the programs for each architecture, and checks which libraries they need.
+#
+# COTERIE_ARCHES    `amd64`, `arm64` or both. Default: both, but one whose toolchain is missing is skipped with a message.
+# COTERIE_PROGRAMS  a directory of programs for this machine, such as target/debug, to take unchecked instead of building
+# PGO               `no` builds this machine's sidecar without profile-guided optimization. The other never has it.
+# shellcheck source=release/common.sh
+. "$(dirname "$0")/../common.sh"
+need strip binutils
+
+missing_toolchain() { # missing_toolchain ARCH: prints how to install what is missing
+  local triple machine
+  triple=$(triple_of "$1") machine=$(machine_of "$1")
+  [ -d "$(rustc --print target-libdir --target "$triple")" ] || echo "rustup target add $triple"
+  if command -v "$(compiler_of "$1")" >/dev/null; then return; fi
+  if [ "$1" = "$host_arch" ]; then echo 'sudo apt-get install gcc libc6-dev'
+  else echo "sudo apt-get install gcc-${machine/_/-}-linux-gnu libc6-dev-$1-cross"; fi
+}
+
+build() ( # build ARCH DIRECTORY
+  triple=$(triple_of "$1") COTERIE_CC=$(compiler_of "$1")
+  variable=${triple//-/_}
+  export COTERIE_CC "CARGO_TARGET_${variable^^}_LINKER=$root/release/linker.sh"
+  built=$target/$triple/release
+  flags=(--release --locked --target "$triple")
+
+  if [ "$1" = "$host_arch" ] && [ "${PGO:-yes}" != no ]; then
+    sidecar=$(release/pgo.sh)
+  else
+    "$cargo" build "${flags[@]}" --package coterie-sidecar
+    sidecar=$built/coterie-sidecar
+  fi
+  "$cargo" build "${flags[@]}" --package coterie-operator --package coterie-example-worker
+  # `coterie` also runs in the application's containers, which may lack any library.
+  "$cargo" rustc "${flags[@]}" --package coterie-cli --bin coterie -- -C target-feature=+crt-static
+  release/check-libraries.sh "$sidecar" "$built"/{coterie,coterie-operator,coterie-worker}
+  mkdir "$2"
+  cp "$sidecar" "$built"/{coterie,coterie-operator,coterie-worker} "$2"
+)
+
+empty_directory "$staging/programs"
+if [ -n "${COTERIE_PROGRAMS:-}" ]; then
+  [ "${COTERIE_ARCHES:-$host_arch}" = "$host_arch" ] || fail "PROGRAMS gives programs only for $host_arch: leave out ARCHES"
+  for program in "${programs[@]}"; do
+    [ -x "$COTERIE_PROGRAMS/$program" ] || fail "$COTERIE_PROGRAMS/$program is missing: cargo build --workspace --bins"
+  done
+  [ "$("$COTERIE_PROGRAMS/coterie" --version)" = "coterie $version" ] || fail "$COTERIE_PROGRAMS/coterie is not version $version: build it again"
+  say "taking the programs of $COTERIE_PROGRAMS: these files are not for publishing"
+  mkdir "$staging/programs/$host_arch"
+  for program in "${programs[@]}"; do strip -o "$staging/programs/$host_arch/$program" "$COTERIE_PROGRAMS/$program"; done
+  exit
+fi
+
+arches=()
+for arch in ${COTERIE_ARCHES:-amd64 arm64}; do
+  missing=$(missing_toolchain "$arch")
+  if [ -z "$missing" ]; then arches+=("$arch")
+  elif [ -n "${COTERIE_ARCHES:-}" ] || [ "$arch" = "$host_arch" ]; then fail "the toolchain for $arch is missing: ${missing//$'\n'/; }"
+  else say "$arch: SKIPPED, its toolchain is missing: ${missing//$'\n'/; }. The release workflow builds it."; fi
+done
+for arch in "${arches[@]}"; do build "$arch" "$staging/programs/$arch"; done
