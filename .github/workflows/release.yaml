@@ -1,0 +1,125 @@
+# Publishes the release of a tag vX.Y.Z. `make dist` builds everything. This file adds only what needs GitHub's identity:
+# signatures, provenance and uploads. docs/releasing.md lists what must be set up first.
+name: release
+
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    container:
+      # Debian 12 sets the oldest glibc that the programs run on. Buildah needs to mount.
+      image: rust:1.95-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: client/go/go.mod
+          cache: false
+      - uses: azure/setup-helm@v4
+        with:
+          version: v3.21.1
+      - uses: azure/setup-kubectl@v4
+      - name: Install the tools
+        run: |
+          git config --global --add safe.directory "$PWD"
+          apt-get update
+          apt-get install -y --no-install-recommends buildah skopeo docker-registry jq zip python3-venv \
+            gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
+          rustup component add llvm-tools
+          rustup target add aarch64-unknown-linux-gnu
+      - name: Build the release, and install it
+        run: make test-install VERSION="${GITHUB_REF_NAME#v}" ARCHES='amd64 arm64' IMAGE_BASE=distroless
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: target/dist/
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      attestations: write
+      contents: write
+      id-token: write
+      packages: write
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: target/dist
+      - uses: sigstore/cosign-installer@v4.1.2
+      - uses: docker/login-action@v3
+        with:
+          registry: ghcr.io
+          username: ${{ github.actor }}
+          password: ${{ github.token }}
+      - name: Push the image and the chart
+        id: pushed
+        run: release/push.sh >>"$GITHUB_OUTPUT"
+      - name: Record the provenance of the files
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-path: target/dist/*
+      - name: Record the provenance of the image
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ${{ steps.pushed.outputs.image }}
+          subject-digest: ${{ steps.pushed.outputs.image_digest }}
+          push-to-registry: true
+      - name: Sign
+        env:
+          IMAGE: ${{ steps.pushed.outputs.image }}@${{ steps.pushed.outputs.image_digest }}
+          CHART: ${{ steps.pushed.outputs.chart }}@${{ steps.pushed.outputs.chart_digest }}
+        run: |
+          cosign sign --yes "$IMAGE" "$CHART"
+          cosign sign-blob --yes --bundle target/dist/SHA256SUMS.sigstore.json target/dist/SHA256SUMS
+      - name: Publish the files and the Go module
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          git push origin "HEAD:refs/tags/client/go/$GITHUB_REF_NAME"
+          gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes target/dist/*
+
+  pypi:
+    needs: publish
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: all
+      - run: mkdir dist && cp all/*.whl "all/coterie-${GITHUB_REF_NAME#v}.tar.gz" dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
+
+  crates:
+    needs: publish
+    runs-on: ubuntu-24.04
+    container: rust:1.95-bookworm
+    environment: release
+    permissions:
+      contents: read
+      id-token: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: rust-lang/crates-io-auth-action@v1
+        id: crates
+      # The job `build` has compiled these packages.
+      - run: cargo publish --workspace --locked --no-verify
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ steps.crates.outputs.token }}
