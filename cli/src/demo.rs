@@ -21,8 +21,8 @@ const GROUP: &str = "workers";
 const WORKERS: [&str; 3] = ["worker-a", "worker-b", "worker-c"];
 /// How long the workers may take to join, or a leader to start its command.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// The bound on a failover: the session timeout of 5 s, plus slack.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(7);
+/// The bound on a failover: the session timeout of 5 s, an election if the same sidecar led its partition, and slack.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Shows an election and two failovers on this machine, in about ten seconds.
 ///
@@ -30,7 +30,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(7);
 /// then the sidecar of the next leader. Each time another worker takes over with a higher term. At the end, or after
 /// Ctrl-C, it stops all processes and deletes their data.
 ///
-/// It fails if a leader is not replaced within 7 s, or if a term does not rise.
+/// It fails if a leader is not replaced within 10 s, or if a term does not rise.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// The sidecar binary. Default: COTERIE_SIDECAR, else the one next to this binary, else the one in PATH.

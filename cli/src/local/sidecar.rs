@@ -1,8 +1,11 @@
 //! Finds the sidecar binary, and checks that it runs.
 
+use std::env::consts;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
+
+use rustix::io::Errno;
 
 use super::error::Error;
 use crate::invocation;
@@ -68,6 +71,9 @@ async fn version(path: &Path) -> Result<String, String> {
                 format!("{error}: it needs `chmod +x`, and a file system that is mounted without noexec")
             }
             std::io::ErrorKind::NotFound => "its dynamic loader or interpreter is missing".to_owned(),
+            _ if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
+                format!("{error}: it is damaged, or not built for {} on {}", consts::OS, consts::ARCH)
+            }
             _ => error.to_string(),
         })?;
     let (printed, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

@@ -66,7 +66,7 @@ fn the_demo_fails_if_a_leader_is_not_replaced() {
         for member in members.iter().filter(|member| member["name"] != *killed) {
             kill("-STOP", &member["pid"]);
         }
-        demo.wait_for("was not replaced within 7s").await;
+        demo.wait_for("was not replaced within 10s").await;
         assert_eq!(demo.status().await, Some(1));
         nothing_is_left(&installation).await;
     });

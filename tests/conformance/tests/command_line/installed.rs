@@ -132,6 +132,7 @@ fn a_sidecar_that_cannot_run_is_reported_with_the_cause() {
         let installation = Installation::new();
         for (script, mode, cause) in [
             ("#!/bin/sh", "644", "chmod +x"),
+            (r"\177ELF", "755", "not built for linux"),
             ("#!/nowhere/loader", "755", "loader or interpreter is missing"),
             (r"#!/bin/sh\necho GLIBC_9 not found >&2; exit 1", "755", "GLIBC_9 not found"),
             (r"#!/bin/sh\necho coterie 1.0", "755", "another program"),
