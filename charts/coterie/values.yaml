@@ -12,11 +12,13 @@ replicas: 2
 
 imagePullSecrets: []
 
-# The sidecar's image for Clusters that name none. Defaults to the operator's image, which has both binaries.
 sidecar:
+  # The sidecar's image for Clusters that name none. Defaults to the operator's image, which has both binaries.
   image:
     repository: ""
     tag: ""
+  # How many Clusters are upgraded to that image at a time. The next ones start when these are Ready.
+  maxConcurrentUpgrades: 1
 
 # The only namespace to watch. Defaults to all. If set, the operator has permissions only there (besides reviewing tokens),
 # serves no clients of other namespaces, and cannot tell whether a default storage class exists or a node is down.

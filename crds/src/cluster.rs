@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::opaque::{self, Amounts, ClaimTemplate, PodTemplate};
 use crate::reason::Reason;
+use crate::upgrade::{OutdatedClients, SidecarStatus};
 
 /// The smallest volume of a member: sixteen log segments. A nearly empty log keeps seven (four before compaction copies
 /// live records, two for a segment's worth of copies, one preallocated), and a member rejects writes with fewer than
@@ -260,6 +261,11 @@ pub struct Sidecar {
     #[x_kube(validation = Rule::new("self in ['Always', 'IfNotPresent', 'Never']")
         .message("spec.sidecar.imagePullPolicy must be Always, IfNotPresent or Never; use one of them"))]
     pub image_pull_policy: Option<String>,
+    /// The highest machine version that the members activate. Set it to the active version before an upgrade, so that
+    /// the Cluster can go back to the earlier release. A sidecar does not start if it is below the active version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub max_machine_version: Option<i32>,
     /// Requests and limits of the container.
     #[serde(default)]
     pub resources: Resources,
@@ -411,12 +417,18 @@ pub struct ClusterStatus {
     /// How often the management group or a partition of the profiles lost data because no complete replica was left.
     #[serde(default)]
     pub data_losses: i64,
+    /// The image that the Cluster's sidecars get.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sidecar: Option<SidecarStatus>,
+    /// The client sidecars that run another image than `sidecar.image`. Recreate their pods to upgrade them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated_clients: Option<OutdatedClients>,
     /// The members, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "members")]
     pub members: Vec<Member>,
     /// The conditions Ready, Available, Progressing, Degraded, ScaleDownBlocked, ReconciliationPaused,
-    /// CertificatesExpiring, Warning and PodsNotInjected.
+    /// CertificatesExpiring, Warning, PodsNotInjected and Upgraded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "opaque::conditions")]
     pub conditions: Vec<Condition>,
@@ -536,6 +548,7 @@ mod defaults {
             Self {
                 image: None,
                 image_pull_policy: None,
+                max_machine_version: None,
                 resources: Resources::default(),
                 log_level: log_level(),
                 timing: None,

@@ -45,6 +45,7 @@ named_enum! {
         CertificatesExpiring => "Certificates expire soon and are not being renewed.",
         Warning => "Something should be changed. This does not affect Ready. The message lists every warning with its fix.",
         PodsNotInjected => "Pods of other workloads request a client sidecar and have none.",
+        Upgraded => "No upgrade to the operator's sidecar image is pending or in progress.",
         DataAtRisk => "A partition's acknowledged writes are in the memory of at most one member.",
         NameConflict => "An older PartitionGroup or a profile has this group's name.",
         DeletionBlocked => "The object is being deleted, but the group cannot be deleted yet.",
@@ -55,7 +56,7 @@ named_enum! {
 impl ConditionType {
     /// Returns the status that this condition has when all is well.
     pub fn healthy_status(self) -> ConditionStatus {
-        matches!(self, Self::Ready | Self::Available | Self::Complete).into()
+        matches!(self, Self::Ready | Self::Available | Self::Upgraded | Self::Complete).into()
     }
 }
 
@@ -157,6 +158,7 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     Cluster CertificatesExpiring: true [&[AuthorityExpires, NotRenewed]] false [&[Renewed]];
     Cluster Warning: true [WARNINGS] false [&[NothingToSay]];
     Cluster PodsNotInjected: true [&[PodsNotInjected]] false [&[AllInjected]];
+    Cluster Upgraded: true [&[UpToDate, ImagePinned]] false [&[UpgradePending, Upgrading]];
 
     PartitionGroup Ready:
         true [&[Ready]]

@@ -19,6 +19,7 @@ pub mod opaque;
 pub mod partition_group;
 pub mod reason;
 pub mod recovery;
+pub mod upgrade;
 
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use partition_group::{PartitionGroup, PartitionGroupSpec, PartitionGroupStatus};

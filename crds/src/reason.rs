@@ -33,6 +33,8 @@ reasons! {
     Renewed => "Certificates are renewed in time.", NOTHING;
     NothingToSay => "There are no warnings.", NOTHING;
     AllInjected => "Every pod that requests a client sidecar has one.", NOTHING;
+    UpToDate => "The Cluster has the operator's sidecar image.", NOTHING;
+    ImagePinned => "`spec.sidecar.image` names the image, so the operator does not upgrade the Cluster.", NOTHING;
     EnoughCopies => "Every in-memory partition has an in-sync backup.", NOTHING;
     OnDisks => "The group uses Raft, so acknowledged writes are on the disks of a majority.", NOTHING;
     NoConflict => "No other partition group has this name.", NOTHING;
@@ -43,6 +45,10 @@ reasons! {
         "Wait. If it lasts, check that all pods run and can reach each other on port 7301.";
     Starting => "Some pods are not ready, and no planned change is in progress.", "See the condition Degraded.";
     RollingOut => "Pods are being replaced one by one with the current spec.", WAIT;
+    UpgradePending => "The operator has another sidecar image. The Cluster keeps its own until its turn, and the message says what it waits for.",
+        "Wait. If it lasts, check the Cluster that the message names.";
+    Upgrading => "The members are being replaced with the operator's sidecar image. Later Clusters wait until this one is Ready.",
+        "Wait. If the Cluster is Degraded, correct the operator's image or [go back](../operations/upgrade.md#if-the-upgrade-stops).";
     Scaling => "Pods or voters are being added or removed. A pod stops only after its replicas have moved.", WAIT;
     Resizing => "Volumes are being resized to `spec.storage.size`.", WAIT;
     Moving => "Partitions are moving to other members.", WAIT;

@@ -72,7 +72,8 @@ async fn clusters(
     let store = controller.store();
     let leaders = LeaderTasks::new(client.clone(), Arc::clone(identity));
     let (identity, settings) = (Arc::clone(identity), settings.clone());
-    let dependencies = cluster::Dependencies { client: client.clone(), identity, settings, leaders };
+    let upgrades = cluster::UpgradeQueue::new(store.clone());
+    let dependencies = cluster::Dependencies { client: client.clone(), identity, settings, leaders, upgrades };
     let ready = async {
         if store.wait_until_ready().await.is_ok() {
             readiness.set();

@@ -1,6 +1,7 @@
 //! The flags and environment variables of `coterie-operator run`.
 
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 
 /// The options of `run`.
 #[derive(Debug, clap::Args)]
@@ -14,6 +15,9 @@ pub(crate) struct Options {
     /// Declares that the sidecar's image may be older than the operator.
     #[arg(long, env = "COTERIE_SIDECAR_PINNED")]
     pub(crate) sidecar_pinned: bool,
+    /// How many Clusters are upgraded to the sidecar's image at a time.
+    #[arg(long, env = "COTERIE_MAX_CONCURRENT_UPGRADES", default_value = "1")]
+    pub(crate) max_concurrent_upgrades: NonZeroUsize,
     /// The address of `/livez` and `/readyz`. `[::]` includes IPv4, and means IPv4 alone where there is no IPv6.
     #[arg(long, env = "COTERIE_HEALTH_ADDRESS", default_value = "[::]:8080")]
     pub(crate) health_address: SocketAddr,

@@ -18,6 +18,9 @@ pub(crate) enum Error {
     /// Setting or removing the finalizer failed.
     #[error("write the finalizer")]
     Finalizer(#[source] kube::Error),
+    /// Reading the other Clusters before an upgrade failed.
+    #[error("read the other Clusters")]
+    OtherClusters(#[source] kube::Error),
     /// Reading other Recoveries failed.
     #[error("read the other Recoveries")]
     OtherRecoveries(#[source] kube::Error),

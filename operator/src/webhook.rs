@@ -20,6 +20,8 @@ use kube::core::DeserializeGuard;
 use serde_json::{Value, json};
 
 use crate::kube_api::ClientExt as _;
+use crate::observe;
+use crate::status::causes;
 
 /// Returns the webhook's routes.
 pub(crate) fn routes(client: Client, settings: OperatorSettings) -> Router {
@@ -61,8 +63,11 @@ async fn patch(client: &Client, settings: &OperatorSettings, request: &Value) ->
             ));
         }
     };
-    let cluster = validate(&cluster, settings)
+    let validated = validate(&cluster, settings)
         .map_err(|error| format!("the spec of the Cluster `{name}` is invalid ({error}); correct it first"))?;
+    let cluster = observe::hold_image(client, &cluster, validated)
+        .await
+        .map_err(|error| format!("the Cluster `{name}` cannot be read at the moment: {}", causes(&error)))?;
     let file = names::client_configuration(name);
     if cluster.paused && !matches!(client.api::<ConfigMap>(namespace).get_metadata_opt(&file).await, Ok(Some(_))) {
         return Err(format!(

@@ -325,6 +325,14 @@ spec:
                       rule: >-
                         self.matches('^(?i)( *(([^,
                         ]+=)?(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')
+                  maxMachineVersion:
+                    description: |-
+                      The highest machine version that the members activate. Set it to the active version before an upgrade, so that
+                      the Cluster can go back to the earlier release. A sidecar does not start if it is below the active version.
+                    format: int32
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   resources:
                     default:
                       limits:
@@ -543,7 +551,7 @@ spec:
               conditions:
                 description: |-
                   The conditions Ready, Available, Progressing, Degraded, ScaleDownBlocked, ReconciliationPaused,
-                  CertificatesExpiring, Warning and PodsNotInjected.
+                  CertificatesExpiring, Warning, PodsNotInjected and Upgraded.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -680,6 +688,36 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              outdatedClients:
+                description: >-
+                  The client sidecars that run another image than `sidecar.image`. Recreate their
+                  pods to upgrade them.
+                nullable: true
+                properties:
+                  count:
+                    description: The number of such pods.
+                    format: int32
+                    type: integer
+                  pods:
+                    description: The first 20 of them, by name.
+                    items:
+                      description: A pod with a client sidecar.
+                      properties:
+                        image:
+                          description: The image of its sidecar.
+                          type: string
+                        name:
+                          description: The pod's name, or `NAMESPACE/NAME` outside the Cluster's namespace.
+                          type: string
+                      required:
+                      - image
+                      - name
+                      type: object
+                    type: array
+                required:
+                - count
+                - pods
+                type: object
               phase:
                 description: "The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Paused, Invalid or Unknown."
                 type: string
@@ -694,6 +732,28 @@ spec:
               selector:
                 description: The pods' label selector. Read by the scale subresource.
                 type: string
+              sidecar:
+                description: The image that the Cluster's sidecars get.
+                nullable: true
+                properties:
+                  image:
+                    description: >-
+                      The image of new members and new client sidecars. It differs from the
+                      operator's while an upgrade is pending.
+                    type: string
+                  previousImage:
+                    description: The image before the last upgrade.
+                    nullable: true
+                    type: string
+                  wrapsProbes:
+                    default: false
+                    description: >-
+                      Whether the image is known to have `coterie probe`, so that probes around
+                      `coterie lead` are wrapped.
+                    type: boolean
+                required:
+                - image
+                type: object
               term:
                 description: The term of the management group's leader.
                 format: int64

@@ -49,6 +49,10 @@ spec:
             - name: COTERIE_SIDECAR_PINNED
               value: "true"
             {{- end }}
+            {{- with .Values.sidecar.maxConcurrentUpgrades }}
+            - name: COTERIE_MAX_CONCURRENT_UPGRADES
+              value: {{ . | quote }}
+            {{- end }}
             - name: COTERIE_LEASE
               value: {{ include "coterie.fullname" . }}
             - name: COTERIE_SERVICE

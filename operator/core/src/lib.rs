@@ -4,6 +4,8 @@
 //!  Cluster ──► cluster::validate ──► ValidatedCluster ─┬─► cluster::plan ──► DesiredState (objects, resize, evictions)
 //!  API server, members ──► cluster::ObservedState ─────┴─► cluster::status ──► ClusterStatus ──► cluster::events
 //!
+//!  a Cluster's status, the other Clusters ──► cluster::upgrade_order ──► whether it takes the operator's image
+//!
 //!  a pod's token ──► issue::identify ──► the identity in its certificate
 //!
 //!  PartitionGroup, its siblings, its Cluster, members::MembersView ──► group::decide ──► Decision

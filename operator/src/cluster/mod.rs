@@ -3,6 +3,7 @@
 mod apply;
 #[cfg(test)]
 mod tests;
+mod upgrade_queue;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use kube::Client;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 
+pub(crate) use self::upgrade_queue::UpgradeQueue;
 use crate::certificates;
 use crate::identity::OperatorIdentity;
 use crate::leaders::LeaderTasks;
@@ -39,6 +41,8 @@ pub(crate) struct Dependencies {
     pub(crate) settings: OperatorSettings,
     /// The tasks that publish leaders.
     pub(crate) leaders: LeaderTasks,
+    /// The turns of upgrades.
+    pub(crate) upgrades: UpgradeQueue,
 }
 
 /// Moves a Cluster one step towards its spec, and reports its status.
@@ -46,7 +50,7 @@ pub(crate) async fn reconcile(
     object: Arc<DeserializeGuard<Cluster>>,
     dependencies: Arc<Dependencies>,
 ) -> Result<Action, Error> {
-    let Dependencies { client, identity, settings, leaders } = dependencies.as_ref();
+    let Dependencies { client, identity, settings, leaders, upgrades } = dependencies.as_ref();
     let cluster = match &object.0 {
         Ok(cluster) => cluster,
         Err(invalid) => {
@@ -67,7 +71,7 @@ pub(crate) async fn reconcile(
     let generation = cluster.metadata.generation;
     let previous = cluster.status.clone().unwrap_or_default();
     let validated = match validate(cluster, settings) {
-        Ok(validated) => validated,
+        Ok(validated) => observe::hold_image(client, cluster, validated).await?,
         Err(error) => {
             let observed = maintain_certificates(client, identity, &owner).await?;
             let next = status::invalid(&error, generation, &observed, &previous, Timestamp::now());
@@ -93,10 +97,12 @@ pub(crate) async fn reconcile(
         apply_result: &apply_result,
         previous: &previous,
     };
-    let next = status::status(input, Timestamp::now());
+    let mut next = status::status(input, Timestamp::now());
     let is_ready = condition::is_true(&next.conditions, ConditionType::Ready);
     let is_settled = is_ready && desired.set.evict.is_empty() && !progress::is_scaling(&next.conditions);
+    let turn = upgrades.schedule(client, settings, cluster, &mut next).await.map_err(Error::OtherClusters)?;
     write_status(client, cluster, &previous, next, &observed).await?;
+    drop(turn);
     Ok(Action::requeue(if is_settled { REQUEUE_LONG } else { REQUEUE_SHORT }))
 }
 

@@ -1,6 +1,7 @@
 //! Tests whole reconciliations against an in-memory API server.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::sync::LazyLock;
 
 use coterie_operator_core::certificate::{CA_SINCE_ANNOTATION, OVERLAP_SECONDS};
@@ -46,12 +47,15 @@ fn dependencies(server: &Server) -> Arc<Dependencies> {
     let settings = OperatorSettings {
         sidecar_image: "coterie:test".to_owned(),
         is_sidecar_pinned: false,
+        concurrent_upgrades_max: NonZeroUsize::MIN,
         issuer: identity.issuer(),
         version: "0.1.0",
         namespace: None,
     };
     let leaders = LeaderTasks::new(server.client(), Arc::clone(&identity));
-    Arc::new(Dependencies { client: server.client(), identity, settings, leaders })
+    // The cache stays empty, which is as stale as it can be.
+    let upgrades = UpgradeQueue::new(kube::runtime::reflector::store().0);
+    Arc::new(Dependencies { client: server.client(), identity, settings, leaders, upgrades })
 }
 
 /// Reconciles once, and returns the reason and message of the condition Ready.
@@ -68,7 +72,7 @@ async fn run(server: &Server, spec: Value) {
     });
     server.put(CLUSTER, object.clone());
     let object = serde_json::from_value(object).expect("a DeserializeGuard accepts any object");
-    super::reconcile(Arc::new(object), dependencies(server)).await.expect("the reconciliation succeeds");
+    Box::pin(super::reconcile(Arc::new(object), dependencies(server))).await.expect("the reconciliation succeeds");
 }
 
 /// Returns the reason and message of a condition.
@@ -471,10 +475,44 @@ async fn each_change_is_an_event_of_its_own_and_a_stale_cache_repeats_none() {
         server.put(CONFIGURATION, object("ConfigMap orders-configuration", owner));
         let cached = stored(&server);
         for _ in 0..2 {
-            super::reconcile(Arc::clone(&cached), Arc::clone(&dependencies))
+            Box::pin(super::reconcile(Arc::clone(&cached), Arc::clone(&dependencies)))
                 .await
                 .expect("the reconciliation succeeds");
         }
     }
     assert_eq!(server.events(), ["NameTaken", "AsWanted", "NameTaken"]);
+}
+
+#[tokio::test]
+async fn an_upgrade_waits_for_one_that_the_cache_lacks_and_is_recorded_before_it_is_applied() {
+    const OTHER: &str = "/apis/coterie.dev/v1alpha1/clusters/billing";
+    let server = Server::default();
+    let image = || server.get(SET).unwrap_or_default()["spec"]["template"]["spec"]["containers"][0]["image"].clone();
+    reconcile(&server, json!({"sidecar": {"image": "coterie:other"}})).await;
+    // An earlier operator has recorded nothing, so the image is the StatefulSet's.
+    server.delete(CLUSTER);
+    run(&server, json!({})).await;
+    assert_eq!((condition(&server, "Upgraded").0.as_str(), image()), ("UpgradePending", json!("coterie:other")));
+
+    // No member responds here, and a Cluster that is not Ready starts only on its way back.
+    let mut cluster = server.get(CLUSTER).unwrap_or_default();
+    cluster["status"]["clusterId"] = json!("c1");
+    cluster["status"]["sidecar"]["previousImage"] = json!("coterie:test");
+    server.put(CLUSTER, cluster.clone());
+    let mut other = cluster;
+    other["metadata"]["name"] = json!("billing");
+    other["spec"] = json!({"replicas": "unreadable"});
+    other["status"]["conditions"] = json!([{
+        "type": "Upgraded", "status": "False", "reason": "Upgrading", "message": "",
+        "lastTransitionTime": "2026-01-01T00:00:00Z",
+    }]);
+    server.put(OTHER, other);
+    run(&server, json!({})).await;
+    assert!(condition(&server, "Upgraded").1.ends_with("the Cluster shop/billing is upgrading"));
+
+    server.delete(OTHER);
+    for expected in ["coterie:other", "coterie:test"] {
+        run(&server, json!({})).await;
+        assert_eq!((condition(&server, "Upgraded").0.as_str(), image()), ("Upgrading", json!(expected)));
+    }
 }

@@ -160,6 +160,7 @@ async fn observe_cluster(
         Some(DeserializeGuard(Ok(cluster))) => Box::new(cluster),
     };
     let Ok(validated) = validate(&cluster, settings) else { return unpolled(ReferencedCluster::Found(cluster, None)) };
+    let validated = observe::hold_image(client, &cluster, validated).await?;
     let Observation { observed, members_client, .. } = observe::running(client, identity, &validated.owner()).await?;
     let validated = cluster.metadata.deletion_timestamp.is_none().then(|| Box::new(validated));
     Ok((ReferencedCluster::Found(cluster, validated), observed, members_client))

@@ -4,9 +4,10 @@ mod surroundings;
 
 use std::collections::BTreeMap;
 
+use coterie_crds::Cluster;
 use coterie_operator_core::apply_result::ApplyResult;
 use coterie_operator_core::cluster::observed::{Pod, StatefulSet, VolumeClaim};
-use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, inject};
+use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, inject, upgrade};
 use coterie_operator_core::names;
 use coterie_operator_core::ownership::Owner;
 use jiff::Timestamp;
@@ -61,6 +62,22 @@ pub(crate) struct Observation {
     pub(crate) members_client: Option<MembersClient>,
 }
 
+/// Returns the Cluster with the image that it has, while its upgrade to the operator's image is pending. Everything that
+/// builds a pod starts from this.
+pub(crate) async fn hold_image(
+    client: &Client,
+    object: &Cluster,
+    cluster: ValidatedCluster,
+) -> Result<ValidatedCluster, Error> {
+    let status = object.status.clone().unwrap_or_default();
+    let sets = client.api::<StatefulSetObject>(&cluster.namespace);
+    let set = match status.sidecar {
+        Some(_) => None,
+        None => sets.get_opt(&cluster.name).await.map_err(Error::StatefulSet)?,
+    };
+    Ok(upgrade::hold_image(cluster, &status, set.as_ref()))
+}
+
 /// Reads everything that planning and reporting need for a Cluster.
 pub(crate) async fn observe(
     client: &Client,
@@ -70,14 +87,23 @@ pub(crate) async fn observe(
     let owner = &cluster.owner();
     let Observation { observed, certificates, members_client } = running(client, identity, owner).await?;
     let mut observed = pod_set(client, owner, &owner.name, observed).await?;
-    observed.uninjected_pods = uninjected_pods(client, owner, &cluster.issue_policy.namespaces).await?;
+    for (pod, image) in client_pods(client, owner, &cluster.issue_policy.namespaces).await? {
+        match image {
+            Some(image) => drop(observed.clients.insert(pod, image)),
+            None => observed.uninjected_pods.push(pod),
+        }
+    }
     observed.nodes = surroundings::spare_nodes(client, cluster, &observed).await;
     observed.oldest_group = surroundings::oldest_group(client, cluster, &observed.view).await.map_err(Error::Groups)?;
     Ok(Observation { observed, certificates, members_client })
 }
 
-/// Returns the pods that request a client sidecar but were created without one.
-async fn uninjected_pods(client: &Client, owner: &Owner, namespaces: &[String]) -> Result<Vec<String>, Error> {
+/// Returns the pods that request a client sidecar, each with the sidecar's image unless it was created without one.
+async fn client_pods(
+    client: &Client,
+    owner: &Owner,
+    namespaces: &[String],
+) -> Result<BTreeMap<String, Option<String>>, Error> {
     let requesting = |namespace| {
         ListParams::default().labels(&format!("{}={}", names::INJECT_LABEL, inject::label(owner, namespace)))
     };
@@ -95,16 +121,15 @@ async fn uninjected_pods(client: &Client, owner: &Owner, namespaces: &[String]) 
     let is_finished = |pod: &PodObject| {
         pod.metadata.deletion_timestamp.is_some() || ["Succeeded", "Failed"].contains(&phase(pod).as_str())
     };
-    let has_sidecar = |pod: &PodObject| {
+    let image = |pod: &PodObject| {
         let init = pod.spec.iter().flat_map(|spec| &spec.init_containers).flatten();
-        init.into_iter().any(|container| container.name == names::CONTAINER)
+        init.into_iter().find(|container| container.name == names::CONTAINER)?.image.clone()
     };
-    let without = pods.iter().filter(|pod| !is_finished(pod) && !has_sidecar(pod));
     let name = |pod: &PodObject| match pod.namespace().filter(|namespace| *namespace != owner.namespace) {
         Some(namespace) => format!("{namespace}/{}", pod.name_any()),
         None => pod.name_any(),
     };
-    Ok(without.map(name).collect())
+    Ok(pods.iter().filter(|pod| !is_finished(pod)).map(|pod| (name(pod), image(pod))).collect())
 }
 
 /// Adds the owner's StatefulSet `name`, its claims and the users' budgets to `running`.

@@ -27,6 +27,7 @@ fn cluster(json: &[u8]) {
     let defaults = OperatorSettings {
         sidecar_image: "coterie:test".to_owned(),
         is_sidecar_pinned: false,
+        concurrent_upgrades_max: std::num::NonZeroUsize::MIN,
         issuer: Default::default(),
         version: "0.1.0",
         namespace: None,

@@ -6,7 +6,7 @@ use coterie_crds::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::observed::{ObservedState, VolumeClaim};
-use super::progress;
+use super::{progress, upgrade};
 use crate::condition::{self, Event, Severity};
 
 /// Returns the events for the changes between two statuses.
@@ -21,6 +21,7 @@ pub fn events(previous: &ClusterStatus, next: &ClusterStatus) -> Vec<Event> {
         }
         Some(ConditionType::Progressing) => condition.reason == Reason::AuthorityReplaced,
         Some(ConditionType::Degraded) => condition.reason != Reason::NameNotFreeYet,
+        Some(ConditionType::Upgraded) => condition.status == "True",
         _ => true,
     };
     let published: Vec<_> = next.conditions.iter().filter(is_published).cloned().collect();
@@ -30,6 +31,15 @@ pub fn events(previous: &ClusterStatus, next: &ClusterStatus) -> Vec<Event> {
         && change != progress::planned_reason(&previous.conditions)
     {
         events.push(Event::normal(reason, &progressing.message));
+    }
+    // An upgrade is planned, so its steps are no warnings.
+    for reason in [Reason::UpgradePending, Reason::Upgrading] {
+        if let Some(upgraded) = condition::find(&next.conditions, ConditionType::Upgraded)
+            && upgraded.reason == reason
+            && !upgrade::has_reason(previous, reason)
+        {
+            events.push(Event::normal(reason, &upgraded.message));
+        }
     }
     for member in &next.members {
         let name = &member.name;

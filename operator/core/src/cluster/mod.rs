@@ -19,6 +19,8 @@ pub mod progress;
 pub mod rollout;
 pub mod status;
 pub mod status_input;
+pub mod upgrade;
+pub mod upgrade_order;
 pub mod validate;
 pub mod volumes;
 mod warnings;

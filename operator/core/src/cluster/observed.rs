@@ -34,6 +34,8 @@ pub struct ObservedState {
     pub authority: Option<Validity>,
     /// Pods that request a client sidecar of this Cluster and have none.
     pub uninjected_pods: Vec<String>,
+    /// The images of this Cluster's client sidecars, by pod.
+    pub clients: BTreeMap<String, String>,
     /// The users' PodDisruptionBudgets that select pods of the Cluster.
     pub budgets: Vec<UserBudget>,
     /// Nodes that voters might move to. `None` unless voters share a node or zone and the operator may list nodes.
@@ -111,6 +113,8 @@ pub struct Pod {
     pub is_terminating: bool,
     /// The revision of the template that the pod was created from.
     pub revision: String,
+    /// The image of the sidecar's container.
+    pub sidecar_image: String,
     /// Why the pod is not ready, according to Kubernetes.
     pub problem: Option<PodProblem>,
     /// When it was created, or when its grace period ends if it is being deleted.
@@ -217,6 +221,7 @@ impl From<&core::Pod> for Pod {
             is_sidecar_running: sidecar.and_then(|sidecar| sidecar.state.as_ref()?.running.as_ref()).is_some(),
             is_terminating: deleted.is_some(),
             revision: label("controller-revision-hash").unwrap_or_default(),
+            sidecar_image: object.spec.as_ref().and_then(sidecar_image).unwrap_or_default(),
             // Containers often exit with an error when they are stopped.
             problem: if is_ready || deleted.is_some() { None } else { problem(object) },
             since: deleted.or(object.metadata.creation_timestamp.as_ref()).map(|time| time.0),
@@ -258,9 +263,16 @@ fn container_statuses(pod: &core::Pod) -> impl Iterator<Item = &core::ContainerS
     pod.status.iter().flat_map(|it| it.init_container_statuses.iter().chain(&it.container_statuses)).flatten()
 }
 
+fn sidecar(spec: &core::PodSpec) -> Option<&core::Container> {
+    spec.init_containers.iter().flatten().chain(&spec.containers).find(|it| it.name == names::CONTAINER)
+}
+
+pub(super) fn sidecar_image(spec: &core::PodSpec) -> Option<String> {
+    sidecar(spec)?.image.clone()
+}
+
 fn cpu_limit(spec: &core::PodSpec) -> Option<String> {
-    let sidecar =
-        spec.init_containers.iter().flatten().chain(&spec.containers).find(|it| it.name == names::CONTAINER)?;
+    let sidecar = sidecar(spec)?;
     sidecar.resources.iter().chain(&spec.resources).find_map(|it| Some(it.limits.as_ref()?.get("cpu")?.0.clone()))
 }
 

@@ -50,6 +50,11 @@ fn with_application(cluster: &ValidatedCluster, template: &Template) -> Value {
 /// Returns the spec of another workload's pod with a client sidecar. The pod's user, service account and scheduling
 /// stay.
 pub fn client(cluster: &ValidatedCluster, namespace: &str, template: &Template) -> Value {
+    // The members' limit is enough to hold the machine version. A client that had one would be refused once it is
+    // lifted, because only members are replaced then.
+    let mut cluster = cluster.clone();
+    cluster.sidecar.max_machine_version = None;
+    let cluster = &cluster;
     let is_own = namespace == cluster.namespace;
     // Pods of the same name in two namespaces are two members.
     let member = if is_own { MEMBER.to_owned() } else { format!("{MEMBER}.{namespace}") };
@@ -220,6 +225,9 @@ fn sidecar(cluster: &ValidatedCluster, member: &str) -> Map<String, Value> {
         if !values.is_empty() {
             array(&mut container, "env").push(json!({"name": name, "value": values.join(",")}));
         }
+    }
+    if let Some(version) = cluster.sidecar.max_machine_version {
+        array(&mut container, "env").push(json!({"name": "COTERIE_MAX_MACHINE_VERSION", "value": version.to_string()}));
     }
     if let Some(policy) = &cluster.sidecar.image_pull_policy {
         container.insert("imagePullPolicy".to_owned(), policy.clone().into());

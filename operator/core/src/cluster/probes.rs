@@ -2,7 +2,7 @@
 //! `coterie probe`, which passes while the pod waits and runs the original check while the command runs.
 
 use coterie_crds::reason::Reason;
-use k8s_openapi::api::core::v1::{ExecAction, Probe};
+use k8s_openapi::api::core::v1::{ExecAction, PodSpec, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Map, Value, json};
 
@@ -19,6 +19,8 @@ const READINESS: &str = "readinessProbe";
 const ALL: [&str; 3] = [STARTUP, LIVENESS, READINESS];
 /// Added to a probe's timeout for starting a process in the container.
 const EXEC_SECONDS: i32 = 2;
+/// The variable with the pod's address, which every container with a wrapped probe gets.
+const HOST_VARIABLE: &str = "COTERIE_PROBE_HOST";
 
 /// Returns the template of a Cluster's pods with wrapped probes.
 pub(super) fn wrap_for_member(cluster: &ValidatedCluster, template: &Template) -> Template {
@@ -34,6 +36,12 @@ pub(super) fn wrap_for_client(cluster: &ValidatedCluster, template: &Template) -
     })
 }
 
+/// Returns whether a pod has wrapped probes.
+pub(super) fn are_wrapped(pod: &PodSpec) -> bool {
+    let containers = pod.init_containers.iter().flatten().chain(&pod.containers);
+    containers.flat_map(|it| it.env.iter().flatten()).any(|variable| variable.name == HOST_VARIABLE)
+}
+
 /// Returns the port or the command that a probe checks.
 fn target<'a>(container: &'a Container, kind: &str) -> Option<&'a Value> {
     let probe = container.get(kind)?;
@@ -42,7 +50,9 @@ fn target<'a>(container: &'a Container, kind: &str) -> Option<&'a Value> {
 
 /// Warns of probes that stay unwrapped because a pinned sidecar image may lack `coterie probe`.
 pub(super) fn warning(cluster: &ValidatedCluster) -> Option<Warning> {
-    let template = cluster.template.as_ref().filter(|it| cluster.sidecar.is_pinned && setting(it).is_none())?;
+    // A pending upgrade wraps them without anyone's help.
+    let stays_pinned = cluster.sidecar.is_pinned && cluster.sidecar.pending_image.is_none();
+    let template = cluster.template.as_ref().filter(|it| stays_pinned && setting(it).is_none())?;
     let container = template.containers.iter().find(|it| runs_lead(it) && has_any(it, &ALL))?;
     let message = format!(
         "the probes of container {} fail while `coterie lead` waits: remove spec.sidecar.image and the chart's sidecar.image.tag, or annotate spec.template with {}: \"true\" if that image has `coterie probe`",
@@ -106,7 +116,7 @@ fn wrap_container(container: &mut Container, kinds: &[&str]) {
     let env = array(container, "env");
     for variable in [
         json!({"name": "COTERIE_LEAD_SOCKET", "value": socket}),
-        json!({"name": "COTERIE_PROBE_HOST", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}),
+        json!({"name": HOST_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}),
     ] {
         if env.iter().all(|own| own["name"] != variable["name"]) {
             env.push(variable);

@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use super::observed::ObservedState;
 use super::status_input::StatusInput;
 use super::validate::{self, ValidatedCluster};
-use super::{expiry, health, plan, progress, warnings};
+use super::{expiry, health, plan, progress, upgrade, warnings};
 use crate::condition::{self, ConditionUpdate};
 use crate::members::{Group, SYSTEM};
 use crate::names;
@@ -25,8 +25,10 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
     let blocked = scale_down_blocked(cluster, observed, wanted);
     let change = progress::planned_change(input, wanted, ready, blocked.status == ConditionStatus::True);
     let findings = health::Findings::collect(input, &available, change.is_some(), now);
+    let readiness = findings.ready(change.as_ref(), &available, wanted);
+    let upgraded = upgrade::condition(input, readiness.status == ConditionStatus::True);
     let updates = vec![
-        findings.ready(change.as_ref(), &available, wanted),
+        readiness,
         available,
         progress::condition(observed, change, wanted, ready),
         findings.degraded(),
@@ -35,6 +37,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         expiry::condition(observed, cluster.issue_policy.certificate_seconds, now),
         warnings::condition(cluster, observed),
         not_injected(&observed.uninjected_pods),
+        upgraded,
     ];
     let conditions = condition::conditions(updates, &previous.conditions, generation, now);
     let phase = phase(cluster, observed, &conditions, previous);
@@ -53,6 +56,8 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
             .or_else(|| previous.certificates_expire.clone()),
         // The count keeps its last value while no member responds.
         data_losses: data_losses(cluster, observed).max(previous.data_losses),
+        sidecar: Some(upgrade::sidecar_status(cluster, previous)),
+        outdated_clients: upgrade::outdated_clients(cluster, observed),
         members: members(cluster, observed, wanted, &previous.members),
         conditions,
         observed_generation: base.observed_generation,

@@ -1,6 +1,7 @@
 //! Validates a Cluster's spec. The later steps read the spec only through a [`ValidatedCluster`].
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::ops::Range;
 
 use coterie_core::config;
@@ -24,6 +25,8 @@ pub struct OperatorSettings {
     pub sidecar_image: String,
     /// Whether that image may be older than the operator.
     pub is_sidecar_pinned: bool,
+    /// How many Clusters are upgraded to that image at a time.
+    pub concurrent_upgrades_max: NonZeroUsize,
     /// Where sidecars request their certificates.
     pub issuer: IssuerEndpoint,
     /// The operator's version.
@@ -154,8 +157,12 @@ pub struct Container {
     pub image: String,
     /// Whether the image is the operator's default, and so has the operator's version.
     pub is_default_image: bool,
-    /// Whether the spec or the chart chooses the image, so that it may be older than the operator.
+    /// Whether the image may lack what the operator's has: the spec, the chart or an earlier operator chose it.
     pub is_pinned: bool,
+    /// The operator's image, while the Cluster keeps another one until its turn.
+    pub pending_image: Option<String>,
+    /// The highest machine version that the sidecar supports, if that is limited.
+    pub max_machine_version: Option<i32>,
     /// The image pull policy.
     pub image_pull_policy: Option<String>,
     /// The requests and limits.
@@ -298,6 +305,9 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
             Profile::Client => problems.push("spec.profiles: Client is not for a Cluster; use Consensus".to_owned()),
         }
     }
+    if let Some(version) = sidecar.max_machine_version.filter(|version| *version < 1) {
+        problems.push(format!("spec.sidecar.maxMachineVersion is {version}: it must be 1 or more"));
+    }
     check_storage("spec.storage", storage, &mut problems);
     let template = template.as_ref().and_then(|template| split(template, &mut problems));
     let timing = timing(sidecar.timing);
@@ -362,11 +372,22 @@ fn timing(configured: Option<Timing>) -> config::Timing {
 
 fn container(sidecar: &Sidecar, settings: &OperatorSettings) -> Container {
     // The timing goes into the configuration file.
-    let Sidecar { image, image_pull_policy, resources, log_level, timing: _, allowed_hosts, allowed_origins } = sidecar;
+    let Sidecar {
+        image,
+        image_pull_policy,
+        max_machine_version,
+        resources,
+        log_level,
+        timing: _,
+        allowed_hosts,
+        allowed_origins,
+    } = sidecar;
     Container {
         image: image.clone().unwrap_or_else(|| settings.sidecar_image.clone()),
         is_default_image: image.is_none(),
         is_pinned: image.is_some() || settings.is_sidecar_pinned,
+        pending_image: None,
+        max_machine_version: *max_machine_version,
         image_pull_policy: image_pull_policy.clone(),
         resources: amounts(resources),
         log_level: log_level.clone(),

@@ -1,6 +1,7 @@
 //! A Cluster `orders` and its observed state, which each test modifies.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 
 use coterie_crds::cluster::{Cluster, ClusterStatus};
 use coterie_operator_core::cluster::observed::{Pod, StatefulSet, VolumeClaim};
@@ -25,6 +26,7 @@ pub fn settings() -> OperatorSettings {
     OperatorSettings {
         sidecar_image: "coterie:test".to_owned(),
         is_sidecar_pinned: false,
+        concurrent_upgrades_max: NonZeroUsize::MIN,
         issuer,
         version: "0.1.0",
         namespace: None,

@@ -13,4 +13,5 @@ mod recovery;
 mod rollout;
 mod samples;
 mod status;
+mod upgrade;
 mod warnings;

@@ -1,0 +1,100 @@
+//! Decides when a Cluster's [upgrade](super::upgrade) starts.
+//!
+//! The Clusters that pin no image are sorted by namespace and name, and cut into batches as large as the limit. A
+//! Cluster waits for another one in these cases:
+//!
+//! | the other Cluster | in the same batch | in another batch |
+//! |---|---|---|
+//! | is upgrading | if it is Degraded | always |
+//! | has made the same upgrade, and is not Ready | if it is Degraded | always |
+//! | could start too | never | if its batch comes first |
+//!
+//! So a Cluster starts only if all upgrading ones are in its batch. That keeps the limit even while batches shift,
+//! because Clusters are created or deleted. A Cluster that cannot start, such as a paused one, delays no other.
+
+use std::collections::BTreeMap;
+
+use coterie_crds::cluster::{Cluster, ClusterStatus};
+use coterie_crds::conditions::ConditionType;
+use coterie_crds::reason::Reason;
+use coterie_crds::upgrade::SidecarStatus;
+
+use super::upgrade;
+use super::validate::OperatorSettings;
+use crate::condition;
+
+/// Returns what a Cluster with a pending upgrade waits for, or `None` if it may start. `status` is its newest status.
+/// `all` has the operator's Clusters, and may include an older copy of this one.
+pub fn wait_reason<'a>(
+    cluster: &'a Cluster,
+    status: &'a ClusterStatus,
+    all: impl Iterator<Item = &'a Cluster>,
+    settings: &OperatorSettings,
+) -> Option<String> {
+    let target = settings.sidecar_image.as_str();
+    if let Some(obstacle) = obstacle(cluster, status, target) {
+        return Some(obstacle.to_owned());
+    }
+    let unpinned = all.filter(|it| it.spec.sidecar.image.is_none() && it.metadata.deletion_timestamp.is_none());
+    let mut sorted: BTreeMap<_, _> = unpinned.filter_map(|it| Some((key(it), (it, it.status.as_ref()?)))).collect();
+    sorted.insert(key(cluster), (cluster, status));
+    let batch = |position: usize| position / settings.concurrent_upgrades_max;
+    let own_batch = batch(sorted.range(..key(cluster)).count());
+    let current = status.sidecar.as_ref().map(|sidecar| &sidecar.image);
+    let mut first_in_line = None;
+    for (position, ((namespace, name), &(other, status))) in sorted.iter().enumerate() {
+        let is_degraded = condition::is_true(&status.conditions, ConditionType::Degraded);
+        let is_same_upgrade = |it: &SidecarStatus| it.image == target && it.previous_image.as_ref() == current;
+        let state = if upgrade::has_reason(status, Reason::Upgrading) {
+            Some(if is_degraded { "is Degraded in its upgrade" } else { "is upgrading" })
+        } else {
+            let has_failed = status.sidecar.as_ref().is_some_and(is_same_upgrade) && !is_ready(status);
+            has_failed.then_some("is not Ready after its upgrade")
+        };
+        if let Some(state) = state.filter(|_| is_degraded || batch(position) != own_batch) {
+            return Some(format!("the Cluster {namespace}/{name} {state}"));
+        }
+        let is_due = status.sidecar.as_ref().is_none_or(|it| it.image != target) && !upgrade::skips_queue(status);
+        if batch(position) < own_batch && is_due && obstacle(other, status, target).is_none() {
+            first_in_line.get_or_insert_with(|| format!("the Cluster {namespace}/{name} comes first"));
+        }
+    }
+    first_in_line
+}
+
+fn key(cluster: &Cluster) -> (&str, &str) {
+    (cluster.metadata.namespace.as_deref().unwrap_or_default(), cluster.metadata.name.as_deref().unwrap_or_default())
+}
+
+fn is_ready(status: &ClusterStatus) -> bool {
+    condition::is_true(&status.conditions, ConditionType::Ready)
+}
+
+/// Returns why a Cluster cannot start, whatever the others do. One that is not Ready would say nothing about the image,
+/// and would stop all others. It may only go back, because its image may be the cause.
+fn obstacle(cluster: &Cluster, status: &ClusterStatus, target: &str) -> Option<&'static str> {
+    let is_way_back = status.sidecar.as_ref().is_some_and(|it| it.previous_image.as_deref() == Some(target));
+    let is_reconciled = !["Invalid", "Unknown"].contains(&status.phase.as_str());
+    if cluster.spec.paused {
+        Some("spec.paused is true")
+    } else if is_ready(status) || (is_way_back && is_reconciled) {
+        None
+    } else {
+        Some("this Cluster is not Ready; to upgrade it anyway, set spec.sidecar.image")
+    }
+}
+
+/// Records in the status of a Cluster with a pending upgrade what it waits for, or else that the upgrade starts.
+pub fn record(status: &mut ClusterStatus, wait_reason: Option<String>, settings: &OperatorSettings) {
+    let Some(condition) = status.conditions.iter_mut().find(|it| it.type_ == ConditionType::Upgraded) else { return };
+    let image = &settings.sidecar_image;
+    if let Some(wait_reason) = wait_reason {
+        condition.message = format!("the upgrade to {image} waits: {wait_reason}");
+        return;
+    }
+    condition.reason = Reason::Upgrading.as_str().to_owned();
+    condition.message = upgrade::upgrading_message(image);
+    let previous_image = status.sidecar.take().map(|sidecar| sidecar.image);
+    let wraps_probes = !settings.is_sidecar_pinned;
+    status.sidecar = Some(SidecarStatus { image: image.clone(), previous_image, wraps_probes });
+}
