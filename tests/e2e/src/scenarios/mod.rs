@@ -18,6 +18,7 @@ mod release;
 mod reporting;
 mod rights;
 mod rollouts;
+mod upgrade;
 mod validation;
 mod votes;
 
@@ -392,6 +393,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Operator,
         manual::upgrade_and_scaling_pages,
         "the commands of the pages upgrade the chart, roll out a pinned image, add pods and remove the operator",
+    ),
+    scenario(
+        "clusters_upgraded_in_turn",
+        false,
+        300,
+        Needs::Operator,
+        upgrade::clusters_upgraded_in_turn,
+        "three Clusters take a new image one by one and list old clients; a wrong image stops at the first, which goes back",
     ),
     scenario(
         "volumes_come_along",
