@@ -417,6 +417,9 @@ pub struct ClusterStatus {
     /// How often the management group or a partition of the profiles lost data because no complete replica was left.
     #[serde(default)]
     pub data_losses: i64,
+    /// The active machine version. It is absent until a sidecar reports it, which the first release does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine_version: Option<i64>,
     /// The image that the Cluster's sidecars get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sidecar: Option<SidecarStatus>,

@@ -623,6 +623,13 @@ spec:
                 description: The leader of the management group.
                 nullable: true
                 type: string
+              machineVersion:
+                description: >-
+                  The active machine version. It is absent until a sidecar reports it, which the
+                  first release does not.
+                format: int64
+                nullable: true
+                type: integer
               members:
                 description: The members, by name.
                 items:

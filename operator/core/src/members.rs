@@ -37,6 +37,8 @@ pub struct MemberReport {
     pub clock_ahead_seconds: i64,
     /// The recorded default partition group. Sidecars before machine version 3 record none.
     pub default_group: Option<String>,
+    /// The active machine version. Earlier releases report none.
+    pub machine_version: Option<u32>,
 }
 
 /// A member, as it appears in a report.
@@ -283,6 +285,11 @@ impl MembersView {
     /// Returns the recorded default partition group, if it is known.
     pub fn default_group(&self) -> Option<&str> {
         self.leader_report()?.default_group.as_deref()
+    }
+
+    /// Returns the active machine version, as the management group's leader reports it.
+    pub fn machine_version(&self) -> Option<u32> {
+        self.leader_report()?.machine_version
     }
 
     /// Returns the only partition group, which is the default while none is recorded.

@@ -44,7 +44,7 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         leading_applications,
         now_ms,
         default_partition_group,
-        machine_version: _,
+        machine_version,
     } = response;
     MemberReport {
         cluster_id,
@@ -54,6 +54,7 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         groups: partition_groups.into_iter().map(group).collect(),
         leading_applications,
         default_group: Some(default_partition_group).filter(|name| !name.is_empty()),
+        machine_version: Some(machine_version).filter(|version| *version > 0),
         clock_ahead_seconds: clock_ahead(now_ms, Timestamp::now()),
         certificate_expires: i64::try_from(certificate_expires_s).ok().filter(|expires| *expires > 0),
     }

@@ -56,6 +56,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
             .or_else(|| previous.certificates_expire.clone()),
         // The count keeps its last value while no member responds.
         data_losses: data_losses(cluster, observed).max(previous.data_losses),
+        machine_version: observed.view.machine_version().map(i64::from).or(previous.machine_version),
         sidecar: Some(upgrade::sidecar_status(cluster, previous)),
         outdated_clients: upgrade::outdated_clients(cluster, observed),
         members: members(cluster, observed, wanted, &previous.members),

@@ -93,6 +93,7 @@ pub fn member_report(groups: Vec<Group>) -> MemberReport {
         leading_applications: 0,
         clock_ahead_seconds: 0,
         default_group: None,
+        machine_version: None,
     }
 }
 

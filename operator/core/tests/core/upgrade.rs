@@ -11,6 +11,7 @@ use coterie_operator_core::cluster::{
     validate,
 };
 use coterie_operator_core::condition::Severity;
+use coterie_operator_core::members::MembersView;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
@@ -311,4 +312,17 @@ fn the_limit_of_the_machine_version_reaches_members_and_no_clients() {
     assert!(!json!(client).to_string().contains("COTERIE_MAX_MACHINE_VERSION"));
     let error = validate(&fixtures::cluster(spec(0)), &fixtures::settings()).unwrap_err();
     assert!(error.to_string().contains("spec.sidecar.maxMachineVersion is 0"), "{error}");
+}
+
+#[test]
+fn the_status_keeps_the_last_machine_version_that_was_reported() {
+    let mut fleet = Fleet::new(1, 1);
+    assert_eq!(fleet.status(0).machine_version, None);
+    let mut report = fixtures::member_report(fixtures::healthy().groups().values().cloned().collect());
+    report.machine_version = Some(4);
+    let view = MembersView::new([("orders-1".to_owned(), Ok(report))].into());
+    for observed in [ObservedState { view, ..running("old") }, nothing()] {
+        fleet.reconcile(0, &observed);
+        assert_eq!(fleet.status(0).machine_version, Some(4));
+    }
 }
