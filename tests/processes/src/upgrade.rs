@@ -106,7 +106,8 @@ impl Upgrade<'_> {
         self.report(&format!("the machine version rose from {version} to {}", self.machine_version(0).await?));
 
         self.expect_refusal(0, released).await?;
-        self.replace(0, current, "this build").await?;
+        self.cluster.spawn_with(0, current)?;
+        self.check_started(0, "this build").await?;
 
         let writes = self.writer.stop().await?;
         println!("{writes}");
@@ -120,6 +121,11 @@ impl Upgrade<'_> {
     /// Restarts a member with another program, and compares the replicas.
     async fn replace(&self, member: usize, program: &Path, description: &str) -> Result<()> {
         self.restart(member, program).await?;
+        self.check_started(member, description).await
+    }
+
+    /// Waits until a member that has just started serves, and compares the replicas.
+    async fn check_started(&self, member: usize, description: &str) -> Result<()> {
         self.cluster.wait_member(member, WAIT_TIMEOUT).await?;
         self.clients.wait_for_writes().await?;
         for resource in RESOURCES {
@@ -132,7 +138,7 @@ impl Upgrade<'_> {
     async fn restart(&self, member: usize, program: &Path) -> Result<()> {
         self.writer.write_through(self.cluster.endpoint((member + 1) % MEMBERS));
         let ended = self.cluster.stop(member).await?;
-        ensure!(ended.is_none_or(|status| status.success()), "a member exited with {ended:?}");
+        ensure!(ended.is_some_and(|status| status.success()), "a member exited with {ended:?}");
         Ok(self.cluster.spawn_with(member, program)?)
     }
 
