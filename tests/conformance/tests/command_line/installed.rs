@@ -1,4 +1,4 @@
-//! The first commands of a user who has installed the two programs, and has no checkout.
+//! These tests run `coterie` and `coterie-sidecar` from an installation directory outside the checkout.
 
 use std::fs;
 use std::path::PathBuf;
