@@ -3,24 +3,29 @@
 #
 # COTERIE_ARCHES    `amd64`, `arm64` or both. Default: both, but one whose toolchain is missing is skipped with a message.
 # COTERIE_PROGRAMS  a directory of programs for this machine, such as target/debug, to take unchecked instead of building
+# CROSS_RUSTC       the compiler for the other architecture, if the usual one lacks its standard library
 # PGO               `no` builds this machine's sidecar without profile-guided optimization. The other never has it.
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../common.sh"
 need strip binutils
 
+rustc_of() { # rustc_of ARCH
+  if [ "$1" != "$host_arch" ] && [ -n "${CROSS_RUSTC:-}" ]; then echo "$CROSS_RUSTC"; else echo "${RUSTC:-rustc}"; fi
+}
+
 missing_toolchain() { # missing_toolchain ARCH: prints how to install what is missing
   local triple machine
   triple=$(triple_of "$1") machine=$(machine_of "$1")
-  [ -d "$(rustc --print target-libdir --target "$triple")" ] || echo "rustup target add $triple"
+  [ -d "$("$(rustc_of "$1")" --print target-libdir --target "$triple")" ] || echo "rustup target add $triple"
   if command -v "$(compiler_of "$1")" >/dev/null; then return; fi
   if [ "$1" = "$host_arch" ]; then echo 'sudo apt-get install gcc libc6-dev'
   else echo "sudo apt-get install gcc-${machine/_/-}-linux-gnu libc6-dev-$1-cross"; fi
 }
 
 build() ( # build ARCH DIRECTORY
-  triple=$(triple_of "$1") COTERIE_CC=$(compiler_of "$1")
+  triple=$(triple_of "$1") COTERIE_CC=$(compiler_of "$1") RUSTC=$(rustc_of "$1")
   variable=${triple//-/_}
-  export COTERIE_CC "CARGO_TARGET_${variable^^}_LINKER=$root/release/linker.sh"
+  export COTERIE_CC RUSTC "CARGO_TARGET_${variable^^}_LINKER=$root/release/linker.sh"
   built=$target/$triple/release
   flags=(--release --locked --target "$triple")
 
@@ -38,6 +43,7 @@ build() ( # build ARCH DIRECTORY
   cp "$sidecar" "$built"/{coterie,coterie-operator,coterie-worker} "$2"
 )
 
+[ -z "${CROSS_RUSTC:-}" ] || "$CROSS_RUSTC" --version >&2 || fail "CROSS_RUSTC is '$CROSS_RUSTC'; give the absolute path of a rustc"
 empty_directory "$staging/programs"
 if [ -n "${COTERIE_PROGRAMS:-}" ]; then
   [ "${COTERIE_ARCHES:-$host_arch}" = "$host_arch" ] || fail "PROGRAMS gives programs only for $host_arch: leave out ARCHES"
