@@ -2,8 +2,8 @@ apiVersion: v2
 name: coterie
 description: The Kubernetes operator of Coterie, which gives applications membership, leader election and shared state on localhost.
 type: application
-version: 0.1.0
-appVersion: 0.1.0
+version: 0.2.0
+appVersion: 0.2.0
 # Native sidecars are generally available from 1.33 on.
 kubeVersion: ">=1.33.0-0"
 home: https://coterie.dev
