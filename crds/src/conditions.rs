@@ -112,6 +112,7 @@ const WARNINGS: &[Reason] = &[
     SidecarOutOfMemory,
     ClocksApart,
     VersionSkew,
+    MachineVersionAboveLimit,
     SurvivesNoFailure,
     NamespacesNotWatched,
     NoDefaultPartitionGroup,

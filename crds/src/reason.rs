@@ -126,7 +126,9 @@ reasons! {
         "Remove that limit, or set `spec.sidecar.resources.limits.cpu` to 1 or more.";
     ClocksApart => "A member's clock differs from the operator's by more than 10 s.", "Synchronize the nodes' clocks.";
     VersionSkew => "Sidecars are more than one minor version from the operator.",
-        "[Upgrade](../operations/upgrade.md) one minor version at a time, the operator first.";
+        "[Upgrade](../operations/upgrade.md) the older of the two.";
+    MachineVersionAboveLimit => "The active machine version is above `spec.sidecar.maxMachineVersion`, and it cannot be lowered.",
+        "Raise or remove `spec.sidecar.maxMachineVersion`.";
     SurvivesNoFailure => "The Cluster has several pods and one voter.", "Set `spec.replicas` and `spec.managementVoters` to 3.";
     NamespacesNotWatched => "`spec.clients.namespaces` names other namespaces, but the operator watches only one.",
         "Install the operator without `watchNamespace`.";

@@ -15,6 +15,12 @@ pub struct SidecarStatus {
     /// The image before the last upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_image: Option<String>,
+    /// The active machine version when the last upgrade began. Above it, the Cluster cannot return to `previousImage`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_machine_version: Option<i64>,
+    /// The value of `wrapsProbes` for `previousImage`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub previous_wraps_probes: bool,
     /// Whether the image is known to have `coterie probe`, so that probes around `coterie lead` are wrapped.
     #[serde(default)]
     pub wraps_probes: bool,

@@ -46,6 +46,13 @@ pub struct ObservedState {
     pub view: MembersView,
 }
 
+/// A member whose sidecar is more than one minor version from the operator.
+pub(super) struct SkewedMember<'a> {
+    pub(super) name: &'a str,
+    pub(super) version: &'a str,
+    pub(super) is_newer: bool,
+}
+
 impl ObservedState {
     /// Returns the pods of all members.
     pub fn members(&self) -> impl Iterator<Item = (&String, &Pod)> {
@@ -57,18 +64,19 @@ impl ObservedState {
         self.pods.get(pod).is_some_and(|pod| pod.is_ready && !pod.is_terminating)
     }
 
-    /// Returns `member: version` for each sidecar that is more than one minor version from the operator, which is not
-    /// supported.
-    pub(super) fn skewed_members(&self, operator: &str) -> Vec<String> {
+    /// Returns each member whose sidecar is more than one minor version from the operator.
+    pub(super) fn skewed_members(&self, operator: &str) -> Vec<SkewedMember<'_>> {
         let minor = |version: &str| {
             let mut parts = version.split('.').map(|part| part.parse::<u64>().ok());
             Some((parts.next()??, parts.next()??))
         };
         let Some(own) = minor(operator) else { return Vec::new() };
-        let is_far = |version: &str| minor(version).is_some_and(|it| it.0 != own.0 || it.1.abs_diff(own.1) > 1);
-        let names = self.members().map(|(name, _)| name);
-        let far = names.filter_map(|name| Some((name, &self.view.member(name)?.version))).filter(|(_, it)| is_far(it));
-        far.map(|(name, version)| format!("{name}: {version}")).collect()
+        let skewed = self.members().filter_map(|(name, _)| {
+            let version = &self.view.member(name)?.version;
+            let theirs = minor(version).filter(|it| it.0 != own.0 || it.1.abs_diff(own.1) > 1)?;
+            Some(SkewedMember { name, version, is_newer: theirs > own })
+        });
+        skewed.collect()
     }
 
     /// Puts the pods of StatefulSet `set` into `pods`, and all other pods into `others`.

@@ -48,12 +48,22 @@ fn target<'a>(container: &'a Container, kind: &str) -> Option<&'a Value> {
     ["/httpGet/port", "/tcpSocket/port", "/grpc/port", "/exec/command"].iter().find_map(|path| probe.pointer(path))
 }
 
+/// Returns whether the members have probes that are wrapped only because the image is known to have `coterie probe`.
+pub(super) fn are_wrapped_by_default(cluster: &ValidatedCluster) -> bool {
+    !cluster.sidecar.is_pinned && container_to_wrap(cluster).is_some()
+}
+
+/// Returns a container that runs `coterie lead` and has probes, unless an annotation decides about them.
+fn container_to_wrap(cluster: &ValidatedCluster) -> Option<&Container> {
+    let template = cluster.template.as_ref().filter(|it| setting(it).is_none())?;
+    template.containers.iter().find(|it| runs_lead(it) && has_any(it, &ALL))
+}
+
 /// Warns of probes that stay unwrapped because a pinned sidecar image may lack `coterie probe`.
 pub(super) fn warning(cluster: &ValidatedCluster) -> Option<Warning> {
     // A pending upgrade wraps them without anyone's help.
     let stays_pinned = cluster.sidecar.is_pinned && cluster.sidecar.pending_image.is_none();
-    let template = cluster.template.as_ref().filter(|it| stays_pinned && setting(it).is_none())?;
-    let container = template.containers.iter().find(|it| runs_lead(it) && has_any(it, &ALL))?;
+    let container = container_to_wrap(cluster).filter(|_| stays_pinned)?;
     let message = format!(
         "the probes of container {} fail while `coterie lead` waits: remove spec.sidecar.image and the chart's sidecar.image.tag, or annotate spec.template with {}: \"true\" if that image has `coterie probe`",
         name(container),

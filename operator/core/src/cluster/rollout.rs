@@ -8,7 +8,7 @@
 //! | an up-to-date pod is down | nothing: the template may be wrong |
 //! | a partition has no quorum, or no member responds | every outdated pod whose sidecar is down and has no last copy: this loses nothing, and waiting might never end |
 //! | a member is down or catching up | that member, if it is outdated and all other data members are up; otherwise nothing |
-//! | sidecars are more than one minor version from the operator, whose image they would get | nothing: the versions between come first |
+//! | sidecars are more than one minor version newer than the operator, whose image they would get | nothing: that image may not read their data |
 //! | the application of an up-to-date pod is unready | only an outdated pod that is unready too |
 //! | healthy | one outdated pod: an unready one, or else the one that leads least, the management leader last |
 //!
@@ -44,9 +44,11 @@ pub fn next_evictions(cluster: &ValidatedCluster, observed: &ObservedState) -> V
         let are_others_up = |pod: &String| all.iter().filter(stores_data).all(|other| other == pod || !down(other));
         return down_pods.into_iter().find(are_others_up).into_iter().collect();
     }
-    let is_version_skewed =
-        || cluster.sidecar.is_default_image && !observed.skewed_members(cluster.operator_version).is_empty();
-    if !view.is_healthy() || is_version_skewed() {
+    let is_far_downgrade = || {
+        cluster.sidecar.is_default_image
+            && observed.skewed_members(cluster.operator_version).iter().any(|it| it.is_newer)
+    };
+    if !view.is_healthy() || is_far_downgrade() {
         return Vec::new();
     }
     let is_ready = |pod: &str| pods.get(pod).is_some_and(|pod| pod.is_ready);

@@ -8,7 +8,7 @@
 //! | `UpToDate` | `status.sidecar.image` | `UpgradePending`, when the operator has another image |
 //! | `UpgradePending` | `status.sidecar.image` | `Upgrading`, when it is the Cluster's turn |
 //! | `Upgrading` | the operator's image, also if that changes again | `UpToDate`, when every member runs it and the Cluster is Ready |
-//! | `ImagePinned` | `spec.sidecar.image` | `UpToDate`, when the spec names no image |
+//! | `ImagePinned` | `spec.sidecar.image` | `Upgrading`, when the spec names no image |
 //!
 //! `Upgrading` is written before any object gets the image. A stale copy of a Cluster, or an operator that has just
 //! started, therefore never applies an image ahead of its turn.
@@ -39,6 +39,19 @@ pub(super) fn skips_queue(status: &ClusterStatus) -> bool {
         || (status.sidecar.is_some() && status.cluster_id.is_none())
 }
 
+/// Returns the active machine version, if `target` is the previous image and the version has risen since the Cluster ran
+/// it. The first release reports no version, and has version 1.
+pub(super) fn version_beyond(status: &ClusterStatus, target: &str) -> Option<i64> {
+    let sidecar = status.sidecar.as_ref().filter(|it| it.previous_image.as_deref() == Some(target))?;
+    status.machine_version.filter(|active| *active > sidecar.previous_machine_version.unwrap_or(1))
+}
+
+/// Returns whether the Cluster has run `image` with wrapped probes.
+pub(super) fn has_wrapped_probes(current: &SidecarStatus, image: &str) -> bool {
+    (current.image == image && current.wraps_probes)
+        || (current.previous_image.as_deref() == Some(image) && current.previous_wraps_probes)
+}
+
 /// Returns the Cluster with the image that it has, unless it may take the operator's. `set` is its StatefulSet, which is
 /// needed only if the status records no image, as after an earlier operator or a restore from a backup.
 pub fn hold_image(
@@ -50,11 +63,20 @@ pub fn hold_image(
         let set = set.filter(|set| cluster.owner().owns(&set.metadata))?;
         let pod = set.spec.as_ref()?.template.spec.as_ref()?;
         let image = observed::sidecar_image(pod)?;
-        Some(SidecarStatus { image, previous_image: None, wraps_probes: probes::are_wrapped(pod) })
+        Some(SidecarStatus { image, wraps_probes: probes::are_wrapped(pod), ..SidecarStatus::default() })
     };
-    let Some(current) = status.sidecar.clone().or_else(of_set) else { return cluster };
+    let current = status.sidecar.clone().or_else(of_set);
     let sidecar = &mut cluster.sidecar;
-    if sidecar.is_default_image && sidecar.image != current.image && !skips_queue(status) {
+    // A sidecar with a limit below the active version would not start.
+    let active = status.machine_version.and_then(|active| i32::try_from(active).ok());
+    if sidecar.max_machine_version.is_some() && sidecar.max_machine_version < active {
+        (sidecar.max_machine_version, sidecar.is_limit_exceeded) = (active, true);
+    }
+    let Some(current) = current.filter(|_| sidecar.is_default_image) else { return cluster };
+    let may_change = skips_queue(status) && version_beyond(status, &sidecar.image).is_none();
+    if sidecar.image == current.image || may_change {
+        sidecar.is_pinned &= !has_wrapped_probes(&current, &sidecar.image);
+    } else {
         sidecar.pending_image = Some(std::mem::replace(&mut sidecar.image, current.image));
         sidecar.is_default_image = false;
         sidecar.is_pinned = !current.wraps_probes;
@@ -65,12 +87,10 @@ pub fn hold_image(
 /// Returns `status.sidecar`.
 pub(super) fn sidecar_status(cluster: &ValidatedCluster, previous: &ClusterStatus) -> SidecarStatus {
     let sidecar = &cluster.sidecar;
-    let before = previous.sidecar.as_ref().filter(|_| !is_pinned_by_spec(cluster));
-    SidecarStatus {
-        image: sidecar.image.clone(),
-        previous_image: before.and_then(|before| before.previous_image.clone()).filter(|it| *it != sidecar.image),
-        wraps_probes: !sidecar.is_pinned,
-    }
+    let has_way_back =
+        |it: &SidecarStatus| !is_pinned_by_spec(cluster) && it.previous_image.as_ref() != Some(&sidecar.image);
+    let way_back = previous.sidecar.clone().filter(has_way_back).unwrap_or_default();
+    SidecarStatus { image: sidecar.image.clone(), wraps_probes: !sidecar.is_pinned, ..way_back }
 }
 
 fn is_pinned_by_spec(cluster: &ValidatedCluster) -> bool {
@@ -89,12 +109,19 @@ pub(super) fn condition(input: StatusInput<'_>, is_ready: bool) -> ConditionUpda
     if is_pinned_by_spec(cluster) {
         return update(true, Reason::ImagePinned, format!("spec.sidecar.image pins the image {image}"));
     }
-    if has_reason(previous, Reason::Upgrading) {
+    if has_reason(previous, Reason::Upgrading) || has_reason(previous, Reason::ImagePinned) {
         // Ready says nothing about the image of dedicated pods, nor about a template that was not applied.
         let is_done = |pod: &observed::Pod| {
             pod.is_ready && !pod.is_terminating && is_current(cluster, observed, &pod.sidecar_image)
         };
-        if !is_ready || *apply_result != ApplyResult::Complete || !observed.members().all(|(_, pod)| is_done(pod)) {
+        if let Some((name, _)) = observed.members().find(|(_, pod)| !is_done(pod)) {
+            return update(
+                false,
+                Reason::Upgrading,
+                format!("{}; {name} is not ready with it", upgrading_message(image)),
+            );
+        }
+        if !is_ready || *apply_result != ApplyResult::Complete {
             return update(false, Reason::Upgrading, upgrading_message(image));
         }
     }

@@ -19,8 +19,8 @@ use coterie_crds::conditions::ConditionType;
 use coterie_crds::reason::Reason;
 use coterie_crds::upgrade::SidecarStatus;
 
-use super::upgrade;
-use super::validate::OperatorSettings;
+use super::validate::{OperatorSettings, validate};
+use super::{probes, upgrade};
 use crate::condition;
 
 /// Returns what a Cluster with a pending upgrade waits for, or `None` if it may start. `status` is its newest status.
@@ -32,8 +32,8 @@ pub fn wait_reason<'a>(
     settings: &OperatorSettings,
 ) -> Option<String> {
     let target = settings.sidecar_image.as_str();
-    if let Some(obstacle) = obstacle(cluster, status, target) {
-        return Some(obstacle.to_owned());
+    if let Some(obstacle) = obstacle(cluster, status, settings) {
+        return Some(obstacle);
     }
     let unpinned = all.filter(|it| it.spec.sidecar.image.is_none() && it.metadata.deletion_timestamp.is_none());
     let mut sorted: BTreeMap<_, _> = unpinned.filter_map(|it| Some((key(it), (it, it.status.as_ref()?)))).collect();
@@ -55,7 +55,7 @@ pub fn wait_reason<'a>(
             return Some(format!("the Cluster {namespace}/{name} {state}"));
         }
         let is_due = status.sidecar.as_ref().is_none_or(|it| it.image != target) && !upgrade::skips_queue(status);
-        if batch(position) < own_batch && is_due && obstacle(other, status, target).is_none() {
+        if batch(position) < own_batch && is_due && obstacle(other, status, settings).is_none() {
             first_in_line.get_or_insert_with(|| format!("the Cluster {namespace}/{name} comes first"));
         }
     }
@@ -71,16 +71,26 @@ fn is_ready(status: &ClusterStatus) -> bool {
 }
 
 /// Returns why a Cluster cannot start, whatever the others do. One that is not Ready would say nothing about the image,
-/// and would stop all others. It may only go back, because its image may be the cause.
-fn obstacle(cluster: &Cluster, status: &ClusterStatus, target: &str) -> Option<&'static str> {
+/// and would stop all others. It may start if its image may be the cause: to go back, or to get wrapped probes.
+fn obstacle(cluster: &Cluster, status: &ClusterStatus, settings: &OperatorSettings) -> Option<String> {
+    let target = settings.sidecar_image.as_str();
     let is_way_back = status.sidecar.as_ref().is_some_and(|it| it.previous_image.as_deref() == Some(target));
     let is_reconciled = !["Invalid", "Unknown"].contains(&status.phase.as_str());
+    let needs_wrapped_probes = || {
+        status.sidecar.as_ref().is_some_and(|it| !it.wraps_probes)
+            && condition::is_true(&status.conditions, ConditionType::Available)
+            && validate(cluster, settings).is_ok_and(|upgraded| probes::are_wrapped_by_default(&upgraded))
+    };
     if cluster.spec.paused {
-        Some("spec.paused is true")
-    } else if is_ready(status) || (is_way_back && is_reconciled) {
+        Some("spec.paused is true".to_owned())
+    } else if let Some(active) = upgrade::version_beyond(status, target) {
+        Some(format!(
+            "the machine version has risen to {active} since this Cluster ran that image; if the image supports it, set spec.sidecar.image"
+        ))
+    } else if is_ready(status) || (is_reconciled && (is_way_back || needs_wrapped_probes())) {
         None
     } else {
-        Some("this Cluster is not Ready; to upgrade it anyway, set spec.sidecar.image")
+        Some("this Cluster is not Ready; to upgrade it anyway, set spec.sidecar.image".to_owned())
     }
 }
 
@@ -94,7 +104,12 @@ pub fn record(status: &mut ClusterStatus, wait_reason: Option<String>, settings:
     }
     condition.reason = Reason::Upgrading.as_str().to_owned();
     condition.message = upgrade::upgrading_message(image);
-    let previous_image = status.sidecar.take().map(|sidecar| sidecar.image);
-    let wraps_probes = !settings.is_sidecar_pinned;
-    status.sidecar = Some(SidecarStatus { image: image.clone(), previous_image, wraps_probes });
+    let Some(previous) = status.sidecar.take() else { return };
+    status.sidecar = Some(SidecarStatus {
+        image: image.clone(),
+        wraps_probes: !settings.is_sidecar_pinned || upgrade::has_wrapped_probes(&previous, image),
+        previous_image: Some(previous.image),
+        previous_machine_version: status.machine_version,
+        previous_wraps_probes: previous.wraps_probes,
+    });
 }

@@ -163,6 +163,8 @@ pub struct Container {
     pub pending_image: Option<String>,
     /// The highest machine version that the sidecar supports, if that is limited.
     pub max_machine_version: Option<i32>,
+    /// Whether the spec's limit is below the active machine version, which then takes its place.
+    pub is_limit_exceeded: bool,
     /// The image pull policy.
     pub image_pull_policy: Option<String>,
     /// The requests and limits.
@@ -388,6 +390,7 @@ fn container(sidecar: &Sidecar, settings: &OperatorSettings) -> Container {
         is_pinned: image.is_some() || settings.is_sidecar_pinned,
         pending_image: None,
         max_machine_version: *max_machine_version,
+        is_limit_exceeded: false,
         image_pull_policy: image_pull_policy.clone(),
         resources: amounts(resources),
         log_level: log_level.clone(),

@@ -20,6 +20,7 @@ pub(super) fn condition(cluster: &ValidatedCluster, observed: &ObservedState) ->
         out_of_memory(observed),
         clock_skews(observed),
         versions(observed, cluster.operator_version),
+        machine_version_limit(cluster),
         survives_no_failure(cluster),
         unwatched_namespaces(cluster),
         default_group::warning(cluster, &observed.view),
@@ -76,15 +77,24 @@ fn clock_skews(observed: &ObservedState) -> Option<Warning> {
 }
 
 fn versions(observed: &ObservedState, operator: &str) -> Option<Warning> {
-    let skewed = observed.skewed_members(operator);
+    let skewed = observed.skewed_members(operator).into_iter();
+    let skewed: Vec<String> = skewed.map(|member| format!("{}: {}", member.name, member.version)).collect();
     let message = || {
-        let fix = "upgrade one minor version at a time, the operator first; until then no healthy pod gets the operator's image";
+        let fix = "upgrade the older of the two; no healthy pod goes back that far to the operator's image";
         format!(
             "sidecars are more than one minor version from the operator's {operator} ({}): {fix}",
             skewed.join(", ")
         )
     };
     (!skewed.is_empty()).then(|| (Reason::VersionSkew, message()))
+}
+
+fn machine_version_limit(cluster: &ValidatedCluster) -> Option<Warning> {
+    let active = cluster.sidecar.max_machine_version.filter(|_| cluster.sidecar.is_limit_exceeded)?;
+    let message = format!(
+        "the machine version is already {active}, above spec.sidecar.maxMachineVersion, and cannot be lowered: set the field to {active}, or remove it"
+    );
+    Some((Reason::MachineVersionAboveLimit, message))
 }
 
 fn unwatched_namespaces(cluster: &ValidatedCluster) -> Option<Warning> {

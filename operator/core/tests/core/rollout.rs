@@ -72,19 +72,24 @@ fn a_rollout_stops_if_the_new_application_does_not_become_ready() {
 }
 
 #[test]
-fn the_operators_image_goes_to_no_pod_that_is_two_versions_behind() {
-    let old = |observed: &mut ObservedState| {
-        outdate(observed, &[0, 1, 2]);
+fn the_operators_image_goes_to_pods_of_any_older_version_but_not_two_versions_back() {
+    let evictions = |operator_version, spec, version: &str| {
+        let mut observed = observed();
+        outdate(&mut observed, &[0, 1, 2]);
         let mut member_report = member_report(healthy().groups().values().cloned().collect());
-        member_report.members.iter_mut().for_each(|member| member.version = "0.3.1".to_owned());
+        member_report.members.iter_mut().for_each(|member| version.clone_into(&mut member.version));
         observed.view =
             MembersView::new((0..3).map(|pod| (format!("orders-{pod}"), Ok(member_report.clone()))).collect());
+        let mut cluster = validated(spec);
+        cluster.operator_version = operator_version;
+        rollout::next_evictions(&cluster, &observed).len()
     };
-    assert_eq!(next(old), Vec::<String>::new());
-    let mut observed = observed();
-    old(&mut observed);
-    let chosen = validated(json!({"sidecar": {"image": "registry.example/coterie:0.4"}}));
-    assert_eq!(rollout::next_evictions(&chosen, &observed).len(), 1, "an explicitly chosen image is rolled out");
+    assert_eq!(evictions("0.5.0", json!({}), "0.1.0"), 1);
+    assert_eq!(evictions("2.0.0", json!({}), "0.1.0"), 1);
+    assert_eq!(evictions("0.2.0", json!({}), "0.3.1"), 1);
+    assert_eq!(evictions("0.1.0", json!({}), "0.3.1"), 0);
+    let chosen = json!({"sidecar": {"image": "registry.example/coterie:0.4"}});
+    assert_eq!(evictions("0.1.0", chosen, "0.3.1"), 1, "an explicitly chosen image is rolled out");
 }
 
 #[test]

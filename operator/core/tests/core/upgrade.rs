@@ -46,6 +46,14 @@ fn broken(image: &str) -> ObservedState {
     observed
 }
 
+/// Returns the state with members that report this active machine version.
+fn at_version(version: u32, observed: ObservedState) -> ObservedState {
+    let mut report = fixtures::member_report(fixtures::healthy().groups().values().cloned().collect());
+    report.machine_version = Some(version);
+    let view = MembersView::new(fixtures::pods(3).into_iter().map(|pod| (pod, Ok(report.clone()))).collect());
+    ObservedState { view, ..observed }
+}
+
 impl Fleet {
     /// Returns Ready Clusters with the image `old` in the namespaces `n0`, `n1` and so on, and an operator with `new`.
     fn new(count: usize, limit: usize) -> Self {
@@ -191,6 +199,80 @@ fn a_cluster_that_fails_after_its_upgrade_stops_the_others_and_may_go_back() {
 }
 
 #[test]
+fn a_cluster_whose_machine_version_has_risen_does_not_go_back_and_delays_no_other() {
+    // It has finished its upgrade, or it has raised the version and is not Ready.
+    for upgraded in [running("new"), broken("new")] {
+        let mut fleet = Fleet::new(2, 2);
+        for index in 0..2 {
+            assert_eq!(fleet.reconcile(index, &at_version(4, running("old"))), "Upgrading");
+        }
+        fleet.reconcile(1, &at_version(4, running("new")));
+        fleet.reconcile(0, &at_version(5, upgraded));
+        fleet.settings.concurrent_upgrades_max = NonZeroUsize::MIN;
+        fleet.install("old");
+        assert_eq!(fleet.held(0).sidecar.image, "new");
+        assert_eq!(fleet.reconcile(0, &at_version(5, running("new"))), "UpgradePending");
+        assert!(json!(fleet.status(0).conditions).to_string().contains("the machine version has risen to 5"));
+        assert_eq!(fleet.reconcile(1, &at_version(4, running("new"))), "Upgrading");
+    }
+}
+
+#[test]
+fn an_image_that_reports_no_machine_version_has_version_1() {
+    for (active, reason) in [(1, "Upgrading"), (2, "UpgradePending")] {
+        let mut fleet = Fleet::new(1, 1);
+        fleet.assert_starts(0);
+        fleet.reconcile(0, &at_version(active, running("new")));
+        fleet.install("old");
+        assert_eq!(fleet.reconcile(0, &at_version(active, running("new"))), reason);
+    }
+}
+
+#[test]
+fn probes_stay_wrapped_when_the_chart_pins_the_previous_image() {
+    let mut fleet = Fleet::new(3, 1);
+    fleet.assert_starts(0);
+    fleet.reconcile(0, &running("new"));
+    fleet.assert_starts(1);
+    fleet.install("old");
+    fleet.settings.is_sidecar_pinned = true;
+    for index in [2, 1, 0] {
+        for _ in 0..2 {
+            fleet.reconcile(index, &running("old"));
+            let sidecar = fleet.held(index).sidecar;
+            assert_eq!((sidecar.image.as_str(), sidecar.is_pinned), ("old", false), "Cluster {index}");
+        }
+    }
+}
+
+#[test]
+fn a_cluster_that_is_unready_for_lack_of_wrapped_probes_gets_its_turn() {
+    let mut waiting = running("old");
+    waiting.pods.values_mut().skip(1).for_each(|pod| pod.is_ready = false);
+    for (spec, reason) in [(leading(), "Upgrading"), (json!({}), "UpgradePending")] {
+        let mut fleet = Fleet::new(1, 1);
+        fleet.clusters[0].spec = fixtures::cluster(spec).spec;
+        fleet.clusters[0].status.as_mut().unwrap().sidecar.as_mut().unwrap().wraps_probes = false;
+        assert_eq!(fleet.reconcile(0, &waiting), reason);
+        assert_eq!(condition(&fleet.status(0), "Ready").0, "False");
+    }
+}
+
+#[test]
+fn a_limit_below_the_active_machine_version_counts_as_that_version_and_is_reported() {
+    let mut fleet = Fleet::new(1, 1);
+    fleet.reconcile(0, &at_version(4, running("old")));
+    for (limit, applied, warning) in
+        [(3, 4, "MachineVersionAboveLimit"), (4, 4, "NothingToSay"), (5, 5, "NothingToSay")]
+    {
+        fleet.clusters[0].spec.sidecar.max_machine_version = Some(limit);
+        assert_eq!(fleet.held(0).sidecar.max_machine_version, Some(applied));
+        fleet.reconcile(0, &at_version(4, running("old")));
+        assert_eq!(condition(&fleet.status(0), "Warning").1, warning);
+    }
+}
+
+#[test]
 fn unready_paused_pinned_and_deleted_clusters_delay_no_other() {
     let mut fleet = Fleet::new(5, 1);
     assert_eq!(fleet.reconcile(0, &broken("old")), "UpgradePending");
@@ -221,6 +303,7 @@ fn new_clusters_and_removed_pins_take_the_operators_image_at_once() {
     fleet.reconcile(1, &broken("wrong"));
     fleet.clusters[1].spec.sidecar.image = None;
     assert_eq!(fleet.held(1).sidecar.image, "new");
+    assert_eq!(fleet.reconcile(1, &broken("wrong")), "Upgrading");
     fleet.create("a");
     assert_eq!(fleet.reconcile(2, &nothing()), "UpToDate");
     fleet.install("corrected");
@@ -318,10 +401,7 @@ fn the_limit_of_the_machine_version_reaches_members_and_no_clients() {
 fn the_status_keeps_the_last_machine_version_that_was_reported() {
     let mut fleet = Fleet::new(1, 1);
     assert_eq!(fleet.status(0).machine_version, None);
-    let mut report = fixtures::member_report(fixtures::healthy().groups().values().cloned().collect());
-    report.machine_version = Some(4);
-    let view = MembersView::new([("orders-1".to_owned(), Ok(report))].into());
-    for observed in [ObservedState { view, ..running("old") }, nothing()] {
+    for observed in [at_version(4, running("old")), nothing()] {
         fleet.reconcile(0, &observed);
         assert_eq!(fleet.status(0).machine_version, Some(4));
     }
