@@ -126,12 +126,11 @@ lint: needs-cargo ## formatting, clippy and ShellCheck, warnings are errors
 	else echo 'ShellCheck: SKIPPED, it is missing: sudo apt-get install shellcheck'; fi
 	release/version.sh --check
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --workspace --all-targets --features coterie-fuzz/targets -- -D warnings
 
 fmt: needs-cargo ## format everything
 	$(CARGO) fmt --all
 	cd tests/sim && $(CARGO) fmt
-	cd tests/fuzz && $(CARGO) fmt
 
 deny: needs-cargo ## licences, duplicate and unwanted crates, their sources (no network is needed)
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --offline --log-level error check licenses bans sources; \

@@ -9,14 +9,14 @@ cargo=${CARGO:-cargo}
 # Instrumented binaries are built for the host's target triple, in a folder of that name.
 host=$(rustc -vV | sed -n 's/^host: //p')
 if [ $# = 0 ]; then
-  "$cargo" build --release --quiet
+  "$cargo" build --profile fuzz --features targets --quiet
   mapfile -t targets < <(sed -n 's/^path = "targets\/\(.*\)\.rs"$/\1/p' Cargo.toml)
   set -- "${targets[@]}"
 else
-  "$cargo" build --release --quiet "${@/#/--bin=}"
+  "$cargo" build --profile fuzz --features targets --quiet "${@/#/--bin=}"
 fi
 for target; do
-  program=target/$host/release/$target corpus=target/corpus/$target log=target/$target.log
+  program=target/$host/fuzz/$target corpus=target/corpus/$target log=target/$target.log
   mkdir -p "$corpus" "target/found/$target" "corpus/$target"
   COTERIE_FUZZ_SEEDS=$corpus "$program"
   # New inputs go to the first folder; the committed corpus is read-only.

@@ -1,5 +1,5 @@
-//! Exposes the production decoders of replica messages and log records to `tests/fuzz`. No other build contains this
-//! module.
+//! Exposes the production decoders of replica messages and log records to `tests/fuzz`. A build of the sidecar's
+//! package lacks this module.
 
 use std::collections::{BTreeMap, BTreeSet};
 

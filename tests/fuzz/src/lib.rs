@@ -22,6 +22,21 @@ pub mod checksums;
 mod commands;
 
 pub use commands::{envelopes, registry_commands};
+#[cfg(fuzzing)]
+pub use libfuzzer_sys::fuzz_target;
+
+/// Without libFuzzer, a target is a program that replays the files in its arguments.
+#[cfg(not(fuzzing))]
+#[macro_export]
+macro_rules! fuzz_target {
+    (init: $init:expr, $run:expr) => {
+        fn main() {
+            $init;
+            let run = $run;
+            std::env::args_os().skip(1).for_each(|path| run(&std::fs::read(path).expect("read an input")));
+        }
+    };
+}
 
 /// The environment variable that names the folder for seed inputs.
 const SEEDS: &str = "COTERIE_FUZZ_SEEDS";

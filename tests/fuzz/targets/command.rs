@@ -3,7 +3,7 @@
 //! ```text
 //! which u8 | bytes
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use std::fmt::Debug;
 
@@ -14,7 +14,7 @@ use coterie_core::{EventId, GroupName, MapName, Revision};
 use coterie_fuzz::Input;
 use serde::{Deserialize, Serialize};
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     let which = input.byte();
     let bytes = input.0;

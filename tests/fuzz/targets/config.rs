@@ -1,9 +1,9 @@
 //! The sidecar's configuration file: `coterie_core::config`.
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use coterie_core::config::{Config, Overrides};
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let read = Config::from_yaml(text, &Overrides::default());
     match &read {

@@ -4,7 +4,7 @@
 //! ```text
 //! method u8 | path and query, framed | headers (name: value, a line each), framed | body
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use std::cell::OnceCell;
 
@@ -27,7 +27,7 @@ thread_local! {
     static WORLD: OnceCell<(Runtime, Router)> = const { OnceCell::new() };
 }
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let Some(request) = request(bytes) else { return };
     WORLD.with(|world| {
         let (runtime, routes) = world.get_or_init(start_sidecar);

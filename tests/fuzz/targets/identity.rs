@@ -4,7 +4,7 @@
 //! flags u8 | the file                              flags: 1 repairs all checksums
 //! flags u8 | slot, framed | the other slot         2 builds a file from two slots
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use coterie_store::{DataDir, Formation, KnownPeer, Voter};
 
 const SLOT_BYTES: usize = 16 << 10;
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     let flags = input.byte();
     let slots = if flags & 2 == 2 { vec![input.part().unwrap_or_default(), input.0] } else { Vec::new() };

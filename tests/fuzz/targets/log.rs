@@ -3,7 +3,7 @@
 //! ```text
 //! flags u8 | segment, framed | segment, framed | …        flags: 1 repairs all checksums
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ fn options() -> Options {
     Options { segment_bytes: 0, cache_bytes: 0, ..Options::default() }
 }
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     let repair = input.byte() & 1 == 1;
     let mut segments = Vec::new();

@@ -4,7 +4,7 @@
 //! ```text
 //! role u8 | elapsed u8, command or query, framed | …
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use coterie_core::Revision;
 use coterie_core::command::{self, Envelope, Query};
@@ -12,7 +12,7 @@ use coterie_core::machine::Machine;
 use coterie_core::machine::snapshot::{CHUNK_BYTES_MAX, Restorer};
 use coterie_fuzz::{Input, framed};
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     let mut machine = match input.byte() {
         role if role & 1 == 1 => Machine::management(),

@@ -3,7 +3,7 @@
 //! ```text
 //! which u8 | message
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use std::fmt::Debug;
 
@@ -19,7 +19,7 @@ use coterie_sidecar::transport::client::{from_wire, to_wire};
 use coterie_store::Identity;
 use prost::Message;
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     let which = input.byte();
     let bytes = input.0;

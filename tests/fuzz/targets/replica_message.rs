@@ -3,13 +3,13 @@
 //! ```text
 //! which u8 | bytes
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use bytes::Bytes;
 use coterie_fuzz::Input;
 use coterie_replication::fuzz;
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(fuzz::seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(fuzz::seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     fuzz::decode(input.byte(), &Bytes::copy_from_slice(input.0));
 });

@@ -4,7 +4,7 @@
 //! ```text
 //! which u8 | JSON
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use coterie_core::config::{Config, Overrides};
 use coterie_crds::{Cluster, PartitionGroup};
@@ -14,7 +14,7 @@ use coterie_operator_core::group::{Decision, decide, group_name};
 use coterie_operator_core::members::MembersView;
 use serde_json::{Value, json};
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     match input.byte() & 1 {
         0 => cluster(input.0),

@@ -3,7 +3,7 @@
 //! ```text
 //! chunk, framed | chunk, framed | …
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use coterie_core::Revision;
 use coterie_core::command::{Command, Envelope};
@@ -11,7 +11,7 @@ use coterie_core::machine::Machine;
 use coterie_core::machine::snapshot::Restorer;
 use coterie_fuzz::{Input, framed};
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     let mut restorer = Restorer::new();
     while let Some(chunk) = input.part() {

@@ -3,7 +3,7 @@
 //! ```text
 //! flags u8 | the file        flags: 1 repairs all checksums
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use coterie_store::snapshots::{Chunk, ChunkOffset};
 
 const FILE: &str = "snap/p.snap";
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     let repair = input.byte() & 1 == 1;
     let mut file = input.0.to_vec();

@@ -3,7 +3,7 @@
 //! ```text
 //! which u8 | text
 //! ```
-#![no_main]
+#![cfg_attr(fuzzing, no_main)]
 
 use axum::http::{HeaderMap, HeaderValue};
 use coterie_core::Primitive;
@@ -14,7 +14,7 @@ use coterie_operator_core::{names, quantity};
 use coterie_sidecar::base::lineage;
 use coterie_sidecar::services::api::call::{CLIENT_ID, GRPC_TIMEOUT, REQUEST_ID, RequestMetadata, TIMEOUT_MS};
 
-libfuzzer_sys::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
+coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     let mut input = Input(bytes);
     let which = input.byte();
     if which % 6 == 5 {

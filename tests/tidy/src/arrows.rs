@@ -34,6 +34,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // It compares the CRD's minimum volume size with the store's needs.
     ("coterie-tidy", &["coterie-crds", "coterie-store"]),
     ("coterie-e2e", &["coterie-workloads"]),
+    (
+        "coterie-fuzz",
+        &[
+            "coterie-core",
+            "coterie-crds",
+            "coterie-env",
+            "coterie-operator-core",
+            "coterie-proto",
+            "coterie-replication",
+            "coterie-sidecar",
+            "coterie-store",
+        ],
+    ),
 ];
 
 /// Packages that use no clock, randomness, I/O or runtime.
