@@ -1,14 +1,10 @@
 //! The application API over gRPC, mostly on a cluster of one.
 
-#![allow(clippy::unwrap_used)] // helpers of tests
-
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::{Sidecar, begin_three_in, groups_at};
+use crate::common::{Sidecar, begin_three_in, groups_at};
 use coterie_core::{GroupName, Primitive};
 use coterie_env::{Clock, Env};
 use coterie_proto::v1;

@@ -1,12 +1,8 @@
 //! Linearizable reads on followers, and on a leader that asks for stored votes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use coterie_core::command::{Command, Query};
 use coterie_core::{Revision, version};
 use coterie_replication::ReadKind;

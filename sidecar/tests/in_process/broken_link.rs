@@ -1,9 +1,5 @@
 //! Three members, two of which lose the link between them.
 
-#![allow(clippy::unwrap_used)] // helpers of tests
-
-mod common;
-
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -139,7 +135,7 @@ async fn requests_watches_keep_alives_and_messages_pass_through_the_third_member
         let networks: [Arc<BreakableNetwork>; 3] = Default::default();
         let envs =
             networks.clone().map(|network| Env { network, disk: Arc::new(MemDisk::new()), ..coterie_env::real() });
-        let nodes = common::begin_three_in("/data".as_ref(), envs).await;
+        let nodes = crate::common::begin_three_in("/data".as_ref(), envs).await;
         until(|| nodes.iter().all(|(node, _)| node.ready().is_ok())).await;
         let relayed = |index: usize| nodes[index].0.context().peers().relayed().len();
         let mut first = Application::start(nodes[0].1).await;

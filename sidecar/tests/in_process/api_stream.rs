@@ -1,11 +1,7 @@
 //! Groups, tasks and messages over one stream of operations.
 
-#![allow(clippy::unwrap_used)] // helpers of tests
-
-mod common;
-
-use common::Sidecar;
-use common::operations::Operations;
+use crate::common::Sidecar;
+use crate::common::operations::Operations;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;

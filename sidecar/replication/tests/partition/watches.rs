@@ -1,13 +1,9 @@
 //! Watches: order, resuming, resyncing.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use common::*;
+use crate::common::*;
 use coterie_core::command::{
     Command, Condition, EventKind, GroupEvent, GroupOp, GroupView, MapEvent, MapOp, MapView, Presence, PrimitiveView,
     Reply,
@@ -79,7 +75,7 @@ async fn s34_a_watch_starts_with_the_group_and_delivers_every_event_once_and_in_
     let mut watcher = replica.watch(&name("g"), None);
     let view = snapshot(&mut watcher).await;
     assert_eq!(view.members.len(), 1);
-    assert_eq!(view.last_event, common::view(&replica, "g").unwrap().last_event);
+    assert_eq!(view.last_event, crate::common::view(&replica, "g").unwrap().last_event);
 
     let mut last = view.last_event;
     for index in 0..50 {

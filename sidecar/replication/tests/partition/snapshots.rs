@@ -1,12 +1,8 @@
 //! Snapshots across restarts, purged logs and disconnected replicas.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use coterie_core::EventId;
 use coterie_core::command::{Command, GroupOp, Presence, PrimitiveView, Reply};
 use coterie_core::{GroupName, NodeId, Revision};

@@ -1,9 +1,5 @@
 //! A member whose data directory has lost files, and whose identity records no segments, as an older release leaves it.
 
-#![allow(clippy::unwrap_used)] // helpers of tests
-
-mod common;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +30,7 @@ async fn used_directory(purged: Option<u64>) -> Env {
 }
 
 async fn assert_refused(env: Env, cause: &str) {
-    let (node, _) = common::begin(env, DATA.into()).await;
+    let (node, _) = crate::common::begin(env, DATA.into()).await;
     let mut states = node.context().state();
     let refused = states.wait_for(|state| matches!(state, SidecarState::Refused(_)));
     let state = tokio::time::timeout(Duration::from_secs(30), refused).await.unwrap().unwrap().clone();

@@ -1,13 +1,9 @@
 //! A primary-backup partition keeps every acknowledged write while one in-sync replica survives.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::time::{Duration, Instant};
 
-use common::memory::{MemoryCluster, get};
-use common::within;
+use crate::common::memory::{MemoryCluster, get};
+use crate::common::within;
 use coterie_core::{ErrorCode, Run};
 use coterie_replication::{ProposeError, ReadKind};
 
@@ -123,7 +119,7 @@ async fn a_primary_transfers_leadership_without_a_long_pause() {
     assert!(before.elapsed() < Duration::from_secs(5), "{:?}", before.elapsed());
     has_all(&cluster, 2).await;
     let rejected = cluster.try_put(1, "2").await.unwrap_err();
-    assert_eq!(rejected, ProposeError::NotLeader(Some(common::member(2))));
+    assert_eq!(rejected, ProposeError::NotLeader(Some(crate::common::member(2))));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,10 +1,6 @@
 //! With every timing, a failed leader is replaced and no acknowledged write is lost.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
-use common::{Cluster, create};
+use crate::common::{Cluster, create};
 use coterie_replication::Timing;
 
 /// Returns all nodes except `gone`.

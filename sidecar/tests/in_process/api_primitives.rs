@@ -1,21 +1,14 @@
 //! Maps, locks and the stream of operations, on a cluster of one member.
 
-#![allow(clippy::unwrap_used)] // helpers of tests
-
-mod common;
-#[path = "api_primitives/deliveries.rs"]
 mod deliveries;
-#[path = "api_primitives/http_clients.rs"]
 mod http_clients;
-#[path = "api_primitives/listings.rs"]
 mod listings;
-#[path = "api_primitives/names.rs"]
 mod names;
 
 use std::time::Duration;
 
-use common::Sidecar;
-use common::operations::Operations;
+use crate::common::Sidecar;
+use crate::common::operations::Operations;
 use coterie_core::PartitionId;
 use coterie_core::command::{Command, RegistryOp};
 use coterie_proto::v1;

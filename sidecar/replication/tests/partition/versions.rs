@@ -1,12 +1,8 @@
 //! Two releases with different machine versions replicate one partition.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use coterie_core::command::Command;
 use coterie_core::version;
 use coterie_core::version::MACHINE_VERSION;

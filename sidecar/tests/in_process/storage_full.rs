@@ -1,9 +1,5 @@
 //! A cluster of one whose volume fills up, over gRPC and HTTP.
 
-#![allow(clippy::unwrap_used)] // helpers of tests
-
-mod common;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +25,7 @@ async fn start(disk: &MemDisk) -> (Node, u16) {
 
 async fn begin(disk: &MemDisk) -> (Node, u16) {
     let env = Env { disk: Arc::new(disk.clone()), ..coterie_env::real() };
-    common::begin(env, PathBuf::from("/data")).await
+    crate::common::begin(env, PathBuf::from("/data")).await
 }
 
 /// Returns the size of all files except the log's preallocated segment, which a start deletes.

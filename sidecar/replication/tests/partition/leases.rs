@@ -1,15 +1,11 @@
 //! Leased reads need no messages while the lease holds, and never miss a write of a newer leader.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use common::{Cluster, DEADLINE, body, create, within};
+use crate::common::{Cluster, DEADLINE, body, create, within};
 use coterie_core::ErrorCode;
 use coterie_core::command::{Query, QueryResult};
 use coterie_replication::{Partition, ProposeError, Read, ReadKind, Timing};

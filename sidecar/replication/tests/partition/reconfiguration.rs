@@ -1,14 +1,10 @@
 //! Adding, removing and swapping replicas, with leaders that crash midway.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use common::*;
+use crate::common::*;
 use coterie_core::{ErrorCode, MemberName, NodeId, Revision};
 use coterie_replication::{Membership, Partition, ProposeError, Target};
 use futures_util::future::join_all;

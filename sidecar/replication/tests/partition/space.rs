@@ -1,13 +1,9 @@
 //! Full volumes and full memory.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::time::Duration;
 
-use common::memory::{MemoryCluster, get, put};
-use common::*;
+use crate::common::memory::{MemoryCluster, get, put};
+use crate::common::*;
 use coterie_core::command::{Command, GroupOp, MapOp, Query, Reply};
 use coterie_core::{ErrorCode, GroupName, version};
 use coterie_replication::{Partition, ProposeError, ReadKind};

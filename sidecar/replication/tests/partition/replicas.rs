@@ -1,13 +1,9 @@
 //! Three replicas: leaders, writes, reads, crashes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod common;
-
 use std::time::{Duration, Instant};
 
+use crate::common::*;
 use bytes::Bytes;
-use common::*;
 use coterie_core::command::{Command, GroupOp, Query, QueryResult, Reply};
 use coterie_core::{ErrorCode, GroupName};
 use coterie_replication::{ProposeError, ReadKind, Timing, WatchItem};

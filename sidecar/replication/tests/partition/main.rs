@@ -1,0 +1,16 @@
+//! The replicas of one partition, in one process.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+#[path = "../common/mod.rs"]
+mod common;
+mod leases;
+mod memory;
+mod reads;
+mod reconfiguration;
+mod replicas;
+mod snapshots;
+mod space;
+mod timings;
+mod versions;
+mod watches;

@@ -1,0 +1,12 @@
+//! Clusters of sidecars that run in the test's process.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod api_grpc;
+mod api_primitives;
+mod api_stream;
+mod broken_link;
+#[path = "../common/mod.rs"]
+mod common;
+mod removed_files;
+mod storage_full;
