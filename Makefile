@@ -22,14 +22,18 @@ SHELL := /bin/bash
 # dependencies would have other features and be compiled again.
 BUILD := $(CARGO) build --workspace --bins --examples
 TEST := $(CARGO) test --workspace
+# Tests of a cluster mostly wait for its timeouts, so two cores have room for four.
+TEST_THREADS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 4 : cores)))
 # The unit tests, and the test binaries that start no cluster.
 UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --test reference --test api_reference --test conventions
+# SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
+SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
 .PHONY: help demo pgo bench bench-scale test test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
-	needs-e2e dist version test-install test-install-short
+	needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -61,8 +65,8 @@ test: needs-cargo ## the quick check: lint without the tests' code, unit tests, 
 
 test-all: test lint deny test-go test-python test-sim ## every test that needs neither Kubernetes nor root
 	$(BUILD)
-	$(TEST)
-	COTERIE_TEST_PROTOCOL=primary-backup $(TEST) --test wires
+	$(TEST) -- --test-threads $(TEST_THREADS)
+	COTERIE_TEST_PROTOCOL=primary-backup $(TEST) --test wires -- --test-threads $(TEST_THREADS)
 	target/debug/coterie demo
 
 test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
@@ -84,7 +88,7 @@ sim: needs-cargo ## simulate faults for many seeds, and for a quarter of them in
 	cd tests/sim && $(CARGO) run --release --quiet -- --seeds "$$(($(SEEDS) / 4))" --from "$(FROM)" --in-memory
 
 sim-mutants: needs-cargo ## show that the simulator finds each seeded bug: make sim-mutants SEEDS=200
-	cd tests/sim && $(CARGO) run --release --quiet -- --mutants "$(SEEDS)" --from "$(FROM)"
+	cd tests/sim && $(CARGO) run --release --quiet -- --mutants "$(SEEDS)" --from "$(FROM)" $(SHARE_FLAGS)
 
 sim-porcupine: SEEDS = 20
 sim-porcupine: needs-cargo needs-go ## compare the simulator's linearizability checker with Porcupine: make sim-porcupine SEEDS=20
@@ -97,10 +101,15 @@ chaos: needs-cargo ## kill, pause and fill the disks of real processes, and chec
 	$(BUILD)
 	target/debug/coterie-processes --rounds "$(ROUNDS)" $(if $(SEED),--seed "$(SEED)")
 
-test-upgrade: needs-cargo target/released/$(RELEASED) ## upgrade three members of the first release one by one under load, and go back
+test-upgrade: needs-cargo target/released/$(RELEASED)/coterie-sidecar ## upgrade the first release under load and go back: processes, the simulator, Kubernetes
 	$(BUILD)
-	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED) --folder target/upgrade \
+	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED)/coterie-sidecar --folder target/upgrade \
 		--revisions $(if $(filter yes,$(SHORT)),1,5) $(if $(SEED),--seed "$(SEED)")
+ifneq ($(SHORT),yes)
+	cd tests/sim && $(CARGO) run --release --quiet -- "$(or $(SEED),1)" --upgrade >/dev/null
+	@if tests/kube/kube.sh check; then $(E2E) run first_release_upgraded clusters_upgraded_in_turn; \
+	else echo 'Kubernetes: SKIPPED, tests/kube cannot run here'; fi
+endif
 
 # The test `rules` brings the crate that evaluates CEL.
 test-released: needs-cargo needs-go ## the first release's SDKs, programs, configuration files and manifests against this tree
@@ -108,14 +117,13 @@ test-released: needs-cargo needs-go ## the first release's SDKs, programs, confi
 	$(BUILD) --test rules --message-format json-render-diagnostics >target/test-released/crates.json
 	tests/released/run.sh $(RELEASED)
 
-# The sidecar binary of a commit.
+# Builds all programs of the first release, and prints their directory.
+released: $(addprefix target/released/$(RELEASED)/,coterie coterie-sidecar coterie-operator coterie-worker)
+	@echo "$(CURDIR)/target/released/$(RELEASED)"
+
+# A program of a commit: target/released/COMMIT/PROGRAM
 target/released/%:
-	@git cat-file -e '$*^{commit}' || { echo 'commit $* is missing: git fetch --unshallow' >&2; exit 1; }
-	mkdir -p $@.source
-	git archive $* | tar -x -C $@.source
-	cd $@.source && CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 $(CARGO) build --locked --package coterie-sidecar --target-dir target
-	mv $@.source/target/debug/coterie-sidecar $@
-	rm -r $@.source
+	CARGO="$(CARGO)" tests/released/build.sh $(*D) $(*F)
 
 fuzz: needs-cargo ## fuzz every parser of untrusted input for so many seconds: make fuzz SECONDS=10
 	@command -v c++ >/dev/null || { echo 'a C++ compiler is missing: sudo apt-get install g++' >&2; exit 1; }
@@ -168,7 +176,7 @@ test-install-short: needs-cargo needs-go ## the same with the debug programs, an
 
 e2e: needs-e2e ## the core scenarios on a real Kubernetes: KUBECONFIG, else kind, else tests/kube (root)
 	$(BUILD)
-	$(E2E) run $(if $(HALF),--half "$(HALF)")
+	$(E2E) run $(SHARE_FLAGS)
 
 e2e-all: needs-e2e ## every scenario on a real Kubernetes
 	$(BUILD)

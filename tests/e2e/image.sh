@@ -6,6 +6,7 @@
 #
 # COTERIE_PROFILE  debug (default) or release
 # COTERIE_E2E_DIR  where the archive and the stripped binaries are kept (default target/e2e)
+# COTERIE_PROGRAMS a directory of binaries to take instead of building them
 # AHEAD            seconds by which the clocks of the binaries are ahead (default: none; needs libfaketime)
 set -euo pipefail
 
@@ -25,21 +26,19 @@ command -v buildah >/dev/null || { say 'buildah is missing: sudo apt-get install
 [ -z "${AHEAD:-}" ] || [ -e "$faketime" ] || { say 'libfaketime is missing: sudo apt-get install --no-install-recommends libfaketime'; exit 1; }
 
 cd "$root"
-say "building ${binaries[*]} ($profile)"
-release=(); [ "$profile" = debug ] || release=(--release)
-flags=("${release[@]}")
-for binary in "${binaries[@]}"; do [ "$binary" = coterie ] || flags+=(--bin "$binary"); done
-# Build the same targets as the Makefile. Fewer would change the features of dependencies, and recompile them.
-[ "$profile" != debug ] || flags=(--workspace --bins --examples)
-cargo build --quiet "${flags[@]}"
-# As in the Dockerfile: it also runs in containers that have no libraries.
-cargo rustc --quiet "${release[@]}" --package coterie-cli --bin coterie -- -C target-feature=+crt-static
+built=${COTERIE_PROGRAMS:-$target/$profile}
+if [ -z "${COTERIE_PROGRAMS:-}" ]; then
+  say "building ${binaries[*]} ($profile)"
+  # The same targets as the Makefile's. Fewer would change the features of dependencies, and recompile them.
+  if [ "$profile" = debug ]; then flags=(--workspace --bins --examples); else flags=(--release "${binaries[@]/#/--bin=}"); fi
+  cargo build --quiet "${flags[@]}"
+fi
 
 mkdir -p "$dir/bin"
 changed=
 for binary in "${binaries[@]}"; do
-  [ "$dir/bin/$binary" -nt "$target/$profile/$binary" ] && continue
-  strip -o "$dir/bin/$binary" "$target/$profile/$binary"
+  [ "$dir/bin/$binary" -nt "$built/$binary" ] && continue
+  strip -o "$dir/bin/$binary" "$built/$binary"
   changed=1
 done
 archive=$dir/image.tar

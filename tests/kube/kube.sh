@@ -6,7 +6,7 @@
 # Volumes are `local` volumes, bound to their node and created in advance; fsGroup works on them.
 #
 #   kube.sh check              report missing prerequisites (installs nothing)
-#   kube.sh build              build the Kubernetes binaries from their Go modules (once; about 8 minutes on 2 cores)
+#   kube.sh build              get the Kubernetes binaries (once; about 8 minutes on 2 cores, or 1 from conda-forge)
 #   kube.sh up [NODES]         start the cluster (about 10 s) and print its nodes; default 3, one zone each
 #   kube.sh down               stop everything that `up` started and remove its state
 #   kube.sh nodes              print the names of the nodes, one per line
@@ -19,11 +19,17 @@
 #   kube.sh pid CONTAINER      print the PID of a container's first process (pass its ID without `containerd://`)
 #   kube.sh logs [NAME]        print the last lines of all logs, or one daemon's whole log
 #
+# COTERIE_KUBE_FROM     `source` (default) compiles the Go modules; `conda` takes older versions from conda-forge, with micromamba
 # COTERIE_KUBE_CACHE    the directory for the built binaries   (default ~/.cache/coterie-kube)
 # COTERIE_KUBE_VOLUMES  how many volumes a set has, per node   (default 12)
 set -euo pipefail
 
-K8S=1.35.4 ETCD=3.6.16 HELM=3.21.1 COREDNS=1.15.0 ROUTER=2.1.0
+FROM=${COTERIE_KUBE_FROM:-source} ROUTER=2.1.0
+case $FROM in
+  source) K8S=1.35.4 ETCD=3.6.16 HELM=3.21.1 COREDNS=1.15.0 ;;
+  conda) K8S=1.34.3 ETCD=3.4.16 HELM=3.19.0 COREDNS=1.8.4 ;;
+  *) echo "kube: COTERIE_KUBE_FROM is '$FROM'; choose source or conda" >&2; exit 2 ;;
+esac
 CACHE=${COTERIE_KUBE_CACHE:-$HOME/.cache/coterie-kube}
 BUILT=$CACHE/k8s-$K8S-etcd-$ETCD-helm-$HELM-coredns-$COREDNS # one directory for each set of versions
 BIN=$BUILT/bin RUN=$CACHE/run VOLUMES=${COTERIE_KUBE_VOLUMES:-12}
@@ -48,6 +54,11 @@ check_programs() { # check_programs PROGRAM=PACKAGE…: names every missing prog
 }
 
 check_build() {
+  [ "$FROM" = conda ] || { check_go; return; }
+  command -v micromamba >/dev/null || { say 'micromamba is missing: install it, or unset COTERIE_KUBE_FROM'; return 1; }
+}
+
+check_go() {
   check_programs go=golang-go || { say "go: 1.26 or newer, https://go.dev/doc/install (Debian 12's golang-go is too old)"; return 1; }
 }
 
@@ -104,14 +115,22 @@ build_programs() {
   mv "$dir/out"/* "$BIN/"
 }
 
+download_programs() {
+  local program
+  rm -rf "$BUILT/conda"
+  quietly micromamba create --yes --prefix "$BUILT/conda" --channel conda-forge kubernetes-{server,node,client}="$K8S" \
+    etcd="$ETCD" kubernetes-helm="$HELM" coredns="$COREDNS"
+  for program in "${K8S_PROGRAMS[@]}" etcd helm coredns; do ln -sf "../conda/bin/$program" "$BIN/$program"; done
+}
+
 build() {
   local started=$SECONDS
   mkdir -p "$BIN"
   exec 8>"$CACHE/build.lock"; flock 8 # a concurrent build waits, and then finds the result
   built && return
   check_build || exit 1
-  say "building Kubernetes $K8S, etcd $ETCD, helm $HELM and CoreDNS $COREDNS (once, some minutes) …"
-  build_programs
+  say "getting Kubernetes $K8S, etcd $ETCD, helm $HELM and CoreDNS $COREDNS from $FROM (once, some minutes) …"
+  if [ "$FROM" = conda ]; then download_programs; else build_programs; fi
   exec 8>&-
   say "built in $((SECONDS - started)) s: $BIN"
 }
@@ -119,7 +138,7 @@ build() {
 build_router() { # a separate module, because it needs another version of Kubernetes
   local router=$BIN/kube-router-$ROUTER started=$SECONDS module=github.com/cloudnativelabs/kube-router/v2
   [ ! -x "$router" ] || return 0
-  check_build || exit 1
+  check_go || exit 1
   say "building kube-router $ROUTER (once, some minutes) …"
   mkdir -p "$BUILT/router"; cd "$BUILT/router"
   printf 'module tools\n\ngo 1.25.0\n' > go.mod

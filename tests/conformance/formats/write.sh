@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # write.sh SIDECAR NAME: runs a released sidecar, and stores its data directory as NAME.tar.gz and its responses as NAME.answers.
-# 1.* comes from commit c794394: make target/released/c794394. The files of a released format never change.
+# 1.* comes from commit c794394: make target/released/c794394/coterie-sidecar. The files of a released format never change.
 set -euo pipefail
 sidecar=$1 name=$2 port=${PORT:-21700} home=$(mktemp -d)
 cat >"$home/config.yaml" <<END

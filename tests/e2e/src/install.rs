@@ -1,5 +1,6 @@
 //! Installs Coterie: loads the image onto the nodes, and installs the chart.
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
@@ -7,6 +8,7 @@ use serde_json::json;
 
 use crate::context::LABEL;
 use crate::environment::{Environment, repository};
+use crate::fixture::{CLUSTERS, PARTITION_GROUPS, RECOVERIES};
 use crate::kube::Kubectl;
 use crate::poll::{self, seconds};
 use crate::process;
@@ -34,7 +36,7 @@ impl<'a> Installation<'a> {
         }
         let script = repository()?.join("tests/e2e/image.sh");
         let archive = process::run(Command::new(&script).arg(IMAGE), None).context("build the image")?;
-        environment.load(std::path::Path::new(archive.trim())).context("load the image onto the nodes")?;
+        environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
         Ok(Self { environment, image: IMAGE.to_owned() })
     }
 
@@ -58,6 +60,11 @@ impl<'a> Installation<'a> {
         self.variant("ahead", &[("AHEAD", &seconds.to_string())])
     }
 
+    /// Builds and loads an image of the programs in this directory.
+    pub(crate) fn image_of_programs(&self, directory: &Path) -> Result<String> {
+        self.variant("released", &[("COTERIE_PROGRAMS", &directory.to_string_lossy())])
+    }
+
     fn variant(&self, name: &str, settings: &[(&str, &str)]) -> Result<String> {
         let image = format!("{}-{name}", self.image);
         let root = repository()?;
@@ -65,7 +72,7 @@ impl<'a> Installation<'a> {
         let script = script.arg(&image).env("COTERIE_E2E_DIR", root.join(format!("target/e2e-{name}")));
         let script = script.envs(settings.iter().copied());
         let archive = process::run(script, None).context("build the image")?;
-        self.environment.load(std::path::Path::new(archive.trim())).context("load the image onto the nodes")?;
+        self.environment.load(Path::new(archive.trim())).context("load the image onto the nodes")?;
         Ok(image)
     }
 
@@ -86,8 +93,12 @@ impl<'a> Installation<'a> {
 
     /// Installs or upgrades the repository's chart, waits for the operator, and returns helm's output.
     pub(crate) fn install(&self, settings: &[&str]) -> Result<String> {
-        let chart = repository()?.join("charts/coterie");
-        let (repository, tag) = self.image.rsplit_once(':').unwrap_or((&self.image, "latest"));
+        self.install_chart(&repository()?.join("charts/coterie"), &self.image, settings)
+    }
+
+    /// Like [`Installation::install`], with another chart and image.
+    pub(crate) fn install_chart(&self, chart: &Path, image: &str, settings: &[&str]) -> Result<String> {
+        let (repository, tag) = image.rsplit_once(':').unwrap_or((image, "latest"));
         // The operator must run under the strictest level too.
         let labels = json!({LABEL: OPERATOR, "pod-security.kubernetes.io/enforce": "restricted"});
         let namespace =
@@ -124,6 +135,13 @@ impl<'a> Installation<'a> {
             None,
         )?;
         serde_json::from_str(&output).context("read helm's status")
+    }
+
+    /// Uninstalls the release, and deletes what that keeps: the operator's namespace, and the CRDs with all their resources.
+    pub(crate) fn purge(&self) -> Result<()> {
+        self.uninstall()?;
+        self.kubectl().run(&["delete", "crd", CLUSTERS, PARTITION_GROUPS, RECOVERIES])?;
+        self.kubectl().run(&["delete", "namespace", NAMESPACE]).map(drop)
     }
 
     /// Uninstalls the release.

@@ -1,4 +1,4 @@
-//! Scenarios on a real Kubernetes cluster: `coterie-e2e list`, `coterie-e2e run [--all] [--half odd|even] [--keep] [NAME…]`.
+//! Scenarios on a real Kubernetes cluster: `coterie-e2e list`, `coterie-e2e run [--all] [--first K --every N] [--keep] [NAME…]`.
 //!
 //! Each scenario has its own namespace with the Pod Security level `restricted`. It asserts what a user sees through
 //! kubectl, helm and the sidecar's API. [`environment`] chooses the cluster. A failed scenario prints objects, events
@@ -20,11 +20,12 @@ mod report;
 mod scenarios;
 mod tunnel;
 
+use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Parser, Subcommand};
 
 use context::Context;
 use environment::Environment;
@@ -48,9 +49,12 @@ enum Action {
         /// Runs all scenarios instead of the core set.
         #[arg(long)]
         all: bool,
-        /// Runs only every second scenario of the set.
-        #[arg(long, conflicts_with = "names")]
-        half: Option<Half>,
+        /// Starts with this scenario of the set, counted from 1.
+        #[arg(long, conflicts_with = "names", default_value = "1")]
+        first: NonZeroUsize,
+        /// Runs only one in this many scenarios of the set.
+        #[arg(long, conflicts_with = "names", default_value = "1")]
+        every: NonZeroUsize,
         /// Keeps the Kubernetes cluster and the namespaces of failed scenarios.
         #[arg(long)]
         keep: bool,
@@ -59,21 +63,14 @@ enum Action {
     },
 }
 
-/// The positions of scenarios in their set, counted from 1.
-#[derive(Clone, Copy, ValueEnum)]
-enum Half {
-    Odd,
-    Even,
-}
-
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Action::List => {
             report::list();
             Ok(true)
         }
-        Action::Run { all, half, keep, names } => {
-            select_scenarios(all, half, &names).and_then(|scenarios| run(&scenarios, keep))
+        Action::Run { all, first, every, keep, names } => {
+            select_scenarios(all, first, every, &names).and_then(|scenarios| run(&scenarios, keep))
         }
     };
     match result {
@@ -86,14 +83,15 @@ fn main() -> ExitCode {
     }
 }
 
-fn select_scenarios(all: bool, half: Option<Half>, names: &[String]) -> Result<Vec<&'static Scenario>> {
+fn select_scenarios(
+    all: bool,
+    first: NonZeroUsize,
+    every: NonZeroUsize,
+    names: &[String],
+) -> Result<Vec<&'static Scenario>> {
     if names.is_empty() {
         let set = SCENARIOS.iter().filter(|scenario| all || scenario.core);
-        return Ok(match half {
-            None => set.collect(),
-            Some(Half::Odd) => set.step_by(2).collect(),
-            Some(Half::Even) => set.skip(1).step_by(2).collect(),
-        });
+        return Ok(set.skip(first.get() - 1).step_by(every.get()).collect());
     }
     let find = |name: &String| {
         SCENARIOS

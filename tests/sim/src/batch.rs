@@ -111,9 +111,9 @@ pub fn histories(batch: Batch, folder: &Path) -> Result<()> {
 
 /// Runs each seeded bug with one seed after another until the expected check detects it, and prints that seed. Fails if
 /// no seed detects a bug, another check fails first, or the seed also fails without the bug.
-pub fn mutants(batch: Batch) -> Result<()> {
+pub fn mutants(batch: Batch, mutants: &[Mutant]) -> Result<()> {
     println!("{:<24}{:>5}  {:>6}  failure", "seeded bug", "seed", "tries");
-    let found = in_parallel(batch.jobs, &Mutant::ALL, |mutant| {
+    let found = in_parallel(batch.jobs, mutants, |mutant| {
         let found = (batch.from..batch.from + batch.seeds)
             .find_map(|seed| try_detect(*mutant, seed).map(|stderr| (seed, stderr)));
         let name = format!("{mutant:?}");
@@ -126,7 +126,7 @@ pub fn mutants(batch: Batch) -> Result<()> {
         }
         matches!(found, Some((_, Ok(_))))
     });
-    let undetected = Mutant::ALL.iter().zip(found).filter(|(_, found)| !found);
+    let undetected = mutants.iter().zip(found).filter(|(_, found)| !found);
     let undetected: Vec<String> = undetected.map(|(mutant, _)| format!("{mutant:?}")).collect();
     if undetected.is_empty() { Ok(()) } else { bail!("not found: {}", undetected.join(", ")) }
 }

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use coterie_mutants::Mutant;
 use coterie_sim::cluster::{FlushMode, StorageMode};
 use coterie_sim::summary::Summary;
@@ -17,14 +17,14 @@ use batch::Batch;
 const USAGE: &str =
     "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --grid | --in-memory | --histories FOLDER] [--without-flush] [--mutant NAME]
        coterie-sim --seeds COUNT [--from SEED] [--jobs COUNT] [--in-memory | --histories FOLDER]
-       coterie-sim --mutants COUNT [--from SEED] [--jobs COUNT]";
+       coterie-sim --mutants COUNT [--from SEED] [--jobs COUNT] [--first NUMBER --every COUNT]";
 
 /// The parsed command line.
 enum Invocation {
     One(u64, Simulation, FlushMode),
     Many(Batch),
     Histories(Batch, PathBuf),
-    Mutants(Batch),
+    Mutants(Batch, Vec<Mutant>),
 }
 
 enum Simulation {
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
         Invocation::One(seed, simulation, flush) => run_one(seed, simulation, flush),
         Invocation::Many(batch) => batch::run(batch),
         Invocation::Histories(batch, folder) => batch::histories(batch, &folder),
-        Invocation::Mutants(batch) => batch::mutants(batch),
+        Invocation::Mutants(batch, mutants) => batch::mutants(batch, &mutants),
     });
     match ran {
         Ok(()) => ExitCode::SUCCESS,
@@ -92,6 +92,7 @@ fn arguments() -> Result<Invocation> {
     let (mut seed, mut scripted, mut flush, mut folder) = (None, None, FlushMode::Honest, None);
     let (mut seeds, mut from, mut jobs) = (None, 1, std::thread::available_parallelism().map_or(1, usize::from));
     let (mut mutant, mut mutants, mut storage) = (None, None, StorageMode::OnDisk);
+    let (mut first, mut every) = (1, 1);
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         let mut word = || arguments.next().with_context(|| format!("{argument} needs a value"));
@@ -109,6 +110,8 @@ fn arguments() -> Result<Invocation> {
             "--mutants" => mutants = Some(number(word()?)?),
             "--seeds" => seeds = Some(number(word()?)?),
             "--from" => from = number(word()?)?,
+            "--first" => first = usize::try_from(number(word()?)?).context("--first")?.max(1),
+            "--every" => every = usize::try_from(number(word()?)?).context("--every")?.max(1),
             "--jobs" => jobs = usize::try_from(number(word()?)?).context("--jobs")?.max(1),
             number if seed.is_none() => {
                 seed = Some(number.parse().with_context(|| format!("{number:?} is not a seed"))?)
@@ -129,7 +132,11 @@ fn arguments() -> Result<Invocation> {
         (None, None, Some(seeds), None, Some(folder)) => {
             Ok(Invocation::Histories(Batch { from, seeds, jobs, storage }, folder))
         }
-        (None, None, None, Some(seeds), None) => Ok(Invocation::Mutants(Batch { from, seeds, jobs, storage })),
+        (None, None, None, Some(seeds), None) => {
+            let chosen: Vec<Mutant> = Mutant::ALL.into_iter().skip(first - 1).step_by(every).collect();
+            ensure!(!chosen.is_empty(), "--first is {first}, but there are only {} seeded bugs", Mutant::ALL.len());
+            Ok(Invocation::Mutants(Batch { from, seeds, jobs, storage }, chosen))
+        }
         _ => bail!(USAGE),
     }
 }

@@ -6,6 +6,7 @@ mod data;
 mod dedicated;
 mod examples;
 mod failover;
+mod first_release;
 mod first_week;
 mod histories;
 mod languages;
@@ -395,9 +396,17 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "the commands of the pages upgrade the chart, roll out a pinned image, add pods and remove the operator",
     ),
     scenario(
+        "first_release_upgraded",
+        false,
+        400,
+        Needs::PodNetworks,
+        first_release::first_release_upgraded,
+        "the first release's chart and Clusters are upgraded; one goes back and up again under load, and its histories are valid",
+    ),
+    scenario(
         "clusters_upgraded_in_turn",
         false,
-        300,
+        160,
         Needs::Operator,
         upgrade::clusters_upgraded_in_turn,
         "three Clusters take a new image one by one and list old clients; a wrong image stops at the first, which goes back",

@@ -77,12 +77,12 @@ fn upgrade_and_go_back(context: &Context<'_>) -> Result<()> {
 }
 
 /// Returns a field of a Cluster's condition.
-fn field<'a>(cluster: &'a Value, kind: &str, field: &str) -> &'a str {
+pub(super) fn field<'a>(cluster: &'a Value, kind: &str, field: &str) -> &'a str {
     condition(cluster, kind).and_then(|condition| condition[field].as_str()).unwrap_or_default()
 }
 
 /// Waits until every Cluster is Ready with this image. Returns each set of Clusters that were seen upgrading together.
-fn wait_upgraded(context: &Context<'_>, image: &str) -> Result<Vec<Vec<String>>> {
+pub(super) fn wait_upgraded(context: &Context<'_>, image: &str) -> Result<Vec<Vec<String>>> {
     let mut history = Vec::new();
     poll::until(&format!("every Cluster to run {image}"), seconds(400), || {
         let clusters = context.kube.list(CLUSTERS, "")?;
