@@ -14,7 +14,7 @@ use crate::upgrade::{OutdatedClients, SidecarStatus};
 /// two free. The rest is for snapshots and file system overhead. `tests/tidy` compares this with the store's limits.
 pub const STORAGE_SIZE_MIN: &str = "256Mi";
 
-/// The log filters that a sidecar accepts. The chart's schema has the same pattern.
+/// The log filters that a sidecar accepts.
 pub const LOG_FILTER_PATTERN: &str =
     "^(?i)( *(([^, ]+=)?(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$";
 

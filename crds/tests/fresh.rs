@@ -61,10 +61,3 @@ fn every_field_of_a_spec_is_explained() {
         assert!(missing.is_empty(), "{}: no description: {missing:?}", definition.file);
     }
 }
-
-#[test]
-fn the_chart_accepts_the_same_log_filters_as_a_cluster() {
-    let schema = include_str!("../../charts/coterie/values.schema.json");
-    let schema: serde_json::Value = serde_json::from_str(schema).expect("the schema is JSON");
-    assert_eq!(schema["properties"]["log"]["pattern"], coterie_crds::cluster::LOG_FILTER_PATTERN);
-}

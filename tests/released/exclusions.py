@@ -60,13 +60,6 @@ CRDS = {
     ),
 }
 
-CHART = {
-    "values.log: pattern changed": (
-        "The chart rejects a mistyped level. It thereby also rejects another crate's name without a level, which the "
-        "released chart accepts: `info,kube_runtime` must be written as `info,kube_runtime=trace`."
-    ),
-}
-
 
 def assert_only_excluded(found: Iterable[str], excluded: Mapping[str, str]) -> None:
     """Fails unless the differences that a test found are exactly the excluded ones."""

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 import yaml
 
-import exclusions
 from schemas import differences
 from support import PRESENT, RELEASED, run
 
@@ -16,7 +15,7 @@ RELEASED_CHART, PRESENT_CHART = RELEASED / "charts/coterie", PRESENT / "charts/c
 
 SETTINGS = [
     "image.repository=registry.example/coterie",
-    "watchNamespace=shop",
+    r"watchNamespace=shop,log=info\,kube_runtime",
     "injection.enabled=false,crds.install=false,rbac.aggregate=false",
     "serviceAccount.name=operator,sidecar.image.repository=registry.example/sidecar,sidecar.image.tag=v1",
 ]
@@ -25,7 +24,7 @@ SETTINGS = [
 
 def test_no_value_is_gone_or_narrowed() -> None:
     released, present = (json.loads((c / "values.schema.json").read_text()) for c in (RELEASED_CHART, PRESENT_CHART))
-    exclusions.assert_only_excluded(differences(released, present, "values", "input"), exclusions.CHART)
+    assert list(differences(released, present, "values", "input")) == []
 
 
 def render(chart: Path, settings: str) -> dict[str, Any]:
