@@ -34,9 +34,11 @@ OPENAPI = {
     f"{QUEUE}/tasks/{{task}}/fail request application/json.reason: maxLength narrowed": (
         "The released sidecar has the same limit, which its document omits."
     ),
+    "POST /v1/groups/{group}/members parameters.query.presence: default changed": (
+        "In both sidecars the default is `stream` for a request that accepts `text/event-stream`, else `lease`."
+    ),
     **dict.fromkeys(
         [
-            "POST /v1/groups/{group}/members parameters.query.presence: default changed",
             f"{QUEUE}/tasks parameters.query.delay-ms: default changed",
             f"{QUEUE}/tasks parameters.query.detached: default changed",
             f"{QUEUE}/tasks parameters.query.everyone: default changed",
@@ -45,7 +47,7 @@ OPENAPI = {
             f"{QUEUE}/tasks/{{task}}/extend parameters.query.hold-ms: default changed",
             "PUT /v1/maps/{map}/entries/{key} parameters.query.if-absent: default changed",
         ],
-        "The present document omits the default. The sidecar applies the released one: `lease`, 0 or false.",
+        "The present document omits the default. The recording shows that the sidecar applies it: 0 or false.",
     ),
 }
 
@@ -57,6 +59,15 @@ CRDS = {
     "PartitionGroup.spec.partitions: default changed": (
         "A new group gets one partition instead of three, as docs/operations/upgrade.md says. An existing group keeps "
         "its number."
+    ),
+    "Cluster.spec: new rule has(self.volumeClaimTemplates) == has(oldSelf.volumeClaimTemplates) && "
+    "(!has(self.volumeClaimTemplates) || self.volumeClaimTemplates == oldSelf.volumeClaimTemplates)": (
+        "The release lacks that field."
+    ),
+    "Cluster.spec.sidecar.logLevel: new rule self.matches('^(?i)( *(([^, ]+=)?(off|error|warn|info|debug|trace|[0-5])|"
+    "(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')": (
+        "A break: the rule rejects a mistyped level, and thereby also another crate's name without a level, such as "
+        "`info,hyper`. A stored Cluster keeps such a value, and gets the warning `UnknownLogLevel`."
     ),
 }
 

@@ -42,6 +42,12 @@ def narrowed(released: Schema, present: Schema, path: str) -> Iterator[str]:
         yield f"{path}: enum added"
     if "pattern" in present and present["pattern"] != released.get("pattern"):
         yield f"{path}: pattern changed"
+    if present.get("additionalProperties") is False and released.get("additionalProperties") is not False:
+        yield f"{path}: other fields are rejected"
+    known = {validation["rule"] for validation in released.get("x-kubernetes-validations", [])}
+    for validation in present.get("x-kubernetes-validations", []):
+        if validation["rule"] not in known:
+            yield f"{path}: new rule {validation['rule']}"
     for bounds, sign in ((UPPER_BOUNDS, 1), (LOWER_BOUNDS, -1)):
         for bound in bounds:
             if bound in present and (bound not in released or sign * present[bound] < sign * released[bound]):

@@ -51,10 +51,15 @@ def schemas(operation: Schema) -> dict[str, tuple[Schema, Direction]]:
     for media, content in operation.get("requestBody", {}).get("content", {}).items():
         found[f"request {media}"] = (content.get("schema", {}), "input")
     for status, response in operation["responses"].items():
-        found[f"{status} headers"] = ({"properties": response.get("headers", {})}, "output")
+        headers = {name: header.get("schema", {}) for name, header in response.get("headers", {}).items()}
+        found[f"{status} headers"] = ({"properties": headers}, "output")
         for media, content in response.get("content", {}).items():
             found[f"{status} {media}"] = (content.get("schema", {}), "output")
     return found
+
+
+def requires_body(operation: Schema) -> bool:
+    return bool(operation.get("requestBody", {}).get("required"))
 
 
 def openapi_differences() -> Iterator[str]:
@@ -65,6 +70,8 @@ def openapi_differences() -> Iterator[str]:
             continue
         if present[route].get("operationId") != operation.get("operationId"):
             yield f"{route}: operationId changed"
+        if requires_body(present[route]) and not requires_body(operation):
+            yield f"{route}: a body is required"
         present_schemas = schemas(present[route])
         for part, (schema, direction) in schemas(operation).items():
             if part in present_schemas:
