@@ -112,6 +112,17 @@ pub enum Error {
         /// The data directory.
         path: PathBuf,
     },
+    /// A newer release has written the identity file.
+    #[error(
+        "the identity file {path} has version {found}, and this release reads up to {VERSION}; run the newer release; if none \
+         ever ran here, the file is damaged: restore it from a copy"
+    )]
+    Version {
+        /// The identity file.
+        path: PathBuf,
+        /// The version of the file.
+        found: u32,
+    },
     /// The identity file cannot be decoded.
     #[error(
         "the identity file {path} is damaged: {source}; restore it from a copy, or empty the data directory: the member \
@@ -171,7 +182,12 @@ impl DataDir {
     fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<(Identity, Option<Extent>)>, Error> {
         let file = path.join("identity");
         match disk::unless_missing(disk.read(&file)) {
-            Ok(Some(bytes)) => slots::read(&bytes).map(Some).map_err(|source| Error::Damaged { path: file, source }),
+            Ok(Some(bytes)) => slots::read(&bytes).map(Some).map_err(|source| match source {
+                Damage::Frame(sealed::Error::Version { found, .. }) if found > VERSION => {
+                    Error::Version { path: file, found }
+                }
+                source => Error::Damaged { path: file, source },
+            }),
             Ok(None) if holds_data(disk, path)? => Err(Error::IdentityMissing { path: path.to_owned() }),
             Ok(None) => Ok(None),
             Err(source) => Err(Error::Read { path: file, source }),

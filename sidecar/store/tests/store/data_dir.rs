@@ -116,10 +116,24 @@ fn an_identity_with_both_slots_damaged_is_refused_and_never_replaced() {
         }
         let before = damaged.read(&identity_file()).unwrap();
         let error = open_data_dir(&damaged, 2).err().unwrap();
-        assert!(matches!(error, Error::Damaged { .. }), "byte {byte}: {error}");
+        assert!(matches!(error, Error::Damaged { .. } | Error::Version { .. }), "byte {byte}: {error}");
         assert!(error.to_string().contains("restore it from a copy"));
         assert_eq!(damaged.read(&identity_file()).unwrap(), before);
     }
+}
+
+#[test]
+fn an_identity_of_a_newer_release_is_refused_without_the_advice_to_delete_data() {
+    let disk = MemDisk::new();
+    drop(open_data_dir(&disk, 1).unwrap());
+    let slot = disk.read(&identity_file()).unwrap().len() as u64 / 2;
+    // The version follows the eight bytes of the magic number.
+    for offset in [8, slot + 8] {
+        disk.open(&identity_file()).unwrap().write_at(offset, &9_u32.to_le_bytes()).unwrap();
+    }
+    let message = open_data_dir(&disk, 2).err().unwrap().to_string();
+    assert!(message.contains("has version 9, and this release reads up to 2; run the newer release"), "{message}");
+    assert!(!message.contains("empty"), "{message}");
 }
 
 #[test]
