@@ -322,13 +322,11 @@ spec:
                     type: string
                     x-kubernetes-validations:
                     - message: "spec.sidecar.logLevel is not a log level: use error, warn, info, debug or trace, or a filter such as `info,openraft=debug`"
-                      rule: >-
-                        self.matches('^(?i)( *(([^,
-                        ]+=)?(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')
+                      rule: "self.matches('(?i)(^|,) *(off|error|warn|info|debug|trace|[0-5]) *(,|$)') ? self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|[a-z0-9_:]+)? *(,|$))*$') : self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')"
                   maxMachineVersion:
                     description: |-
                       The highest machine version that the members activate. Set it to the active version before an upgrade, so that
-                      the Cluster can go back to the earlier release. A sidecar does not start if it is below the active version.
+                      the Cluster can go back to the earlier release. A number below the active version counts as that version.
                     format: int32
                     minimum: 1.0
                     nullable: true
@@ -752,6 +750,16 @@ spec:
                     description: The image before the last upgrade.
                     nullable: true
                     type: string
+                  previousMachineVersion:
+                    description: >-
+                      The active machine version when the last upgrade began. Above it, the Cluster
+                      cannot return to `previousImage`.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  previousWrapsProbes:
+                    description: The value of `wrapsProbes` for `previousImage`.
+                    type: boolean
                   wrapsProbes:
                     default: false
                     description: >-

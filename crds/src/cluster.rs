@@ -14,9 +14,14 @@ use crate::upgrade::{OutdatedClients, SidecarStatus};
 /// two free. The rest is for snapshots and file system overhead. `tests/tidy` compares this with the store's limits.
 pub const STORAGE_SIZE_MIN: &str = "256Mi";
 
-/// The log filters that a sidecar accepts.
-pub const LOG_FILTER_PATTERN: &str =
-    "^(?i)( *(([^, ]+=)?(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$";
+/// Returns the CEL rule for the log filters that a sidecar accepts. Another crate's name may lack a level only if the
+/// filter has a default level, because it might be a mistyped one.
+fn log_filter_rule() -> String {
+    let level = "(off|error|warn|info|debug|trace|[0-5])";
+    let list = |word: &str| format!("self.matches('^(?i)( *([^, ]+={level}|{word})? *(,|$))*$')");
+    let has_level = format!("self.matches('(?i)(^|,) *{level} *(,|$)')");
+    format!("{has_level} ? {} : {}", list("[a-z0-9_:]+"), list("(coterie|openraft)[a-z0-9_:]*"))
+}
 
 /// The desired state of a Cluster: a set of sidecars, their management group, and the pods that they run in.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -272,7 +277,7 @@ pub struct Sidecar {
     /// The sidecar's log level (error, warn, info, debug, trace), or a filter such as `info,openraft=debug`.
     #[serde(default = "defaults::log_level")]
     #[schemars(length(min = 1, max = 256))]
-    #[x_kube(validation = Rule::new(format!("self.matches('{LOG_FILTER_PATTERN}')"))
+    #[x_kube(validation = Rule::new(log_filter_rule())
         .message("spec.sidecar.logLevel is not a log level: use error, warn, info, debug or trace, or a filter such as `info,openraft=debug`"))]
     pub log_level: String,
     /// How fast a failed leader is replaced: normal (within 0.8 s; the default), fast (0.2 s; for cores and disks

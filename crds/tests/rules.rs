@@ -238,6 +238,7 @@ fn valid_objects_and_safe_changes_are_accepted() {
         (CLUSTER, None, json!({})),
         (CLUSTER, Some(json!({"spec": {"storage": {"size": "9Ti"}}})), json!({"spec": {"storage": {"size": "1Gi"}}})),
         (CLUSTER, None, json!({"spec": {"sidecar": {"logLevel": "WARN,openraft=debug"}}})),
+        (CLUSTER, None, json!({"spec": {"sidecar": {"logLevel": "info,hyper"}}})),
         (CLUSTER, None, json!({"spec": {"storage": {"size": STORAGE_SIZE_MIN}}})),
         (CLUSTER, None, json!({"spec": {"replicas": 1, "managementVoters": 1, "profiles": []}})),
         (CLUSTER, None, json!({"spec": {"replicas": 7, "managementVoters": 5}})),

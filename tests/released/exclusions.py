@@ -64,10 +64,11 @@ CRDS = {
     "(!has(self.volumeClaimTemplates) || self.volumeClaimTemplates == oldSelf.volumeClaimTemplates)": (
         "The release lacks that field."
     ),
-    "Cluster.spec.sidecar.logLevel: new rule self.matches('^(?i)( *(([^, ]+=)?(off|error|warn|info|debug|trace|[0-5])|"
-    "(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')": (
-        "A break: the rule rejects a mistyped level, and thereby also another crate's name without a level, such as "
-        "`info,hyper`. A stored Cluster keeps such a value, and gets the warning `UnknownLogLevel`."
+    "Cluster.spec.sidecar.logLevel: new rule self.matches('(?i)(^|,) *(off|error|warn|info|debug|trace|[0-5]) *(,|$)') ? "
+    "self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|[a-z0-9_:]+)? *(,|$))*$') : "
+    "self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')": (
+        "The rule rejects a mistyped level, with which the released sidecar logs nothing. A stored Cluster keeps such "
+        "a value, and gets the warning `UnknownLogLevel`."
     ),
 }
 

@@ -12,13 +12,15 @@ const LEVELS: [&str; 12] = ["off", "error", "warn", "info", "debug", "trace", "0
 )]
 pub struct UnknownLogLevel(String);
 
-/// Checks a comma-separated list of `LEVEL` and `target=LEVEL`. `tracing` treats any other word as a target and
-/// silences all others, so only Coterie's own targets may appear without a level.
+/// Checks a comma-separated list of `LEVEL` and `target=LEVEL`. `tracing` treats any other word as a target, and
+/// silences all others unless the list has a `LEVEL`. So without one, only Coterie's own targets may appear as a word.
 ///
 /// # Errors
 /// The first invalid part.
 pub fn check(filter: &str) -> Result<(), UnknownLogLevel> {
-    directives(filter).find(|part| !is_directive(part)).map_or(Ok(()), |part| Err(UnknownLogLevel(part.to_owned())))
+    let has_level = directives(filter).any(is_level);
+    let unknown = directives(filter).find(|part| !is_directive(part, has_level));
+    unknown.map_or(Ok(()), |part| Err(UnknownLogLevel(part.to_owned())))
 }
 
 /// Returns the filter for `tracing`: without spaces, and [`DEFAULT`] if it is empty.
@@ -35,11 +37,14 @@ fn directives(filter: &str) -> impl Iterator<Item = &str> {
     filter.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
-fn is_directive(part: &str) -> bool {
-    let is_level = |word: &str| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word));
+fn is_level(word: &str) -> bool {
+    LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word))
+}
+
+fn is_directive(part: &str, has_level: bool) -> bool {
     if let Some((target, level)) = part.rsplit_once('=') {
         return !target.is_empty() && !target.contains(' ') && is_level(level);
     }
     let is_path = part.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | ':'));
-    is_level(part) || (is_path && (part.starts_with("coterie") || part.starts_with("openraft")))
+    is_path && (has_level || part.starts_with("coterie") || part.starts_with("openraft"))
 }

@@ -57,10 +57,15 @@ fn allowed_hosts_and_origins_take_the_form_that_browsers_send() {
 
 #[test]
 fn a_word_that_would_silence_the_log_is_no_log_level() {
-    for (filter, read) in [("", "info"), ("WARN, h2=3", "WARN,h2=3"), ("coterie_sidecar", "coterie_sidecar")] {
+    for (filter, read) in [
+        ("", "info"),
+        ("WARN, h2=3", "WARN,h2=3"),
+        ("coterie_sidecar", "coterie_sidecar"),
+        ("hyper,info", "hyper,info"),
+    ] {
         assert_eq!(log_level::normalize(filter).as_deref(), Ok(read));
     }
-    for filter in ["verbose", "warning", "info,openraft=loud", "=info", "info debug"] {
+    for filter in ["verbose", "warning", "info,openraft=loud", "=info", "info debug", "h2=3,verbose"] {
         assert!(log_level::check(filter).is_err(), "{filter}");
     }
 }
