@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # write.sh SIDECAR NAME: runs a released sidecar, and stores its data directory as NAME.tar.gz and its responses as NAME.answers.
-# 1.* comes from commit c794394: make target/released/c794394/coterie-sidecar. The files of a released format never change.
+# 1.* and 1-registry.* come from commit c794394: make target/released/c794394/coterie-sidecar. Only the second has a snapshot of
+# the management group. The files of a released format never change.
 set -euo pipefail
 sidecar=$1 name=$2 port=${PORT:-21700} home=$(mktemp -d)
 cat >"$home/config.yaml" <<END
@@ -46,7 +47,14 @@ fill() { # fill NAME: one of each primitive
 }
 
 fill snapshot >/dev/null
-until compgen -G "$home/data/snap/*.snap"; do
+# The management group records every primitive, and takes a snapshot after 100,000 entries.
+until [ "$(compgen -G "$home/data/snap/*.snap" | wc -l)" -ge 2 ]; do
+  api PUT 'groups/g[1-1000]' --json '{}' --parallel --no-progress-meter
+  api DELETE 'groups/g[1-1000]' --parallel --no-progress-meter
+done >/dev/null
+# Zeros displace those entries from the log, and compress to nothing.
+newest=$(find "$home/data/wal" -name '*.seg' | sort | tail -n 1)
+while [ -e "$newest" ]; do
   head -c 1000000 /dev/zero | api PUT maps/filler/entries/zeros --data-binary @-
 done >/dev/null
 fill log >/dev/null
@@ -54,4 +62,5 @@ for path in "${reads[@]}"; do printf '%s %s\n' "$path" "$(api GET "$path")"; don
 # As after a crash: sessions, locks and held tasks stay in the state.
 kill -9 $pid
 wait
-tar -C "$home" --owner 0 --group 0 --numeric-owner -c data | gzip -9n >"$name.tar.gz"
+# A recycled segment has only dead records, and the next start removes it.
+tar -C "$home" --exclude recycled.tmp --owner 0 --group 0 --numeric-owner -c data | gzip -9n >"$name.tar.gz"

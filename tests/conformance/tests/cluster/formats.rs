@@ -33,8 +33,8 @@ fn includes(response: &Value, recorded: &Value) -> bool {
     }
 }
 
-async fn assert_recorded_responses(cluster: &LocalCluster) {
-    for line in include_str!("../../formats/1.answers").lines() {
+async fn assert_recorded_responses(cluster: &LocalCluster, answers: &str) {
+    for line in answers.lines() {
         let (path, recorded) = line.split_once(' ').expect("a path and its recorded response");
         let (response, mut recorded) = (get(cluster, path).await, parse(recorded));
         if let Some(fields) = recorded.as_object_mut() {
@@ -47,17 +47,28 @@ async fn assert_recorded_responses(cluster: &LocalCluster) {
 
 #[test]
 fn a_data_directory_of_format_1_opens_without_loss_and_accepts_writes() {
+    assert_opens("1");
+}
+
+#[test]
+fn a_snapshot_of_the_management_group_of_format_1_opens_without_loss() {
+    assert_opens("1-registry");
+}
+
+fn assert_opens(name: &str) {
+    let stored = format!("{}/formats/{name}", env!("CARGO_MANIFEST_DIR"));
+    let answers = std::fs::read_to_string(format!("{stored}.answers")).expect("read the recorded responses");
     run(async {
         let plan = Plan::new(1).configure(|local, builder| {
             let group = || Group::raft([&local.name]);
             builder.management_group(group()).partition_group("data", group().partitions(1))
         });
         let cluster = LocalCluster::prepare(&plan).expect("prepare");
-        let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/formats/1.tar.gz");
-        let tar = Command::new("tar").args(["-xzf", archive, "-C"]).arg(&cluster.member(0).directory).status();
+        let archive = format!("{stored}.tar.gz");
+        let tar = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(&cluster.member(0).directory).status();
         assert!(tar.expect("run tar").success());
         start(&cluster, [0]).await;
-        assert_recorded_responses(&cluster).await;
+        assert_recorded_responses(&cluster, &answers).await;
 
         // The session of the earlier release expires, which frees its lock and its task.
         let client = Client::connect(&cluster.endpoint(0)).expect("connect");
@@ -74,6 +85,6 @@ fn a_data_directory_of_format_1_opens_without_loss_and_accepts_writes() {
             assert_ne!(get(&cluster, &format!("groups/{name}-led")).await["term"].as_str().expect("a term"), "0");
         }
         cluster.restart(0).await.expect("restart");
-        assert_recorded_responses(&cluster).await;
+        assert_recorded_responses(&cluster, &answers).await;
     });
 }
