@@ -378,7 +378,8 @@ fn messages_between_clients_keep_their_order_through_any_forwarding_member() {
                 let number: usize = String::from_utf8_lossy(message.value()).parse().expect("a number");
                 assert!(Some(number) > last, "{number} came after {last:?}");
                 last = Some(number);
-                message.ack().await.expect("the sender is waiting");
+                // The sender has given up on a message whose forwarding member was killed. It checks the other replies.
+                drop(message.ack().await);
             }
         };
         let sending = async {
