@@ -22,13 +22,13 @@ SHELL := /bin/bash
 # dependencies would have other features and be compiled again.
 BUILD := $(CARGO) build --workspace --bins --examples
 TEST := $(CARGO) test --workspace
-# Tests of a cluster mostly wait for its timeouts, so two cores have room for four.
-TEST_THREADS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 4 : cores)))
 # The unit tests, and the test binaries that start no cluster.
 UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --test reference --test api_reference --test conventions
 # SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
+UPGRADE := target/debug/coterie-processes --upgrade-from target/released/$(RELEASED)/coterie-sidecar --folder target/upgrade \
+	$(if $(SEED),--seed "$(SEED)")
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
@@ -65,8 +65,8 @@ test: needs-cargo ## the quick check: lint without the tests' code, unit tests, 
 
 test-all: test lint deny test-go test-python test-sim ## every test that needs neither Kubernetes nor root
 	$(BUILD)
-	$(TEST) -- --test-threads $(TEST_THREADS)
-	COTERIE_TEST_PROTOCOL=primary-backup $(TEST) --test wires -- --test-threads $(TEST_THREADS)
+	$(TEST)
+	COTERIE_TEST_PROTOCOL=primary-backup $(TEST) --test wires
 	target/debug/coterie demo
 
 test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
@@ -103,9 +103,9 @@ chaos: needs-cargo ## kill, pause and fill the disks of real processes, and chec
 
 test-upgrade: needs-cargo target/released/$(RELEASED)/coterie-sidecar ## upgrade the first release under load and go back: processes, the simulator, Kubernetes
 	$(BUILD)
-	target/debug/coterie-processes --upgrade-from target/released/$(RELEASED)/coterie-sidecar --folder target/upgrade \
-		--revisions $(if $(filter yes,$(SHORT)),1,5) $(if $(SEED),--seed "$(SEED)")
+	$(UPGRADE) --revisions $(if $(filter yes,$(SHORT)),1,5)
 ifneq ($(SHORT),yes)
+	$(UPGRADE) --revisions 1 --in-memory
 	cd tests/sim && $(CARGO) run --release --quiet -- "$(or $(SEED),1)" --upgrade >/dev/null
 	@if tests/kube/kube.sh check; then $(E2E) run first_release_upgraded clusters_upgraded_in_turn; \
 	else echo 'Kubernetes: SKIPPED, tests/kube cannot run here'; fi

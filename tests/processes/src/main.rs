@@ -34,6 +34,9 @@ pub(crate) struct Arguments {
     /// Starts this sidecar binary and replaces it member by member, and back, without faults.
     #[arg(long, value_name = "PROGRAM")]
     upgrade_from: Option<PathBuf>,
+    /// Upgrades a partition group with primary-backup instead of Raft.
+    #[arg(long, requires = "upgrade_from")]
+    in_memory: bool,
     /// At how many revisions the replicas are compared after each step of an upgrade.
     #[arg(long, default_value_t = 5, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
     revisions: usize,
@@ -60,14 +63,14 @@ fn run() -> Result<ExitCode> {
         Some(seed) => seed,
         None => SystemTime::now().duration_since(UNIX_EPOCH).context("read the clock")?.as_secs(),
     };
-    let Arguments { seed: _, rounds, folder, upgrade_from, revisions } = arguments;
+    let Arguments { seed: _, rounds, folder, upgrade_from, in_memory, revisions } = arguments;
     if folder.exists() {
         std::fs::remove_dir_all(&folder).with_context(|| format!("remove {}", folder.display()))?;
     }
     let runtime = tokio::runtime::Runtime::new().context("start a runtime")?;
     if let Some(released) = upgrade_from {
         println!("seed {seed}, upgrade from {}", released.display());
-        runtime.block_on(upgrade::run(seed, &released, &folder, revisions))?;
+        runtime.block_on(upgrade::run(seed, &released, &folder, in_memory, revisions))?;
     } else {
         println!("seed {seed}, {rounds} rounds; replay: coterie-processes --seed {seed} --rounds {rounds}");
         runtime.block_on(driver::run(seed, rounds, &folder))?;

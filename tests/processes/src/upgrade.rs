@@ -4,7 +4,9 @@
 //! |---|---|---|---|
 //! | upgrade | the earlier release | this build; the last member is capped | stays |
 //! | way back | this build | the earlier release | stays |
-//! | final upgrade | the earlier release | this build | rises, and the earlier release is refused |
+//! | final upgrade | the earlier release | this build | stays while a client sidecar runs the earlier release |
+//!
+//! Then that client is replaced too. The machine version rises, and the earlier release is refused.
 //!
 //! After each step the replicas are compared. A stale read comes from the local replica and names its revision, so two
 //! responses with the same revision must be equal, whichever release returned them.
@@ -17,13 +19,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use coterie_cli::local::{HomeDir, LocalCluster, Plan};
+use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan};
+use coterie_core::config::builder::{Group, Profile};
 use coterie_workloads::real::Clients;
 use serde_json::Value;
 
 use writer::Writer;
 
 const MEMBERS: usize = 3;
+/// The index of the client sidecar, which follows the members.
+const CLIENT: usize = MEMBERS;
 /// The management group and the three partitions that the earlier release creates by default. The upgrade keeps them.
 const PARTITIONS: usize = 4;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -61,10 +66,12 @@ struct Upgrade<'a> {
 /// # Errors
 /// Replicas differ, the machine version rises too early or never, writes fail for too long, or the history violates a
 /// guarantee.
-pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, revisions: usize) -> Result<()> {
+pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, in_memory: bool, revisions: usize) -> Result<()> {
     let released = released.canonicalize().with_context(|| format!("find {}", released.display()))?;
-    let cluster = LocalCluster::prepare(&Plan { home: HomeDir::At(folder.to_owned()), ..Plan::new(MEMBERS) })?;
-    (0..MEMBERS).try_for_each(|member| cluster.spawn_with(member, &released))?;
+    let plan = Plan { home: HomeDir::At(folder.to_owned()), ..Plan::new(MEMBERS) };
+    let cluster = LocalCluster::prepare(&if in_memory { with_primary_backup(plan) } else { plan })?;
+    cluster.add("client", "client", |_, builder| builder.profile(Profile::Client))?;
+    (0..=CLIENT).try_for_each(|member| cluster.spawn_with(member, &released))?;
     cluster.wait_ready(WAIT_TIMEOUT).await?;
     let endpoints: Vec<_> = cluster.members().iter().map(|local| (local.name.clone(), local.endpoint())).collect();
     let clients = Clients::start(seed, &endpoints)?;
@@ -79,6 +86,15 @@ pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, revisions: us
     let upgraded = upgraded.await;
     std::fs::write(folder.join("trace"), &clients.history().observations().trace).context("write the trace")?;
     upgraded.with_context(|| format!("the trace and the logs are in {}", folder.display()))
+}
+
+/// Keeps the data in memory, with a replica on every member.
+fn with_primary_backup(plan: Plan) -> Plan {
+    let members = plan.members.clone();
+    plan.configure(move |_, builder| {
+        let data = Group::primary_backup().backups(2).partitions(3);
+        builder.management_group(Group::raft(&members)).partition_group(PARTITION_GROUP, data)
+    })
 }
 
 impl Upgrade<'_> {
@@ -97,12 +113,12 @@ impl Upgrade<'_> {
         for member in 0..MEMBERS {
             self.replace(member, released, "the earlier release").await?;
         }
-        for member in 0..last {
+        for member in 0..MEMBERS {
             self.replace(member, current, "this build").await?;
         }
-        ensure!(raised() == 0, "the machine version rose before every member supported it");
-        self.replace(last, current, "this build").await?;
-        ensure!(raised() >= PARTITIONS, "only {} of {PARTITIONS} partitions raised their machine version", raised());
+        ensure!(raised() == 0, "the machine version rose before every sidecar supported it");
+        self.replace(CLIENT, current, "this build").await?;
+        self.wait_until("every partition to raise its machine version", || raised() >= PARTITIONS).await?;
         self.report(&format!("the machine version rose from {version} to {}", self.machine_version(0).await?));
 
         self.expect_refusal(0, released).await?;
@@ -146,18 +162,23 @@ impl Upgrade<'_> {
     async fn expect_refusal(&self, member: usize, program: &Path) -> Result<()> {
         let known = self.cluster.logs(member).len();
         self.restart(member, program).await?;
+        let refusal =
+            || self.cluster.logs(member)[known..].lines().find(|line| line.contains(TOO_OLD)).map(str::to_owned);
+        self.wait_until(&format!("the earlier release to log `{TOO_OLD}`"), || refusal().is_some()).await?;
+        let url = format!("http://127.0.0.1:{}/readyz", self.cluster.member(member).health_port);
+        let is_ready = self.http.get(url).send().await.is_ok_and(|response| response.status().is_success());
+        ensure!(!is_ready, "the earlier release is ready on newer data");
+        self.report(&format!("the earlier release is refused: {}", refusal().unwrap_or_default()));
+        Ok(self.cluster.kill(member)?)
+    }
+
+    async fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Result<()> {
         let started = Instant::now();
-        loop {
-            if let Some(line) = self.cluster.logs(member)[known..].lines().find(|line| line.contains(TOO_OLD)) {
-                let url = format!("http://127.0.0.1:{}/readyz", self.cluster.member(member).health_port);
-                let is_ready = self.http.get(url).send().await.is_ok_and(|response| response.status().is_success());
-                ensure!(!is_ready, "the earlier release is ready on newer data");
-                self.report(&format!("the earlier release is refused: {line}"));
-                return Ok(self.cluster.kill(member)?);
-            }
-            ensure!(started.elapsed() < WAIT_TIMEOUT, "the earlier release did not log `{TOO_OLD}`");
+        while !condition() {
+            ensure!(started.elapsed() < WAIT_TIMEOUT, "waited in vain for {what}");
             tokio::time::sleep(POLL).await; // waits for a condition
         }
+        Ok(())
     }
 
     /// Writes a script that runs this build with a cap, and returns its path.

@@ -30,7 +30,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-bench", &["coterie-cli", "coterie-core", "coterie-proto"]),
     ("coterie-manual", &["coterie-cli", "coterie-client"]),
     ("coterie-workloads", &["coterie-client", "coterie-core", "coterie-env", "coterie-proto"]),
-    ("coterie-processes", &["coterie-cli", "coterie-client", "coterie-workloads"]),
+    ("coterie-processes", &["coterie-cli", "coterie-client", "coterie-core", "coterie-workloads"]),
     // It compares the CRD's minimum volume size with the store's needs.
     ("coterie-tidy", &["coterie-crds", "coterie-store"]),
     ("coterie-e2e", &["coterie-workloads"]),
