@@ -22,10 +22,11 @@ has() { command -v "$1" >/dev/null 2>&1; }
 download() { # download FILE
   if has curl; then
     # A redirect must not lead from https to http.
-    curl --fail --silent --show-error --location --proto-redir =https --connect-timeout 30 --speed-limit 1 --speed-time 60 \
+    case $base_url in http://*) redirects=http,https ;; *) redirects=https ;; esac
+    curl --fail --silent --show-error --location --proto-redir "=$redirects" --connect-timeout 30 --speed-limit 1 --speed-time 60 \
       --output "$downloads/$1" "$base_url/$1"
   else
-    wget -q -T 60 -O "$downloads/$1" "$base_url/$1"
+    wget -q -t 3 -T 60 -O "$downloads/$1" "$base_url/$1"
   fi || fail "cannot download $base_url/$1. Check the network and COTERIE_BASE_URL. Nothing was installed."
 }
 
@@ -34,7 +35,11 @@ base_url=${base_url%/}
 [ -n "$base_url" ] || fail 'set COTERIE_BASE_URL to the URL of the directory with the files of a release'
 [ -n "${COTERIE_INSTALL_DIR:-${HOME:-}}" ] || fail 'HOME is not set: set COTERIE_INSTALL_DIR to the directory for the programs'
 directory=${COTERIE_INSTALL_DIR:-$HOME/.local/bin}
-case $directory in /*) ;; *) directory=$PWD/$directory ;; esac
+case $directory in
+  /*) ;;
+  \~*) fail "COTERIE_INSTALL_DIR is '$directory', and no shell has expanded its ~: write \$HOME instead" ;;
+  *) directory=$PWD/$directory ;;
+esac
 
 case $(uname -s)/$(uname -m) in
   Linux/x86_64) arch=amd64 ;;
@@ -72,10 +77,12 @@ done
 mv -f "$downloads/coterie-sidecar" "$downloads/coterie" "$directory"
 
 say "installed $installed and its sidecar in $directory"
-case :$PATH: in
-  *:"$directory":*)
-    [ "$(command -v coterie)" = "$directory/coterie" ] || say "$(command -v coterie) comes first on your PATH: remove it" ;;
-  *) say "add that directory to your PATH: export PATH=\"$directory:\$PATH\"" ;;
-esac
+# Files are compared, because the PATH may reach the directory through a link, or spell it with other slashes.
+found=$(command -v coterie) || found=
+# shellcheck disable=SC3013 # dash and BusyBox have -ef.
+if ! [ "$found" -ef "$directory/coterie" ]; then
+  say "add that directory to your PATH: export PATH=\"$(printf %s "$directory" | sed 's/["$`\\]/\\&/g'):\$PATH\""
+  [ -z "$found" ] || say "until then, your shell runs another coterie: $found"
+fi
 say 'start a local cluster: coterie up'
 }

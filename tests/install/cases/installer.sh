@@ -8,6 +8,7 @@ export HOME=$home/user
 documented 'one line'
 [ "$(command -v coterie)" = "$HOME/.local/bin/coterie" ] || fail "the PATH has $(command -v coterie)"
 elects_with coterie
+prints 'each leader had a higher term' timeout 120 coterie demo
 
 echo '# It replaces programs that are running.'
 documented 'one line'
@@ -18,6 +19,11 @@ mkdir stamped
 COTERIE_DIST=$home/stamped "$root/release/parts/installer.sh"
 prints 'add that directory to your PATH' env -u COTERIE_BASE_URL COTERIE_INSTALL_DIR='other dir' sh stamped/install.sh
 prints "coterie $version" 'other dir/coterie' --version
+
+echo '# It gives no advice about a PATH that reaches the programs through a link.'
+ln -s 'other dir' link
+output=$(PATH=$home/link:$PATH COTERIE_INSTALL_DIR='other dir/' sh "$dist/install.sh" 2>&1) || fail "$output"
+[[ $output != *PATH* ]] || fail "it printed: $output"
 
 export COTERIE_INSTALL_DIR=$home/untouched
 echo '# A script that is cut short does nothing.'
@@ -49,3 +55,4 @@ tar -czf "broken/$archive" coterie coterie-sidecar
 (cd broken && sha256sum "$archive" >SHA256SUMS)
 fails_cleanly "needs glibc $glibc or newer"
 COTERIE_INSTALL_DIR=$home/coterie/bin refuses 'cannot write to' sh "$dist/install.sh"
+COTERIE_INSTALL_DIR=\~/bin refuses 'no shell has expanded' sh "$dist/install.sh"
