@@ -8,7 +8,10 @@
 need skopeo
 need_helm
 
-registry=${1:-$registry}
+# An unset variable in `push.sh "$REGISTRY"` must not select the project's registry.
+registry=${1-$registry}
+registry=${registry%/}
+[[ $registry && $registry != *://* ]] || fail "the registry is '$registry'; give one such as registry.example.com/team"
 digest=$(mktemp)
 trap 'rm -f "$digest"' EXIT
 skopeo copy --quiet --all --digestfile "$digest" "oci-archive:$dist/coterie-$version-image.tar" "docker://$registry/coterie:$version"

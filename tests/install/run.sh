@@ -15,7 +15,7 @@ case ${1:-} in
   --short) set -- "${short[@]}" ;;
 esac
 for name in "$@"; do [[ " ${all[*]} " = *" $name "* ]] || fail "there is no case '$name'; choose from: ${all[*]}"; done
-[ -e "$dist/SHA256SUMS" ] || fail "$dist has no release: make dist"
+grep -qsF "coterie-$version-" "$dist/SHA256SUMS" || fail "$dist has no release $version: make dist"
 for tool in curl git jq python3; do need $tool; done
 
 scratch=$(mktemp -d)
