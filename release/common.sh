@@ -52,6 +52,11 @@ staged_arches() {
   ls "$staging/programs"
 }
 
+published_crates() {
+  need jq
+  "$cargo" metadata --format-version 1 --no-deps | jq -r '.packages[] | select(.publish != []) | .name'
+}
+
 empty_directory() { rm -rf "$1"; mkdir -p "$1"; }
 
 pack() { # pack ARCHIVE DIRECTORY: the same content gives the same bytes

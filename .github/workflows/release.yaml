@@ -54,6 +54,8 @@ jobs:
       packages: write
     steps:
       - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v5
         with:
           name: dist
@@ -84,12 +86,20 @@ jobs:
         run: |
           cosign sign --yes "$IMAGE" "$CHART"
           cosign sign-blob --yes --bundle target/dist/SHA256SUMS.sigstore.json target/dist/SHA256SUMS
-      - name: Publish the files and the Go module
+      - name: Publish the files
         env:
           GH_TOKEN: ${{ github.token }}
-        run: |
-          git push origin "HEAD:refs/tags/client/go/$GITHUB_REF_NAME"
-          gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes target/dist/*
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes target/dist/*
+
+  # GitHub refuses this tag if the workflows on main have changed since its commit. That must not stop the other jobs.
+  go:
+    needs: publish
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+      - run: git push origin "HEAD:refs/tags/client/go/$GITHUB_REF_NAME"
 
   pypi:
     needs: publish
@@ -108,7 +118,6 @@ jobs:
   crates:
     needs: publish
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
     environment: release
     permissions:
       contents: read
@@ -119,7 +128,6 @@ jobs:
           persist-credentials: false
       - uses: rust-lang/crates-io-auth-action@v1
         id: crates
-      # The job `build` has compiled these packages.
-      - run: cargo publish --workspace --locked --no-verify
+      - run: release/publish-crates.sh
         env:
           CARGO_REGISTRY_TOKEN: ${{ steps.crates.outputs.token }}

@@ -2,9 +2,8 @@
 # Every crate without `publish = false`, as `cargo publish` uploads it. `make test-install` compiles them.
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../common.sh"
-need jq
 
-names=$("$cargo" metadata --format-version 1 --no-deps | jq -r '.packages[] | select(.publish != []) | .name')
+names=$(published_crates)
 packages=()
 for name in $names; do packages+=(--package "$name"); done
 "$cargo" package --quiet --locked --no-verify --allow-dirty --target-dir "$staging/crates" "${packages[@]}"
