@@ -10,10 +10,9 @@ const GET_SIDECAR: &str = concat!(
     "A local cluster needs the program coterie-sidecar ",
     env!("CARGO_PKG_VERSION"),
     ". Put it next to this program, or pass --sidecar PATH. To get it:\n",
-    "  - the release archive for your system contains both programs: ",
-    env!("CARGO_PKG_REPOSITORY"),
-    "\n  - after `cargo install`, install the package coterie-sidecar in the same way",
-    "\n  - in a checkout, run `cargo build --bins`",
+    "  - the release archive contains both programs, and the installer installs both\n",
+    "  - after `cargo install`, install the package coterie-sidecar in the same way\n",
+    "  - in a checkout, run `cargo build --bin coterie-sidecar`",
 );
 
 /// The reason why an operation on a local cluster failed.
