@@ -52,7 +52,8 @@ fn start_first_release<'a>(context: &'a Context<'a>) -> Result<Fixture<'a>> {
 /// Builds the first release's programs, and returns their directory.
 fn build() -> Result<PathBuf> {
     let mut make = Command::new("make");
-    let output = process::run(make.args(["--silent", "released"]).current_dir(repository()?), None)?;
+    let output =
+        process::run(make.args(["--silent", "--no-print-directory", "released"]).current_dir(repository()?), None)?;
     Ok(PathBuf::from(output.trim()))
 }
 

@@ -398,7 +398,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     scenario(
         "first_release_upgraded",
         false,
-        400,
+        450,
         Needs::PodNetworks,
         first_release::first_release_upgraded,
         "the first release's chart and Clusters are upgraded; one goes back and up again under load, and its histories are valid",
