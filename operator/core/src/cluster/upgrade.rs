@@ -46,6 +46,15 @@ pub(super) fn version_beyond(status: &ClusterStatus, target: &str) -> Option<i64
     status.machine_version.filter(|active| *active > sidecar.previous_machine_version.unwrap_or(1))
 }
 
+/// Returns the machine version that the Cluster has with `image`, or had when it left that image.
+pub(super) fn version_with(status: &ClusterStatus, image: &str) -> Option<i64> {
+    let sidecar = status.sidecar.as_ref()?;
+    if sidecar.image == image {
+        return status.cluster_id.as_ref().map(|_| status.machine_version.unwrap_or(1));
+    }
+    (sidecar.previous_image.as_deref() == Some(image)).then(|| sidecar.previous_machine_version.unwrap_or(1))
+}
+
 /// Returns whether the Cluster has run `image` with wrapped probes.
 pub(super) fn has_wrapped_probes(current: &SidecarStatus, image: &str) -> bool {
     (current.image == image && current.wraps_probes)

@@ -32,12 +32,16 @@ pub fn wait_reason<'a>(
     settings: &OperatorSettings,
 ) -> Option<String> {
     let target = settings.sidecar_image.as_str();
-    if let Some(obstacle) = obstacle(cluster, status, settings) {
-        return Some(obstacle);
-    }
     let unpinned = all.filter(|it| it.spec.sidecar.image.is_none() && it.metadata.deletion_timestamp.is_none());
     let mut sorted: BTreeMap<_, _> = unpinned.filter_map(|it| Some((key(it), (it, it.status.as_ref()?)))).collect();
     sorted.insert(key(cluster), (cluster, status));
+    // The operator's own image supports every version. An image that the chart pins may be an older one.
+    let versions = sorted.values().filter_map(|(_, status)| upgrade::version_with(status, target));
+    let known_version = versions.max().filter(|_| settings.is_sidecar_pinned);
+    let obstacle = |cluster, status| obstacle(cluster, status, settings, known_version);
+    if let Some(obstacle) = obstacle(cluster, status) {
+        return Some(obstacle);
+    }
     let batch = |position: usize| position / settings.concurrent_upgrades_max;
     let own_batch = batch(sorted.range(..key(cluster)).count());
     let current = status.sidecar.as_ref().map(|sidecar| &sidecar.image);
@@ -55,7 +59,7 @@ pub fn wait_reason<'a>(
             return Some(format!("the Cluster {namespace}/{name} {state}"));
         }
         let is_due = status.sidecar.as_ref().is_none_or(|it| it.image != target) && !upgrade::skips_queue(status);
-        if batch(position) < own_batch && is_due && obstacle(other, status, settings).is_none() {
+        if batch(position) < own_batch && is_due && obstacle(other, status).is_none() {
             first_in_line.get_or_insert_with(|| format!("the Cluster {namespace}/{name} comes first"));
         }
     }
@@ -72,13 +76,20 @@ fn is_ready(status: &ClusterStatus) -> bool {
 
 /// Returns why a Cluster cannot start, whatever the others do. One that is not Ready would say nothing about the image,
 /// and would stop all others. It may start if its image may be the cause: to go back, or to get wrapped probes.
-fn obstacle(cluster: &Cluster, status: &ClusterStatus, settings: &OperatorSettings) -> Option<String> {
+/// `known_version` is the highest machine version that any Cluster has had with the operator's image.
+fn obstacle(
+    cluster: &Cluster,
+    status: &ClusterStatus,
+    settings: &OperatorSettings,
+    known_version: Option<i64>,
+) -> Option<String> {
     let target = settings.sidecar_image.as_str();
     let is_way_back = status.sidecar.as_ref().is_some_and(|it| it.previous_image.as_deref() == Some(target));
     let is_reconciled = !["Invalid", "Unknown"].contains(&status.phase.as_str());
     let needs_wrapped_probes = || {
         status.sidecar.as_ref().is_some_and(|it| !it.wraps_probes)
             && condition::is_true(&status.conditions, ConditionType::Available)
+            && status.members.iter().all(|member| member.state == "running")
             && validate(cluster, settings).is_ok_and(|upgraded| probes::are_wrapped_by_default(&upgraded))
     };
     if cluster.spec.paused {
@@ -86,6 +97,10 @@ fn obstacle(cluster: &Cluster, status: &ClusterStatus, settings: &OperatorSettin
     } else if let Some(active) = upgrade::version_beyond(status, target) {
         Some(format!(
             "the machine version has risen to {active} since this Cluster ran that image; if the image supports it, set spec.sidecar.image"
+        ))
+    } else if let Some(known) = known_version.filter(|known| status.machine_version > Some(*known)) {
+        Some(format!(
+            "no Cluster has run that image above machine version {known}, as this one would; if the image supports it, set spec.sidecar.image"
         ))
     } else if is_ready(status) || (is_reconciled && (is_way_back || needs_wrapped_probes())) {
         None

@@ -218,6 +218,22 @@ fn a_cluster_whose_machine_version_has_risen_does_not_go_back_and_delays_no_othe
 }
 
 #[test]
+fn a_cluster_that_was_created_after_the_upgrade_does_not_go_back_and_delays_no_other() {
+    let mut fleet = Fleet::new(1, 1);
+    fleet.assert_starts(0);
+    fleet.reconcile(0, &at_version(1, running("new")));
+    fleet.create("a");
+    fleet.reconcile(1, &at_version(5, running("new")));
+    fleet.install("old");
+    fleet.settings.is_sidecar_pinned = true;
+    for (image, reason) in [("new", "Upgrading"), ("old", "UpToDate")] {
+        assert_eq!(fleet.reconcile(0, &at_version(1, running(image))), reason);
+        assert_eq!(fleet.reconcile(1, &at_version(5, running("new"))), "UpgradePending");
+        assert!(json!(fleet.status(1).conditions).to_string().contains("above machine version 1"));
+    }
+}
+
+#[test]
 fn an_image_that_reports_no_machine_version_has_version_1() {
     for (active, reason) in [(1, "Upgrading"), (2, "UpgradePending")] {
         let mut fleet = Fleet::new(1, 1);
@@ -249,11 +265,18 @@ fn probes_stay_wrapped_when_the_chart_pins_the_previous_image() {
 fn a_cluster_that_is_unready_for_lack_of_wrapped_probes_gets_its_turn() {
     let mut waiting = running("old");
     waiting.pods.values_mut().skip(1).for_each(|pod| pod.is_ready = false);
-    for (spec, reason) in [(leading(), "Upgrading"), (json!({}), "UpgradePending")] {
+    let mut without_a_pod = waiting.clone();
+    let report = fixtures::member_report(fixtures::healthy().groups().values().cloned().collect());
+    without_a_pod.view = MembersView::new(fixtures::pods(2).into_iter().map(|pod| (pod, Ok(report.clone()))).collect());
+    for (spec, observed, reason) in [
+        (leading(), &waiting, "Upgrading"),
+        (leading(), &without_a_pod, "UpgradePending"),
+        (json!({}), &waiting, "UpgradePending"),
+    ] {
         let mut fleet = Fleet::new(1, 1);
         fleet.clusters[0].spec = fixtures::cluster(spec).spec;
         fleet.clusters[0].status.as_mut().unwrap().sidecar.as_mut().unwrap().wraps_probes = false;
-        assert_eq!(fleet.reconcile(0, &waiting), reason);
+        assert_eq!(fleet.reconcile(0, observed), reason);
         assert_eq!(condition(&fleet.status(0), "Ready").0, "False");
     }
 }
