@@ -23,7 +23,8 @@ if [ -e "$archive" ] && [ -z "$(find "${sources[@]}" -newer "$archive" -type f -
 fi
 rm -rf "$files"; mkdir -p "$files/python/bin" "$files/python/lib"
 say 'building the worker in Go'
-(cd client/go && CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o "$files/worker-go" ./examples/worker)
+# With Go's default settings, so that the packages that other tests have compiled are reused. It may then need the C library.
+(cd client/go && go build -ldflags '-s -w' -o "$files/worker-go" ./examples/worker)
 
 say 'gathering Python'
 read -r program library version < <(python3 -c 'import os, sys, sysconfig
@@ -35,7 +36,7 @@ python3 -m venv --clear "$dir/pip"
 "$dir/pip/bin/pip" install --quiet --disable-pip-version-check --no-compile --target "$files/python/lib/$version/site-packages" ./client/python
 cp examples/python/worker.py "$files/python/"
 # Copy the shared libraries into the one directory that the loader searches, and the loader to its usual path.
-find "$files/python" -name '*.so*' -o -path '*/bin/python3' | while read -r file; do ldd "$file" 2>/dev/null || true; done \
+find "$files" -name '*.so*' -o -path '*/bin/python3' -o -name worker-go | while read -r file; do ldd "$file" 2>/dev/null || true; done \
   | grep -oE '/[^ ]+' | sort -u | while read -r found; do
     case $found in
       */ld-linux*) mkdir -p "$files$(dirname "$found")"; cp -L "$found" "$files$found" ;;
