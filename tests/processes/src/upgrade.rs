@@ -11,8 +11,6 @@
 //! After each step the replicas are compared. A stale read comes from the local replica and names its revision, so two
 //! responses with the same revision must be equal, whichever release returned them.
 
-mod writer;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -23,8 +21,6 @@ use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan};
 use coterie_core::config::builder::{Group, Profile};
 use coterie_workloads::real::Clients;
 use serde_json::Value;
-
-use writer::Writer;
 
 const MEMBERS: usize = 3;
 /// The index of the client sidecar, which follows the members.
@@ -47,14 +43,11 @@ const RESOURCES: [&str; 7] = [
 const RAISED: &str = "machine version raised";
 /// The advice of a release that is older than its data.
 const TOO_OLD: &str = "run a newer version";
-/// The longest time for which writes through a running member may fail.
-const FAILURES_MAX: Duration = Duration::from_secs(1);
 
 /// A cluster under load.
 struct Upgrade<'a> {
     cluster: &'a LocalCluster,
     clients: &'a Clients,
-    writer: Writer,
     http: reqwest::Client,
     /// At how many revisions all members must agree on each resource after each step.
     revisions: usize,
@@ -78,9 +71,7 @@ pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, in_memory: bo
     let http = reqwest::Client::builder().no_proxy().timeout(WAIT_TIMEOUT).build()?;
     let upgraded = async {
         clients.wait_for_writes().await?;
-        let writer = Writer::start(http.clone(), cluster.endpoint(1));
-        let upgrade =
-            Upgrade { cluster: &cluster, clients: &clients, writer, http, revisions, started: Instant::now() };
+        let upgrade = Upgrade { cluster: &cluster, clients: &clients, http, revisions, started: Instant::now() };
         upgrade.run(&released).await
     };
     let upgraded = upgraded.await;
@@ -100,6 +91,7 @@ fn with_primary_backup(plan: Plan) -> Plan {
 impl Upgrade<'_> {
     async fn run(self, released: &Path) -> Result<()> {
         let (current, last) = (self.cluster.sidecar(), MEMBERS - 1);
+        let writers = self.clients.start_writers()?;
         // A new cluster starts at the first machine version, and rises to that of the earlier release.
         let at_start = self.count_in_logs(RAISED);
         let raised = || self.count_in_logs(RAISED) - at_start;
@@ -125,9 +117,7 @@ impl Upgrade<'_> {
         self.cluster.spawn_with(0, current)?;
         self.check_started(0, "this build").await?;
 
-        let writes = self.writer.stop().await?;
-        println!("{writes}");
-        ensure!(writes.longest_failures <= FAILURES_MAX, "writes failed for longer than {FAILURES_MAX:?}");
+        println!("{}", writers.finish().await?);
         // The earlier release renews locks for 0 ms while it stops. Overlapping holds are still checked.
         self.clients.history().observations().holds.iter_mut().for_each(|hold| hold.had_zero_ttl = false);
         println!("{}", self.clients.finish().await?);
@@ -152,7 +142,6 @@ impl Upgrade<'_> {
     }
 
     async fn restart(&self, member: usize, program: &Path) -> Result<()> {
-        self.writer.write_through(self.cluster.endpoint((member + 1) % MEMBERS));
         let ended = self.cluster.stop(member).await?;
         ensure!(ended.is_some_and(|status| status.success()), "a member exited with {ended:?}");
         Ok(self.cluster.spawn_with(member, program)?)

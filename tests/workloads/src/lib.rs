@@ -15,6 +15,8 @@ use crate::checkers::{election_events, elections, exactly_once, identities, lead
 use crate::context::ClientContext;
 use crate::history::Observations;
 
+#[cfg(feature = "real")]
+pub mod availability;
 pub mod broadcasts;
 mod call;
 pub mod checkers;

@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use coterie_env::Clock;
 use tonic::transport::Endpoint;
 
+use crate::availability::Writers;
 use crate::context::ClientContext;
 use crate::history::History;
 use crate::sdk;
@@ -36,7 +37,7 @@ impl Clock for SinceStart {
 
 /// The running clients of all members.
 pub struct Clients {
-    members: Vec<String>,
+    members: Vec<(String, String)>,
     history: History,
 }
 
@@ -59,7 +60,15 @@ impl Clients {
             crate::start(&context);
             sdk::start(&context, endpoint)?;
         }
-        Ok(Self { members: members.iter().map(|(member, _)| member.clone()).collect(), history })
+        Ok(Self { members: members.to_vec(), history })
+    }
+
+    /// Starts to measure for how long writes through each member fail.
+    ///
+    /// # Errors
+    /// See [`Writers::start`].
+    pub fn start_writers(&self) -> Result<Writers> {
+        Writers::start(&self.members)
     }
 
     /// Returns the history. The test driver may add lines to its trace.
@@ -104,7 +113,7 @@ impl Clients {
     }
 
     fn members(&self) -> Vec<&str> {
-        self.members.iter().map(String::as_str).collect()
+        self.members.iter().map(|(member, _)| member.as_str()).collect()
     }
 
     async fn until(&self, what: &str, reached: impl Fn() -> bool) -> Result<()> {

@@ -71,6 +71,7 @@ fn upgrade_and_go_back(
         runtime.block_on(clients.wait_for_writes()).with_context(|| format!("after this step: {what}"))
     };
     step("clients write through every member")?;
+    let writers = runtime.block_on(async { clients.start_writers() })?;
 
     let before = fixture.pods()?;
     patch_spec(context, json!({"paused": true}))?;
@@ -111,6 +112,7 @@ fn upgrade_and_go_back(
     let version = wait_raised(context, CLUSTER)?;
     fixture.wait_complete(0)?;
     step(&format!("it is upgraded again, and has machine version {version}"))?;
+    context.measured(runtime.block_on(writers.finish())?.to_string());
     check_histories(context, runtime, clients)
 }
 
