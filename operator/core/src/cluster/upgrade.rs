@@ -75,12 +75,8 @@ pub fn hold_image(
         Some(SidecarStatus { image, wraps_probes: probes::are_wrapped(pod), ..SidecarStatus::default() })
     };
     let current = status.sidecar.clone().or_else(of_set);
+    raise_limit_to_active_version(&mut cluster, status);
     let sidecar = &mut cluster.sidecar;
-    // A sidecar with a limit below the active version would not start.
-    let active = status.machine_version.and_then(|active| i32::try_from(active).ok());
-    if sidecar.max_machine_version.is_some() && sidecar.max_machine_version < active {
-        (sidecar.max_machine_version, sidecar.is_limit_exceeded) = (active, true);
-    }
     let Some(current) = current.filter(|_| sidecar.is_default_image) else { return cluster };
     let may_change = skips_queue(status) && version_beyond(status, &sidecar.image).is_none();
     if sidecar.image == current.image || may_change {
@@ -91,6 +87,15 @@ pub fn hold_image(
         sidecar.is_pinned = !current.wraps_probes;
     }
     cluster
+}
+
+/// A sidecar with a limit below the active machine version would not start.
+fn raise_limit_to_active_version(cluster: &mut ValidatedCluster, status: &ClusterStatus) {
+    let sidecar = &mut cluster.sidecar;
+    let active = status.machine_version.and_then(|active| i32::try_from(active).ok());
+    if sidecar.max_machine_version.is_some() && sidecar.max_machine_version < active {
+        (sidecar.max_machine_version, sidecar.is_limit_exceeded) = (active, true);
+    }
 }
 
 /// Returns `status.sidecar`.
