@@ -5,11 +5,9 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 commit=${1:?usage: build.sh COMMIT PROGRAM} program=${2:?usage: build.sh COMMIT PROGRAM}
-git cat-file -e "$commit^{commit}" 2>/dev/null || { echo "commit $commit is missing: git fetch --unshallow" >&2; exit 1; }
 directory=$PWD/target/released/$commit
 [ -d "$directory" ] || rm -f "$directory"
-mkdir -p "$directory/source"
-git archive "$commit" | tar -x -C "$directory/source"
+tests/released/extract.sh "$commit" "$directory/source"
 
 # Cargo keeps a workspace's crates apart for each path of a wrapper. Without one, it could take this tree's crates for the commit's.
 printf '#!/bin/sh\nexec "$@"\n' >"$directory/wrapper"

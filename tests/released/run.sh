@@ -9,15 +9,12 @@ APIDIFF=v0.0.0-20260529124908-c761662dc8c9
 
 commit=${1:?usage: run.sh COMMIT [pytest arguments]}
 shift
-git cat-file -e "$commit^{commit}" 2>/dev/null || { echo "commit $commit is missing: git fetch --unshallow" >&2; exit 1; }
+cache=$PWD/target/test-released
+rm -rf "$cache/tree"
+tests/released/extract.sh "$commit" "$cache/tree"
 
 PATH=$PATH:$(tests/kube/kube.sh bin)
 command -v helm >/dev/null || { echo 'helm is missing: install it, or run tests/kube/kube.sh build' >&2; exit 1; }
-
-cache=$PWD/target/test-released
-rm -rf "$cache/tree"
-mkdir -p "$cache/tree"
-git archive "$commit" | tar -x -C "$cache/tree"
 
 # The Python SDK's script creates the environment that both share.
 client/python/test.sh --version >/dev/null
