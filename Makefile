@@ -33,7 +33,7 @@ DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHE
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
 .PHONY: help demo pgo bench bench-scale test test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
-	needs-e2e released dist version test-install test-install-short
+	needs-python needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -63,9 +63,12 @@ test: needs-cargo ## the quick check: lint without the tests' code, unit tests, 
 	$(CARGO) build --workspace --bin coterie --bin coterie-sidecar --test wires
 	$(TEST) $(UNIT_TESTS) --test wires -- --skip ::also_
 
-test-all: test lint deny test-go test-python test-sim ## every test that needs neither Kubernetes nor root
+test-all: needs-go needs-python test lint deny test-sim ## every test that needs neither Kubernetes nor root
 	$(BUILD)
-	$(TEST)
+	client/go/test.sh
+	client/python/test.sh
+	$(TEST) --test '*'
+	$(TEST) --doc
 	COTERIE_TEST_PROTOCOL=primary-backup $(TEST) --test wires
 	target/debug/coterie demo
 
@@ -77,8 +80,7 @@ test-go: needs-cargo needs-go ## the Go SDK and the manual's Go snippets, agains
 	client/go/test.sh
 	$(TEST) --test go
 
-test-python: needs-cargo ## the same for Python; installs its dependencies into target/python
-	@python3 -c 'import ensurepip' 2>/dev/null || { echo 'python3 with venv is missing: sudo apt-get install python3-venv' >&2; exit 1; }
+test-python: needs-cargo needs-python ## the same for Python; installs its dependencies into target/python
 	$(BUILD)
 	client/python/test.sh
 	$(TEST) --test python
@@ -188,6 +190,9 @@ needs-cargo:
 
 needs-go:
 	@command -v $(GO) >/dev/null || { echo 'Go is missing: https://go.dev/dl' >&2; exit 1; }
+
+needs-python:
+	@python3 -c 'import ensurepip' 2>/dev/null || { echo 'python3 with venv is missing: sudo apt-get install python3-venv' >&2; exit 1; }
 
 # The scenarios report a missing tool themselves. This reports it before the build.
 needs-e2e: needs-cargo
