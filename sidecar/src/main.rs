@@ -248,6 +248,8 @@ async fn run(run: Run) -> anyhow::Result<()> {
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };
+    // Opening the log reads whole segments. An idle process allocates too little for mimalloc to return that memory.
+    mimalloc::collect(true);
     tracing::info!(%member, version = env!("CARGO_PKG_VERSION"), "sidecar started");
     tokio::select! {
         ended = node.wait() => match ended {

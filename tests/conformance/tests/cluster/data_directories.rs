@@ -379,3 +379,22 @@ fn d4_d14_a_data_directory_of_another_cluster_is_refused_by_name() {
         }
     });
 }
+
+#[test]
+fn a_restarted_member_does_not_keep_its_log_segment_in_memory() {
+    /// Half a segment.
+    const GROWTH_KIB_MAX: u64 = 8 * 1024;
+    run(async {
+        let cluster = LocalCluster::start(1).await.expect("a cluster");
+        let resident_kib = || {
+            let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.pid(0).expect("a process")));
+            let status = status.expect("its status");
+            let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next());
+            kib.expect("RssAnon").parse::<u64>().expect("a number")
+        };
+        let before = resident_kib();
+        cluster.restart(0).await.expect("a restart");
+        let after = resident_kib();
+        assert!(after < before + GROWTH_KIB_MAX, "{before} KiB before the restart, and {after} KiB after it");
+    });
+}
