@@ -117,13 +117,14 @@ fn headline(info: &GroupInfo) -> String {
         Consistency::Stale => format!(", stale by {} ms", info.stale_for.as_millis()),
     };
     format!(
-        "{} in {}: term {}, leader {}{}, {} members, revision {}{stale}",
+        "{} in {}: term {}, leader {}{}, {} member{}, revision {}{stale}",
         info.name,
         info.partition_group,
         info.term,
         info.leader.map_or("-".to_owned(), |id| id.to_string()),
         if info.releasing { " (releasing)" } else { "" },
         info.members.len(),
+        if info.members.len() == 1 { "" } else { "s" },
         info.revision,
     )
 }

@@ -5,15 +5,21 @@ use std::path::PathBuf;
 
 /// What a user types to run the plugin.
 pub const PLUGIN_COMMAND: &str = "kubectl coterie";
-/// The advice for a user of the plugin whose sidecar is unreachable.
-pub const PLUGIN_HINT: &str = "the plugin reads no kubeconfig; to reach the sidecar of a pod, run `kubectl port-forward \
-                               POD 7300` in another terminal";
 /// The file that kubectl runs for [`PLUGIN_COMMAND`].
 const PLUGIN_FILE: &str = "kubectl-coterie";
 
 /// Returns whether this program runs under the name of the kubectl plugin.
 pub fn is_plugin() -> bool {
     std::env::args_os().next().is_some_and(|program| PathBuf::from(program).ends_with(PLUGIN_FILE))
+}
+
+/// Returns the advice for a user whose sidecar is unreachable.
+pub fn unreachable_hint() -> &'static str {
+    if is_plugin() {
+        "the plugin reads no kubeconfig; to reach the sidecar of a pod, run `kubectl port-forward POD 7300` in another terminal"
+    } else {
+        "name a running sidecar with --endpoint, or start a local cluster with `coterie up`"
+    }
 }
 
 /// Returns the words that run this program from a shell in any directory.

@@ -23,8 +23,8 @@ async fn main() -> ExitCode {
         Err(error) => {
             log(format_args!("{error:#}"));
             let is_unreachable = matches!(error.downcast_ref(), Some(coterie_client::Error::Unreachable { .. }));
-            if is_unreachable && !starts_cluster && invocation::is_plugin() {
-                log(invocation::PLUGIN_HINT);
+            if is_unreachable && !starts_cluster {
+                log(invocation::unreachable_hint());
             }
             ExitCode::FAILURE
         }
