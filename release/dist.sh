@@ -5,7 +5,7 @@
 #
 # COTERIE_VERSION     fail unless the tree has this version
 # COTERIE_DIST        the directory of the result (default target/dist)
-# COTERIE_BASE_URL    where that directory will be served (default: see settings.sh)
+# COTERIE_PUBLISH_URL where that directory will be served (default: see settings.sh)
 # The parts `programs` and `image` have further settings.
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/common.sh"

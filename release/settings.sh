@@ -4,7 +4,7 @@
 version=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"$/\1/p' Cargo.toml)
 
 # The URL of the directory with this release's files. The installer and the krew manifest get it from here.
-base_url=${COTERIE_BASE_URL:-https://github.com/coterie-dev/coterie/releases/download/v$version}
+base_url=${COTERIE_PUBLISH_URL:-https://github.com/coterie-dev/coterie/releases/download/v$version}
 base_url=${base_url%/}
 
 # The chart names its default image. The chart itself goes to `charts/` in the same registry.

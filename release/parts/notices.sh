@@ -1,14 +1,44 @@
 #!/usr/bin/env bash
-# The licence texts of other people's crates, which must accompany the programs.
+# The licence texts of other people's code, which must accompany the programs.
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../common.sh"
 
-# Some crates ship no text. For those, the heading is all that their package says.
-release/linked-crates.sh |
-  jq -r '.[] | select(.source) | ["\(.name) \(.version): \([.license, .repository, .authors[]] | map(values) | join("; "))", .manifest_path] | @tsv' |
-  while IFS=$'\t' read -r heading manifest; do
-    printf '\n======== %s\n\n' "$heading"
-    # A crate that wraps a C library has that library's licence further down.
-    find "${manifest%/*}" -maxdepth 4 -type f \( -iname 'licen[cs]e*' -o -iname 'copying*' -o -iname 'notice*' \) ! -name '*.rs' -print0 |
-      LC_ALL=C sort -z | xargs -0 --no-run-if-empty cat
-  done >"$dist/coterie-$version-notices.txt"
+heading() { printf '\n======== %s\n\n' "$1"; }
+
+crate() { # crate HEADING LICENCE DIRECTORY
+  local texts
+  heading "$1"
+  # A crate that wraps a C library has that library's licence further down.
+  mapfile -d '' texts < <(find "$3" -maxdepth 4 -type f \( -iname 'licen[cs]e*' -o -iname 'copying*' -o -iname 'notice*' \) \
+    ! -name '*.rs' -print0 | LC_ALL=C sort -z)
+  if [ ${#texts[@]} != 0 ]; then cat "${texts[@]}"; return; fi
+  case $2 in
+    *AND*) fail "$1 ships no licence text, and needs several: add them to $0" ;;
+    *Apache-2.0*) echo 'The crate ships no licence text. It is used under the Apache License 2.0, at the end of this file.' ;;
+    MIT) echo 'The crate ships no licence text. Its authors hold the copyright, under the MIT License at the end of this file.' ;;
+    *) fail "$1 ships no licence text: add one to $0" ;;
+  esac
+}
+
+rust_licences=$("${RUSTC:-rustc}" --print sysroot)/share/doc/rust/licenses
+[ -e "$rust_licences/MIT.txt" ] || fail "$rust_licences/MIT.txt is missing: build with a toolchain of rustup"
+crates=$(release/linked-crates.sh | jq -r '.[] | select(.source) |
+  ["\(.name) \(.version): \([.license, .repository, .authors[]] | map(values) | join("; "))", .license // "none", .manifest_path] | @tsv')
+{
+  echo "Coterie's programs contain the following software of others."
+  while IFS=$'\t' read -r title licence manifest; do crate "$title" "$licence" "${manifest%/*}"; done <<<"$crates"
+
+  heading "Rust's standard library: MIT OR Apache-2.0; https://github.com/rust-lang/rust; The Rust Project Developers"
+  echo 'It is used under the Apache License 2.0, at the end of this file. Its Unicode tables have this licence:'
+  cat "$rust_licences/Unicode-3.0.txt"
+
+  heading "$(getconf GNU_LIBC_VERSION): LGPL-2.1-or-later; https://www.gnu.org/software/libc; Free Software Foundation, Inc."
+  echo "The program coterie contains the GNU C Library, unchanged from Debian's source package glibc. To link it with another"
+  echo 'version, build it from its source, the crate coterie-cli of this release.'
+  cat /usr/share/doc/libc6/copyright /usr/share/common-licenses/LGPL-2.1
+
+  heading 'The MIT License'
+  grep -v '<copyright holders>' "$rust_licences/MIT.txt"
+  heading 'The Apache License 2.0'
+  cat "$rust_licences/Apache-2.0.txt"
+} >"$dist/coterie-$version-notices.txt"

@@ -18,9 +18,11 @@ for package in "$dist"/*.{whl,crate,tgz} "$dist"/*-linux-*.tar.gz "$dist/coterie
   has_licence "$package"
 done
 
-jq -e '[.components[].name] | contains(["openraft", "kube", "comfy-table"]) and all(. != "proptest")' "$dist/coterie-$version.cdx.json"
+jq -e '[.components[].name] | contains(["openraft", "kube", "comfy-table", "glibc"]) and all(. != "proptest")' "$dist/coterie-$version.cdx.json"
 jq -e '.components | all(.licenses)' "$dist/coterie-$version.cdx.json"
-grep -m 1 '^======== ring ' "$dist/coterie-$version-notices.txt"
+notices=$dist/coterie-$version-notices.txt
+for name in ring glibc; do grep -m 1 "^======== $name " "$notices"; done
+awk '/^======== / && previous ~ /^======== / { print "no text: " previous; exit 1 } NF { previous = $0 }' "$notices"
 
 for archive in "$dist"/*-linux-*.tar.gz; do
   grep -A 1 "uri: .*/${archive##*/}$" "$dist/coterie.yaml" | grep "$(sha256sum <"$archive" | cut -d ' ' -f 1)"

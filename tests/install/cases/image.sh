@@ -15,6 +15,14 @@ container=$(private_buildah "$home/store" from --quiet "$REGISTRY/coterie:$versi
 trap 'stop_all; private_buildah "$home/store" rm --all; private_buildah "$home/store" rmi --all' EXIT
 inside=(buildah --root "$home/store/root" --runroot "$home/store/run" --storage-driver vfs run --isolation chroot)
 prints "coterie-operator $version" "${inside[@]}" "$container" /coterie-operator --version
+files=$(private_buildah "$home/store" mount "$container")
+cmp "$files/licenses/LICENSE" "$root/LICENSE"
+cmp "$files/licenses/NOTICES" "$dist/coterie-$version-notices.txt"
+echo '# It trusts no private authority of this machine.'
+for authority in /usr/local/share/ca-certificates/*.crt; do
+  [ -e "$authority" ] || continue
+  ! grep -qF -- "$(sed -n '/BEGIN/{n;p;q}' "$authority")" "$files/etc/ssl/certs/ca-certificates.crt" || fail "it trusts $authority"
+done
 
 # `coterie up` needs a shell, so the sidecar runs as it does in a pod: from a configuration file.
 read -r api health peer < <(python3 -c 'import socket; print(*[s.getsockname()[1] for s in [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]])')

@@ -16,7 +16,7 @@ documented 'one line'
 
 echo '# Without COTERIE_BASE_URL, it downloads from the base URL that it was built with.'
 mkdir stamped
-COTERIE_DIST=$home/stamped "$root/release/parts/installer.sh"
+COTERIE_PUBLISH_URL=$COTERIE_BASE_URL COTERIE_DIST=$home/stamped "$root/release/parts/installer.sh"
 prints 'add that directory to your PATH' env -u COTERIE_BASE_URL COTERIE_INSTALL_DIR='other dir' sh stamped/install.sh
 prints "coterie $version" 'other dir/coterie' --version
 

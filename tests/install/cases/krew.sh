@@ -16,7 +16,7 @@ mkdir served
 ln -s "$dist"/*-linux-*.tar.gz served
 ln -s "$staging" served.staging
 serve_files served
-COTERIE_DIST=$home/served "$root/release/parts/krew.sh"
+COTERIE_PUBLISH_URL=$COTERIE_BASE_URL COTERIE_DIST=$home/served "$root/release/parts/krew.sh"
 diff <(grep -v ' uri: ' served/coterie.yaml) <(grep -v ' uri: ' "$dist/coterie.yaml")
 
 documented 'the plugin'
