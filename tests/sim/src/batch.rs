@@ -34,8 +34,8 @@ const REGRESSION_SEEDS: [u64; 18] = [
 ];
 /// The flag that selects primary-backup partitions.
 const IN_MEMORY: &str = "--in-memory";
-/// The regression seeds for `--in-memory`.
-const REGRESSION_SEEDS_IN_MEMORY: [u64; 6] = [1011, 1014, 1122, 61037, 306534, 20261250];
+/// The regression seeds for `--in-memory`. Seed 2 adds a torn crash, so that these alone have every kind of fault.
+const REGRESSION_SEEDS_IN_MEMORY: [u64; 7] = [2, 1011, 1014, 1122, 61037, 306534, 20261250];
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The interval between checks whether a child process has exited.
