@@ -32,7 +32,7 @@ UPGRADE := target/debug/coterie-processes --upgrade-from target/released/$(RELEA
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo pgo bench bench-scale test test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo pgo bench bench-scale bench-backup test test-s3 test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-python needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -56,6 +56,10 @@ endif
 bench-scale: needs-cargo ## the cost of joins and of lock names as they accumulate: make bench-scale SCALE='locks --count 200000'
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench --example scale -- $(or $(SCALE),joins)
+
+bench-backup: needs-cargo ## how a backup delays other requests, and its memory: make bench-backup BACKUP='--mib 50'
+	$(CARGO) build --release --package coterie-sidecar --package coterie-cli
+	$(CARGO) run --release --quiet --package coterie-bench --example backup -- $(BACKUP)
 
 test: needs-cargo ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
 	$(CARGO) fmt --all --check
@@ -102,6 +106,10 @@ chaos: needs-cargo ## kill, pause and fill the disks of real processes, and chec
 	@command -v unshare >/dev/null && command -v mkfs.ext4 >/dev/null || { echo 'unshare or mkfs.ext4 is missing: sudo apt-get install util-linux e2fsprogs' >&2; exit 1; }
 	$(BUILD)
 	target/debug/coterie-processes --rounds "$(ROUNDS)" $(if $(SEED),--seed "$(SEED)")
+
+test-s3: needs-cargo ## back up to an S3 server on loopback, and restore from it; needs `weed` of SeaweedFS
+	$(BUILD)
+	tests/s3/run.sh
 
 test-upgrade: needs-cargo target/released/$(RELEASED)/coterie-sidecar ## upgrade the first release under load and go back: processes, the simulator, Kubernetes
 	$(BUILD)

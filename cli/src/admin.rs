@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use coterie_backup::Members;
 use coterie_proto::admin::admin_client::AdminClient;
 use coterie_proto::admin::{
     DeletePartitionGroupRequest, PartitionGroupSpec, PartitionGroupState, PartitionState, RetireMemberRequest,
@@ -111,7 +112,20 @@ impl AdminAccess {
         self.connect_to(&self.member).await
     }
 
+    /// Returns the way to all members, for the long calls of a backup or a restore.
+    pub fn members(&self) -> Members {
+        let access = self.clone();
+        Members::new(&self.member, move |address| {
+            Ok(access.endpoint(address)?.http2_keep_alive_interval(TIMEOUT).keep_alive_timeout(TIMEOUT).connect_lazy())
+        })
+    }
+
     async fn connect_to(&self, address: &str) -> anyhow::Result<AdminClient<Channel>> {
+        let channel = self.endpoint(address)?.timeout(TIMEOUT).connect().await;
+        Ok(AdminClient::new(channel.with_context(|| format!("connect to the member at {address}"))?))
+    }
+
+    fn endpoint(&self, address: &str) -> anyhow::Result<Endpoint> {
         let file = |name: &str| {
             let path = self.identity.join(name);
             std::fs::read(&path).with_context(|| format!("read {}", path.display()))
@@ -120,13 +134,13 @@ impl AdminAccess {
             .ca_certificate(Certificate::from_pem(file("ca.pem")?))
             .identity(Identity::from_pem(file("tls.pem")?, file("tls.key")?))
             // Every member's certificate has this name, whatever its address.
-            .domain_name(MEMBER_DNS_NAME);
+            .domain_name(MEMBER_DNS_NAME)
+            .timeout(TIMEOUT);
         let address = address.trim_start_matches("https://").trim_end_matches('/');
         let endpoint = Endpoint::from_shared(format!("https://{address}"))
             .with_context(|| format!("`{address}` is not a valid `host:port`"))?
             .tls_config(tls)?;
-        let channel = endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect().await;
-        Ok(AdminClient::new(channel.with_context(|| format!("connect to the member at {address}"))?))
+        Ok(endpoint.connect_timeout(TIMEOUT))
     }
 }
 

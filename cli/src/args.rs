@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 
 use crate::lead::supervisor;
 use crate::output::Format;
-use crate::{admin, demo, group, lead, list, probe, up};
+use crate::{admin, backup, demo, group, lead, list, probe, up};
 
 #[cfg(test)]
 mod reference;
@@ -73,6 +73,11 @@ pub enum Command {
         #[command(flatten)]
         args: list::Args,
     },
+    #[command(after_long_help = "Example:\n  $ coterie backup backups/first.backup")]
+    Backup(backup::BackupArgs),
+    #[command(after_long_help = "Example:\n  $ coterie inspect backups/first.backup")]
+    Inspect(backup::InspectArgs),
+    Restore(backup::RestoreArgs),
     #[command(after_long_help = "Example:\n  $ coterie drain member-3 --undo")]
     Drain(admin::Drain),
     #[command(after_long_help = "Example:\n  $ coterie transfer data/1")]

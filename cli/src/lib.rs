@@ -11,12 +11,14 @@
 //! | [`status`] | `coterie status`, `members`, `partitions` |
 //! | [`group`] | `coterie group` |
 //! | [`list`] | `coterie groups`, `maps`, `locks`, `queues` |
+//! | [`backup`] | `coterie backup`, `inspect`, `restore` |
 //! | [`admin`] | `coterie drain`, `transfer`, `voters`, `default-partition-group`, `delete-partition-group` |
 //!
 //! The doc comments of clap's structs are the help text, from which docs/reference/cli.md is generated.
 
 pub mod admin;
 pub mod args;
+pub mod backup;
 pub mod demo;
 pub mod group;
 pub mod invocation;

@@ -7,7 +7,7 @@ use coterie_cli::args::{Cli, Command};
 use coterie_cli::lead::supervisor;
 use coterie_cli::output::{Format, log};
 use coterie_cli::status::Section;
-use coterie_cli::{admin, demo, group, invocation, lead, list, parse, probe, status, up};
+use coterie_cli::{admin, backup, demo, group, invocation, lead, list, parse, probe, status, up};
 use coterie_client::Client;
 
 // One thread keeps `coterie probe` cheap on a node with many cores.
@@ -63,6 +63,9 @@ async fn run(Cli { endpoint, output, json, command }: Cli) -> anyhow::Result<u8>
         Command::Maps(args) => list::maps(&client()?, args, format).await?,
         Command::Locks(args) => list::locks(&client()?, args, format).await?,
         Command::Queues { group, args } => list::queues(&client()?, group, args, format).await?,
+        Command::Backup(args) => Box::pin(backup::take(args, format)).await?,
+        Command::Inspect(args) => Box::pin(backup::inspect(args, format)).await?,
+        Command::Restore(args) => Box::pin(backup::restore(args, format)).await?,
         Command::Drain(args) => admin::drain(args, format).await?,
         Command::Transfer(args) => admin::transfer(args, format).await?,
         Command::Voters(args) => admin::voters(args, format).await?,

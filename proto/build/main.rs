@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "coterie/v1/coterie.proto",
         "coterie/peer/v1/peer.proto",
         "coterie/admin/v1/admin.proto",
+        "coterie/admin/v1/backup.proto",
         "coterie/issuer/v1/issuer.proto",
     ];
     for file in files {

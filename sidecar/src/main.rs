@@ -109,6 +109,9 @@ struct Run {
     /// The parent of the data directory, if neither the file nor the command line names one.
     #[arg(long, env = "COTERIE_HOME")]
     home: Option<PathBuf>,
+    /// In a new cluster, serve nothing and stay unready until `coterie restore` has finished. Set it on every member.
+    #[arg(long, env = "COTERIE_AWAIT_RESTORE", value_parser = clap::builder::FalseyValueParser::new())]
+    await_restore: bool,
     /// Keep the cluster at or below this machine version, so that it can go back to an earlier release. Empty: no cap.
     #[arg(long, env = "COTERIE_MAX_MACHINE_VERSION", value_parser = parse_cap, default_value = "")]
     max_machine_version: Cap,
@@ -215,7 +218,7 @@ fn start_logging(level: &str, format: &str) -> anyhow::Result<()> {
 
 async fn run(run: Run) -> anyhow::Result<()> {
     start_logging(&run.log, &run.log_format)?;
-    let config = run.source.read()?;
+    let config = Config { awaits_restore: run.await_restore, ..run.source.read()? };
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }

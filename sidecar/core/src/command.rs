@@ -26,6 +26,7 @@ mod map;
 mod query;
 mod queue;
 mod registry;
+mod restore;
 
 pub use codec::{Error, WIRE_VERSION, decode, encode};
 pub use entries::{Entries, Entry};
@@ -43,6 +44,7 @@ pub use queue::{
     QueueStatus, QueueView, Settlement, Submission, TaskResult, TaskStatus, TaskTimes, WaitingTask, WaitingTaskPage,
 };
 pub use registry::{RegistryOp, ReplicaMove};
+pub use restore::{RestoreOp, RestorePlan};
 
 /// A command with the ID of its request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,6 +131,7 @@ impl Command {
                 op: LockOp::Reserve | LockOp::ReserveAll | LockOp::Unreserve | LockOp::RaiseTokens(_),
             } => version::V2,
             Self::Registry(RegistryOp::SetDefaultGroup { .. }) => version::V3,
+            Self::Registry(RegistryOp::Restore(_)) => version::V6,
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
@@ -169,6 +172,7 @@ impl Command {
                 | RegistryOp::SetReplication { partition_group: _, replicas: _, members: _ }
                 | RegistryOp::RecordPrimitive { .. }
                 | RegistryOp::RecordLock { .. }
+                | RegistryOp::Restore(_)
                 | RegistryOp::ForgetPrimitive(_) => false,
             },
             Self::Group { name: _, op: _ }

@@ -10,6 +10,7 @@
 //! | [`placement`] | the members that host a partition's replicas |
 //! | [`primary_backup`] | the replication protocol of in-memory partitions |
 //! | [`recovery`] | the partitions that have lost their quorum |
+//! | [`timeline`] | the range of terms, tokens and revisions of a restored cluster |
 //! | [`capacity`] | the writes that a member rejects when memory or disk space runs short |
 //! | [`config`] | the configuration file, and the builder behind it |
 //! | [`version`] | machine versions |
@@ -32,6 +33,7 @@ pub mod primary_backup;
 pub mod recovery;
 pub mod registry;
 pub mod routing;
+pub mod timeline;
 pub mod validate;
 pub mod version;
 

@@ -17,7 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::code::{ErrorCode, Rejection};
 use crate::ids::{MemberName, NodeId};
 use crate::limits::PARTITIONS_MAX;
-use crate::registry::{ClusterRegistry, MemberRecord, PartitionRecord, PrimitiveAddress, ReplicationOptions};
+use crate::registry::{
+    ClusterRegistry, MemberRecord, PartitionGroupRecord, PartitionRecord, PrimitiveAddress, ReplicationOptions,
+};
 use crate::validate;
 
 mod leadership;
@@ -81,6 +83,26 @@ pub fn place_partition_set(
         return Err(Rejection::new(ErrorCode::InvalidArgument, message));
     }
     place(group.partitions_per_set(), replication.replicas, &members)
+}
+
+/// Places a partition group of a backup on the members of `registry`. The group keeps its `members` if they all exist,
+/// and has fewer replicas if there are too few members.
+///
+/// # Errors
+/// `invalid_argument` if a primitive asks for more replicas than there are members.
+pub fn place_restored(
+    registry: &ClusterRegistry,
+    mut group: PartitionGroupRecord,
+) -> Result<PartitionGroupRecord, Rejection> {
+    if candidates(registry, &group.members).len() < group.members.len() {
+        group.members.clear();
+    }
+    let members = candidates(registry, &group.members);
+    group.replicas = group.replicas.min(u32::try_from(members.len()).unwrap_or(u32::MAX));
+    group.min_in_sync = group.min_in_sync.min(group.replicas);
+    let sets = group.sets().map(|set| place(group.partitions_per_set(), group.replication(set).replicas, &members));
+    group.partitions = sets.collect::<Result<Vec<_>, _>>()?.concat();
+    Ok(group)
 }
 
 /// Returns the members that may host replicas of a group with this `members` list.

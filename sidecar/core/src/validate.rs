@@ -24,7 +24,7 @@ pub(crate) fn invalid(field: &str, problem: impl Display) -> Rejection {
 }
 
 /// Checks that a number is within a range. `unit` follows the range in the message.
-pub(crate) fn in_range<T: PartialOrd + Display>(
+pub fn in_range<T: PartialOrd + Display>(
     field: &str,
     value: T,
     range: RangeInclusive<T>,

@@ -17,7 +17,7 @@
 use crate::code::{ErrorCode, Rejection};
 
 /// The newest machine version that this binary supports.
-pub const MACHINE_VERSION: u32 = 5;
+pub const MACHINE_VERSION: u32 = 6;
 
 /// The version that every machine starts with.
 pub const V1: u32 = 1;
@@ -36,6 +36,9 @@ pub const V4: u32 = 4;
 /// A partition group that names no number of partitions is created with one, and an existing one may have any number.
 /// Raft replicas answer the messages that let followers serve linearizable reads.
 pub const V5: u32 = 5;
+
+/// A backup can be restored, and revisions carry a [timeline](crate::timeline).
+pub const V6: u32 = 6;
 
 /// The state has an active machine version that this binary does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -87,6 +87,8 @@ pub enum Mutant {
     KeepDivergedState,
     /// An asynchronous primary transfers its role while its backups lag.
     TransferWhileAhead,
+    /// A restored partition continues with the terms, tokens and revisions of its backup.
+    RestoreOldTimeline,
 }
 
 impl Mutant {
@@ -108,6 +110,9 @@ impl Mutant {
 
     /// Bugs in asynchronous replication. The same model detects them.
     pub const AHEAD: [Self; 2] = [Self::KeepDivergedState, Self::TransferWhileAhead];
+
+    /// Bugs in a backup or a restore. The simulator's restore scenario detects them.
+    pub const RESTORE: [Self; 2] = [Self::RestoreOldTimeline, Self::CutSnapshotShort];
 
     /// Bugs that the simulator detects.
     pub const ALL: [Self; 25] = [

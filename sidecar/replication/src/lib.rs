@@ -69,6 +69,7 @@ pub use raft::LogEntry;
 pub use raft::log_storage::{
     RaftLogPosition, drop_log, highest_log_index, last_log_position, load_generation, save_generation,
 };
+pub use raft::seed::seed_replica;
 pub use replica::Progress;
 pub use status::{Leadership, Membership, ReplicaStatus};
 pub use ticker::Ticker;

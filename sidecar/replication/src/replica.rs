@@ -117,7 +117,7 @@ pub(crate) struct SnapshotSource {
 }
 
 /// What a snapshot covers since the previous one.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct LogGrowth {
     commands: u64,
     bytes: u64,

@@ -179,3 +179,12 @@ pub const MESSAGES_QUEUED_MAX: usize = 512;
 pub const MESSAGES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 const _: () = assert!(2 * MESSAGES_SENT_MAX <= REQUESTS_MAX && 2 * MESSAGES_RECEIVED_MAX <= LINK_CALLS_MAX);
+
+/// Partitions that a member exports at once. Each export keeps the state of its start in memory, where writes change it.
+pub const EXPORTS_MAX: usize = 4;
+/// The chunks of an export or import between the network and the thread that encodes or decodes them.
+pub const BACKUP_CHUNKS_IN_FLIGHT: usize = 2;
+/// An export or import ends after so long without progress. The caller's object store may retry for three minutes.
+pub const BACKUP_SILENCE_MS: u64 = 300_000;
+/// Records of primitives in one command of a restore, which then has about half a megabyte at most.
+pub const RESTORED_PRIMITIVES_PER_COMMAND: usize = 1_000;

@@ -13,7 +13,8 @@ use crate::storage::{self, Storage};
 /// Deletes the data of partitions that this member does not host. Returns false if the caller must retry.
 ///
 /// A partition that moved away keeps its vote here, because it may move back. It may have moved back already, so this
-/// reads the registry linearizably while the replica is closed. Data that a recovered registry cannot know about stays.
+/// reads the registry linearizably while the replica is closed. Data that a recovered registry cannot know about stays,
+/// and so does that of an unfinished restore.
 pub(super) async fn delete_unused_data(context: &ClusterContext, store: &Storage) -> bool {
     let Ok(view) = context.cluster_view().view() else { return true };
     let unused = |registry: &ClusterRegistry| {
@@ -24,7 +25,9 @@ pub(super) async fn delete_unused_data(context: &ClusterContext, store: &Storage
         let is_obsolete = |key: &String| {
             elsewhere.contains(key)
                 || deleted.contains(key)
-                || generation_of(key).is_some_and(|generation| !registry.may_be_unrecorded(generation))
+                || generation_of(key).is_some_and(|generation| {
+                    !registry.may_be_unrecorded(generation) && !context.staged_replicas().holds(generation)
+                })
         };
         let keys = keys.into_iter().filter(|key| !here.contains(key) && is_present(key) && is_obsolete(key));
         keys.map(|key| (elsewhere.contains(&key), key)).collect::<Vec<_>>()

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use coterie_core::config::Config;
+use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, MemberName, NodeId, PartitionGroupName, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_replication::{Capacity, Partition, Ticker};
@@ -11,6 +12,7 @@ use coterie_store::data_dir::Identity;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::staging::StagedReplicas;
 use crate::applications::sessions::tracker::SessionTrackers;
 use crate::base::deadline::Deadline;
 use crate::base::identity::IdentityStore;
@@ -26,9 +28,9 @@ use crate::storage::Storage;
 use crate::transport::client::Peers;
 use crate::transport::issued::IssuedCertificate;
 
-/// The declared partition groups that this process has seen, each with the registry's `unknown_generations` at that
-/// time. If such a group is missing, it was deleted, unless a recovery has changed that number since.
-pub(crate) type SeenGroups = BTreeMap<PartitionGroupName, u64>;
+/// The declared partition groups that this process has seen, each with the registry's `unknown_generations` and
+/// timeline at that time. If such a group is missing, it was deleted, unless a recovery or a restore has changed those.
+pub(crate) type SeenGroups = BTreeMap<PartitionGroupName, (u64, Timeline)>;
 
 /// Why the process must exit.
 #[derive(Clone)]
@@ -63,6 +65,7 @@ pub(crate) struct Parts {
     pub(crate) stopping: CancellationToken,
     pub(crate) failed: watch::Sender<Option<ExitReason>>,
     pub(crate) seen_groups: Mutex<SeenGroups>,
+    pub(crate) staged_replicas: Mutex<StagedReplicas>,
 }
 
 impl ClusterContext {
@@ -243,6 +246,11 @@ impl ClusterContext {
     /// Locks the declared partition groups that this process has seen.
     pub(crate) fn seen_groups(&self) -> MutexGuard<'_, SeenGroups> {
         self.0.seen_groups.lock().expect("no panic while the lock is held")
+    }
+
+    /// Locks the replicas of an unfinished restore.
+    pub(super) fn staged_replicas(&self) -> MutexGuard<'_, StagedReplicas> {
+        self.0.staged_replicas.lock().expect("no panic while the lock is held")
     }
 
     /// Returns the identity of the data directory.

@@ -153,7 +153,7 @@ async fn record_initial(
     record(context, name, true, deadline).await.map(|()| true)
 }
 
-async fn is_in_use(
+pub(super) async fn is_in_use(
     context: &ClusterContext,
     group: &PartitionGroupName,
     deadline: Deadline,

@@ -3,17 +3,33 @@
 use coterie_core::command::{RegistryOp, Reply};
 use coterie_core::config::{PartitionGroup, mode_label, protocol_label};
 use coterie_core::placement::{self, Candidate};
-use coterie_core::registry::{ClusterRegistry, PartitionGroupRecord};
+use coterie_core::registry::PartitionGroupRecord;
+use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, PartitionGroupName, Rejection, version};
 
 use crate::base::deadline::Deadline;
 use crate::cluster::context::ClusterContext;
+use crate::routing::cluster_view::RegistryView;
+
+/// Returns a value that changes when the registry may have lost partition groups that nobody deleted.
+fn history(view: &RegistryView) -> (u64, Timeline) {
+    (view.registry.unknown_generations, Timeline::of(view.revision))
+}
+
+/// Returns the reason if the cluster must have no partition groups but those of a backup.
+pub(crate) fn awaited_restore(context: &ClusterContext, view: &RegistryView) -> Option<&'static str> {
+    if view.registry.restoring.is_some() {
+        return Some("a restore has not finished; if it has failed, run `coterie restore` again");
+    }
+    let is_new = Timeline::of(view.revision) == Timeline::default() && view.registry.partition_groups.is_empty();
+    (context.config().awaits_restore && is_new).then_some("the cluster waits for a backup; run `coterie restore`")
+}
 
 /// Returns a configured partition group that has not been created yet.
-pub(crate) fn uncreated<'a>(context: &'a ClusterContext, registry: &ClusterRegistry) -> Option<&'a PartitionGroupName> {
+pub(crate) fn uncreated<'a>(context: &'a ClusterContext, view: &RegistryView) -> Option<&'a PartitionGroupName> {
     let seen = context.seen_groups();
     let is_uncreated = |name: &&PartitionGroupName| {
-        !registry.partition_groups.contains_key(*name) && seen.get(*name) != Some(&registry.unknown_generations)
+        !view.registry.partition_groups.contains_key(*name) && seen.get(*name) != Some(&history(view))
     };
     context.config().partition_groups.keys().find(is_uncreated)
 }
@@ -21,21 +37,24 @@ pub(crate) fn uncreated<'a>(context: &'a ClusterContext, registry: &ClusterRegis
 /// Creates each configured partition group once all its members are registered.
 pub(super) async fn declare_partition_groups(context: &ClusterContext) {
     let Ok(view) = context.cluster_view().view() else { return };
-    let unknown = view.registry.unknown_generations;
+    if awaited_restore(context, &view).is_some() {
+        return;
+    }
+    let history = history(&view);
     let mut declared: Vec<_> = context.config().partition_groups.iter().collect();
     // The default comes first: until it is recorded, a sidecar without a configured default uses the only existing
     // group.
     declared.sort_by_key(|(name, _)| Some(*name) != context.config().default_partition_group.as_ref());
     for (name, group) in declared {
         if let Some(recorded) = view.registry.partition_groups.get(name) {
-            if context.seen_groups().insert(name.clone(), unknown).is_none()
-                && let Some(problem) = describe_conflict(name, group, recorded)
+            if context.seen_groups().insert(name.clone(), history).is_none()
+                && let Some(problem) = describe_conflict(name, group, recorded, "cluster")
             {
                 tracing::error!("{problem}");
             }
             continue;
         }
-        if context.seen_groups().get(name) == Some(&unknown) {
+        if context.seen_groups().get(name) == Some(&history) {
             continue;
         }
         let candidates: Option<Vec<Candidate>> =
@@ -70,7 +89,7 @@ pub(super) async fn declare_partition_groups(context: &ClusterContext) {
         let deadline = Deadline::for_request(context.env());
         match create_partition_group(context, record, deadline).await {
             Ok(_) => {
-                context.seen_groups().insert(name.clone(), unknown);
+                context.seen_groups().insert(name.clone(), history);
                 tracing::info!(partition_group = %name, "partition group created");
             }
             Err(rejection) => {
@@ -85,15 +104,17 @@ pub(super) async fn declare_partition_groups(context: &ClusterContext) {
 pub(crate) fn conflict(context: &ClusterContext) -> Option<String> {
     let view = context.cluster_view().view().ok()?;
     let mut declared = context.config().partition_groups.iter();
-    declared.find_map(|(name, group)| describe_conflict(name, group, view.registry.partition_groups.get(name)?))
+    declared
+        .find_map(|(name, group)| describe_conflict(name, group, view.registry.partition_groups.get(name)?, "cluster"))
 }
 
-/// Describes a conflict. The number and placement of replicas are not compared, because they change while the cluster
-/// runs.
-fn describe_conflict(
+/// Describes a conflict with the record that `owner` has. The number and placement of replicas are not compared, because
+/// they change while the cluster runs.
+pub(super) fn describe_conflict(
     name: &PartitionGroupName,
     declared: &PartitionGroup,
     recorded: &PartitionGroupRecord,
+    owner: &str,
 ) -> Option<String> {
     let partitions = recorded.partitions_per_set().to_string();
     let both = [
@@ -106,7 +127,7 @@ fn describe_conflict(
     let own_key = if key == "partitions" && declared.is_of_profile { "profile-partitions" } else { key };
     Some(format!(
         "this member's file has `{own_key}: {configured}` for the partition group `{name}`, which exists with `{key}: {is}`: \
-         use the cluster's value, or give the group another name"
+         use the {owner}'s value, or give the group another name"
     ))
 }
 
@@ -116,6 +137,9 @@ pub(crate) async fn create_partition_group(
     record: PartitionGroupRecord,
     deadline: Deadline,
 ) -> Result<PartitionGroupRecord, Rejection> {
+    if let Some(reason) = awaited_restore(context, &*context.cluster_view().view()?) {
+        return Err(Rejection::new(ErrorCode::Overloaded, reason));
+    }
     super::default_group::pin(context, &record.name, deadline).await?;
     match context.router().write_registry(RegistryOp::CreatePartitionGroup(record), deadline).await? {
         (_, Reply::PartitionGroup(record)) => Ok(*record),

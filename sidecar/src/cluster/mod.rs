@@ -15,6 +15,7 @@
 //! | `replicas`, `cleanup`, `reconfiguration` | open, close, delete and move the replicas that the registry assigns |
 //! | `duties`, `groups`, `default_group`, `balance`, `versions` | periodic work, mostly of the management group's leader |
 //! | `replacement`, `recovery` | replace a lost data directory; continue after the loss of a majority |
+//! | `restore`, `staging` | take over the partitions of a backup |
 //! | [`memory_management`] | a management group without disks |
 //! | [`status`], `quorum`, `readiness` | what people and probes see |
 
@@ -40,6 +41,8 @@ mod registry;
 mod registry_sync;
 mod replacement;
 mod replicas;
+pub(crate) mod restore;
+mod staging;
 pub mod status;
 pub(crate) mod versions;
 pub(crate) mod voters;

@@ -49,7 +49,10 @@ impl Probes {
             return Err(format!("{}: {}", state.label(), state.reason()));
         }
         let view = self.context.cluster_view().view().map_err(|rejection| rejection.message)?;
-        if let Some(missing) = groups::uncreated(&self.context, &view.registry) {
+        if let Some(reason) = groups::awaited_restore(&self.context, &view) {
+            return Err(reason.to_owned());
+        }
+        if let Some(missing) = groups::uncreated(&self.context, &view) {
             return Err(format!("partition group {missing} is not formed yet"));
         }
         if let Some(conflict) = groups::conflict(&self.context) {

@@ -138,6 +138,9 @@ pub(super) async fn reconcile(context: &ClusterContext, store: &Storage) {
             }
         }
     }
+    if let Some(generation) = desired.values().map(|replica| replica.generation).max() {
+        context.staged_replicas().release(generation);
+    }
 }
 
 /// Opens a Raft replica. Returns `None` if that fails or if the data directory is refused: a refused member hosts no
@@ -184,7 +187,7 @@ pub(super) async fn open_partition(
     }
 }
 
-/// Opens an empty primary-backup replica. Returns `None` if the data directory is refused.
+/// Opens a primary-backup replica, empty unless it was restored. Returns `None` if the data directory is refused.
 async fn open_in_memory(
     context: &ClusterContext,
     id: &PartitionId,
@@ -193,7 +196,9 @@ async fn open_in_memory(
     is_asynchronous: bool,
 ) -> Option<Partition> {
     let options = in_memory(context, id, generation, context.management_client().clone());
-    let options = MemoryOptions { min_in_sync: min_in_sync as usize, is_asynchronous, ..options };
+    let restored = context.staged_replicas().take(id, generation);
+    let initial_state = restored.map_or(InitialState::Empty, |machine| InitialState::State(Box::new(machine)));
+    let options = MemoryOptions { initial_state, min_in_sync: min_in_sync as usize, is_asynchronous, ..options };
     start_serving(context, id, Partition::in_memory(options)).await
 }
 

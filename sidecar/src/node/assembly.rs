@@ -131,6 +131,7 @@ pub(super) async fn assemble(
         stopping: stopping.clone(),
         failed: watch::Sender::new(None),
         seen_groups: std::sync::Mutex::default(),
+        staged_replicas: std::sync::Mutex::default(),
     }));
     let inner = Inner {
         probes: Probes::new(context.clone()),

@@ -214,7 +214,7 @@ fn check_voters(present: Option<&PartitionGroupRecord>, replicas: u32) -> Result
 }
 
 /// Returns the message of a request, if the caller has the operator's certificate.
-fn from_operator<T>(request: Request<T>) -> Result<T, Status> {
+pub(super) fn from_operator<T>(request: Request<T>) -> Result<T, Status> {
     if !caller(&request).roles.operator {
         return Err(Status::permission_denied("administration takes the operator's certificate"));
     }

@@ -2,5 +2,6 @@
 
 pub mod admin;
 pub mod api;
+mod backups;
 pub(crate) mod health;
 pub(crate) mod peer;

@@ -14,6 +14,7 @@ use coterie_env::Listener;
 use coterie_env::spawn::BoxFuture;
 use coterie_mutants::{Mutant, is_on};
 use coterie_proto::admin::admin_server::AdminServer;
+use coterie_proto::admin::backups_server::BackupsServer;
 use coterie_proto::peer::frame::Body;
 use coterie_proto::peer::peer_server::{Peer, PeerServer};
 use coterie_proto::peer::{self, LaneOpened, Opening};
@@ -63,6 +64,8 @@ pub(crate) async fn serve(
         .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX);
     let admin = AdminServer::new(admin);
+    let backups = BackupsServer::new(super::backups::Service::new(context.clone()))
+        .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX);
     tonic::transport::Server::builder()
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20)
@@ -71,6 +74,7 @@ pub(crate) async fn serve(
         .http2_max_pending_accept_reset_streams(Some(coterie_core::limits::WATCHES_MAX))
         .add_service(peers)
         .add_service(admin)
+        .add_service(backups)
         .serve_with_incoming_shutdown(ReceiverStream::new(accepted), stop.cancelled())
         .await
         .map_err(io::Error::other)

@@ -6,6 +6,8 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
 use coterie_conformance::{Grpc, Http, Wire as _, eventually, run};
 
+#[path = "command_line/backup.rs"]
+mod backup;
 #[path = "command_line/demo.rs"]
 mod demo;
 #[path = "command_line/installed.rs"]

@@ -68,7 +68,7 @@ pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, in_memory: bo
     cluster.wait_ready(WAIT_TIMEOUT).await?;
     let endpoints: Vec<_> = cluster.members().iter().map(|local| (local.name.clone(), local.endpoint())).collect();
     let clients = Clients::start(seed, &endpoints)?;
-    let http = reqwest::Client::builder().no_proxy().timeout(WAIT_TIMEOUT).build()?;
+    let http = coterie_workloads::http::builder().timeout(WAIT_TIMEOUT).build()?;
     let upgraded = async {
         clients.wait_for_writes().await?;
         let upgrade = Upgrade { cluster: &cluster, clients: &clients, http, revisions, started: Instant::now() };

@@ -21,8 +21,14 @@ const BACKOFF: Duration = Duration::from_millis(100);
 
 /// Returns a connection to the sidecar on the same host.
 pub fn channel() -> Channel {
-    let connect = tower::service_fn(|_: Uri| async {
-        turmoil::net::TcpStream::connect(("127.0.0.1", API_PORT)).await.map(TokioIo::new)
+    channel_to(format!("127.0.0.1:{API_PORT}"))
+}
+
+/// Returns a connection to a `host:port` of the simulated network.
+pub fn channel_to(address: String) -> Channel {
+    let connect = tower::service_fn(move |_: Uri| {
+        let address = address.clone();
+        async move { turmoil::net::TcpStream::connect(address).await.map(TokioIo::new) }
     });
     Endpoint::from_static("http://sidecar").connect_with_connector_lazy(connect)
 }

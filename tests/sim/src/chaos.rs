@@ -147,16 +147,21 @@ pub(crate) fn finish(seed: u64, cluster: &mut Cluster<'_>, release: Release) -> 
     Ok(configured)
 }
 
-/// Starts the clients and the inspector of a host.
-pub(crate) fn applications(host_run: HostRun) {
-    let side = ClientContext {
+/// Returns the context of a host's clients.
+pub(crate) fn client_context(host_run: &HostRun) -> ClientContext {
+    ClientContext {
         member: host_run.host.to_owned(),
         run: host_run.number,
         seed: host_run.seed,
         clock: Arc::new(world::ObserversClock(host_run.skew.clone())),
         connect: Arc::new(application::channel),
         history: host_run.history.clients.clone(),
-    };
+    }
+}
+
+/// Starts the clients and the inspector of a host.
+pub(crate) fn applications(host_run: HostRun) {
+    let side = client_context(&host_run);
     let is_asynchronous = cluster::is_asynchronous(host_run.seed, host_run.storage);
     tokio::spawn(async move {
         if is_asynchronous {

@@ -37,6 +37,7 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         Mutant::RepeatTask => &["was done twice", "was accepted"],
         Mutant::ReportUndelivered => &["though the sender", "and to"],
         Mutant::IgnoreFence => &["wrote after"],
+        Mutant::RestoreOldTimeline => &["the restored cluster issued"],
         Mutant::HideDeadPartition => &["a new leader after a dead replica"],
         // The model in `tests/primary_backup.rs` detects these. Seeded bugs are simulated with Raft only.
         Mutant::AcceptStaleEpoch

@@ -6,6 +6,7 @@
 //!   acknowledged write is missing and that terms keep rising.
 //! - [`stop::run`] stops a sidecar whose application does not give up leadership.
 //! - [`upgrade::run`] upgrades from the first machine version, goes back, and upgrades again.
+//! - [`restore::run`] takes a backup under load, and restores it into a new cluster whose members crash.
 //! - [`data_grid::run`] cuts off a member while the management group is in memory.
 
 #[cfg(not(tokio_unstable))]
@@ -26,6 +27,7 @@ mod inspector;
 pub mod invariants;
 pub mod members;
 pub mod process;
+pub mod restore;
 pub mod smoke;
 pub mod stop;
 pub mod summary;

@@ -8,14 +8,14 @@ use anyhow::{Context as _, Result, bail, ensure};
 use coterie_mutants::Mutant;
 use coterie_sim::cluster::{FlushMode, StorageMode};
 use coterie_sim::summary::Summary;
-use coterie_sim::{chaos, data_grid, histories, smoke, stop, upgrade};
+use coterie_sim::{chaos, data_grid, histories, restore, smoke, stop, upgrade};
 
 mod batch;
 
 use batch::Batch;
 
 const USAGE: &str =
-    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --grid | --in-memory | --histories FOLDER] [--without-flush] [--mutant NAME]
+    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --grid | --in-memory | --histories FOLDER] [--without-flush] [--mutant NAME]
        coterie-sim --seeds COUNT [--from SEED] [--jobs COUNT] [--in-memory | --histories FOLDER]
        coterie-sim --mutants COUNT [--from SEED] [--jobs COUNT] [--first NUMBER --every COUNT]";
 
@@ -33,6 +33,7 @@ enum Simulation {
     Smoke,
     Stop,
     Upgrade,
+    Restore,
     DataGrid,
 }
 
@@ -78,6 +79,7 @@ fn run_one(seed: u64, simulation: Simulation, flush: FlushMode) -> Result<()> {
         }
         Simulation::DataGrid => (data_grid::run(seed)?, "all have the same state".to_owned()),
         Simulation::Stop => (stop::run(seed)?, "no two leaders overlapped".to_owned()),
+        Simulation::Restore => restore::run(seed)?,
         Simulation::Upgrade => {
             let (trace, slowest_ms) = upgrade::run(seed)?;
             (trace, format!("the slowest write took {slowest_ms} ms"))
@@ -103,6 +105,7 @@ fn arguments() -> Result<Invocation> {
             "--in-memory" => storage = StorageMode::InMemory,
             "--stop" => scripted = Some(Simulation::Stop),
             "--upgrade" => scripted = Some(Simulation::Upgrade),
+            "--restore" => scripted = Some(Simulation::Restore),
             "--grid" => scripted = Some(Simulation::DataGrid),
             "--mutant" => mutant = Some(parse_mutant(&word()?)?),
             "--histories" => folder = Some(PathBuf::from(word()?)),
@@ -142,6 +145,6 @@ fn arguments() -> Result<Invocation> {
 }
 
 fn parse_mutant(name: &str) -> Result<Mutant> {
-    let known = Mutant::ALL.into_iter().find(|mutant| format!("{mutant:?}") == name);
+    let known = Mutant::ALL.into_iter().chain(Mutant::RESTORE).find(|mutant| format!("{mutant:?}") == name);
     known.with_context(|| format!("{name:?} is none of {:?}", Mutant::ALL))
 }

@@ -3,6 +3,8 @@
 mod common;
 
 use common::{passed, repeated, simulate};
+use coterie_mutants::Mutant;
+use coterie_sim::expected;
 
 #[test]
 fn s113_acknowledged_writes_survive_crashes_that_lose_all_unflushed_data() {
@@ -39,6 +41,21 @@ fn an_upgrade_and_the_way_back_lose_no_write_and_delay_none_for_more_than_a_seco
     for seed in ["1", "2", "3"] {
         let trace = passed(&[seed, "--upgrade"]).trace;
         assert_eq!(trace.matches("STOPPED").count(), 9, "seed {seed}: each of three members, three times");
+    }
+}
+
+#[test]
+fn d4_a_restore_has_every_write_before_its_backup_and_repeats_no_counter() {
+    let traces = ["1", "2", "3", "4", "5", "6"].map(|seed| passed(&[seed, "--restore"]).trace);
+    assert!(traces.iter().all(|trace| trace.contains("RESTORED")));
+    assert!(traces.iter().any(|trace| trace.contains("repeated    DONE")), "no crash has broken a restore");
+}
+
+#[test]
+fn a_seeded_bug_in_a_backup_or_a_restore_is_detected() {
+    for mutant in Mutant::RESTORE {
+        let run = simulate(&["1", "--restore", "--mutant", &format!("{mutant:?}")]);
+        assert!(!run.passed && expected::is_found_by(mutant, &run.stderr), "{mutant:?}: {}", run.stderr);
     }
 }
 

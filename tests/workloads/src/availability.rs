@@ -45,7 +45,7 @@ impl Writers {
     pub fn start(members: &[(String, String)]) -> Result<Self> {
         let (running, mut tasks) = (watch::Sender::new(()), JoinSet::new());
         for member in members {
-            let http = reqwest::Client::builder().no_proxy().timeout(REQUEST_TIMEOUT).build()?;
+            let http = crate::http::builder().timeout(REQUEST_TIMEOUT).build()?;
             tasks.spawn(write(http, member.clone(), running.subscribe()));
         }
         Ok(Self { running, tasks })

@@ -23,11 +23,14 @@ pub mod checkers;
 pub mod context;
 pub mod groups;
 pub mod history;
+#[cfg(feature = "real")]
+pub mod http;
 pub mod locks;
 pub mod messages;
 #[cfg(feature = "real")]
 pub mod real;
 pub mod registers;
+pub mod restores;
 pub mod rng;
 #[cfg(feature = "real")]
 mod sdk;

@@ -328,6 +328,6 @@ fn classify_error(status: &Status) -> AttemptResult {
     }
 }
 
-fn number(value: &[u8]) -> u64 {
+pub(crate) fn number(value: &[u8]) -> u64 {
     value.try_into().map(u64::from_be_bytes).expect("values are eight bytes")
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::restore::RestoreOp;
 use crate::ids::{MemberName, NodeId, PartitionGroupName, PartitionId, Run};
 use crate::primary_backup::ChangeRequest;
 use crate::registry::{MemberRecord, PartitionGroupRecord, PartitionRecord, PrimitiveAddress, ReplicationOptions};
@@ -115,6 +116,8 @@ pub enum RegistryOp {
         /// If set, the command has no effect unless [`crate::registry::ClusterRegistry::accepts_initial_default`] holds.
         is_initial: bool,
     },
+    /// Restores a backup.
+    Restore(RestoreOp),
 }
 
 /// A move of a partition's replicas.

@@ -49,6 +49,8 @@ pub struct Config {
     pub session_timeout_ms: u64,
     /// The application that this sidecar joins to a group by probing it (D20).
     pub application: Option<Application>,
+    /// Whether the cluster creates no partition group until a backup is restored. Only the command line sets it.
+    pub awaits_restore: bool,
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<Problem>,
 }

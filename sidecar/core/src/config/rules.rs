@@ -46,6 +46,7 @@ pub(super) fn resolve(builder: &Builder) -> Result<Config, Vec<Problem>> {
         security: rules.security(&members, peer),
         timing: builder.timing.unwrap_or_default(),
         session_timeout_ms: rules.session_timeout_ms(),
+        awaits_restore: false,
         application,
         warnings: super::warnings::collect(builder),
         local,

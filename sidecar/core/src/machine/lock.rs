@@ -21,6 +21,7 @@ use super::context::ApplyContext;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{EventKind, LockEvent, LockLeaveReason};
 use crate::ids::{LockName, MemberName, Revision, SessionId, TERM_BITS, Term, Token};
+use crate::timeline::Timeline;
 
 mod commands;
 
@@ -75,8 +76,9 @@ fn granted(request: &LockRequest) -> LockEvent {
 
 /// Returns the token of a request at this revision.
 fn token(term_floor: Term, revision: Revision) -> Token {
-    assert!(revision.0 < 1 << TERM_BITS, "a partition has fewer entries than terms");
-    Token((term_floor.0 >> TERM_BITS << TERM_BITS) | revision.0)
+    let generation = term_floor.0 >> TERM_BITS;
+    assert!(Timeline::of(revision) <= Timeline::of_generation(generation), "a timeline has fewer commands than terms");
+    Token((generation << TERM_BITS) | (revision.0 % (1 << TERM_BITS)))
 }
 
 /// Returns the generation that is encoded in a token.

@@ -69,6 +69,7 @@ mod registry;
 mod request_fingerprint;
 mod sessions;
 pub mod snapshot;
+mod timeline;
 mod upgrade;
 
 #[cfg(test)]

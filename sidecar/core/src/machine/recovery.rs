@@ -45,18 +45,23 @@ impl Machine {
             return Err(limit_reached(message));
         }
         let floor = Term((self.term_floor.0 >> TERM_BITS << TERM_BITS) | (recovery << JUMP_BITS));
+        self.fence_lost_history(context, floor, jumps as u32);
+        self.revision = Revision(self.revision.0 + (jumps << JUMP_BITS));
+        if self.role == Role::Management {
+            self.registry.recover(jumps);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Ends all sessions, continues terms above `floor`, and jumps the attempts of tasks.
+    pub(super) fn fence_lost_history(&mut self, context: &mut ApplyContext, floor: Term, attempt_jumps: u32) {
         self.term_floor = floor;
         for group in self.groups.values_mut() {
             std::sync::Arc::make_mut(group).terms_from = floor;
         }
         let sessions: Vec<SessionId> = self.sessions.live().keys().copied().collect();
         self.end_sessions(context, &sessions, &LeaveReason::SessionExpired);
-        self.queues.recover(jumps as u32);
-        self.revision = Revision(self.revision.0 + (jumps << JUMP_BITS));
-        if self.role == Role::Management {
-            self.registry.recover(jumps);
-        }
-        Ok(Reply::Done)
+        self.queues.recover(attempt_jumps);
     }
 }
 

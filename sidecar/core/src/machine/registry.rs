@@ -15,6 +15,7 @@ mod default_group;
 mod locks;
 mod members;
 mod primitives;
+mod restore;
 
 impl Machine {
     pub(super) fn change_registry(&mut self, context: &mut ApplyContext, op: &RegistryOp) -> Outcome {
@@ -60,6 +61,7 @@ impl Machine {
             RegistryOp::MoveReplicas(moved) => registry.move_replicas(moved),
             RegistryOp::SetZone { member, zone } => registry.set_zone(member, zone),
             RegistryOp::SetDefaultGroup { name, is_initial } => registry.set_default_group(name, *is_initial),
+            RegistryOp::Restore(op) => self.restore(op),
         }
     }
 }
@@ -128,6 +130,7 @@ impl ClusterRegistry {
     }
 
     fn create_partition_group(&mut self, requested: &PartitionGroupRecord) -> Outcome {
+        self.check_not_restoring()?;
         validate_partition_group(requested)?;
         if let Some(recorded) = self.partition_groups.get(&requested.name) {
             return if settings(recorded) == settings(requested) {
@@ -142,11 +145,18 @@ impl ClusterRegistry {
             )));
         }
         self.check_generation(self.ended_generations)?;
-        for (partition, index) in requested.partitions.iter().zip(1..) {
+        let generation = self.ended_generations;
+        let record =
+            self.initial_record(PartitionGroupRecord { generation, extra_sets: Vec::new(), ..requested.clone() })?;
+        self.partition_groups.insert(record.name.clone(), record.clone());
+        Ok(Reply::PartitionGroup(Box::new(record)))
+    }
+
+    /// Checks the replicas of a new partition group, and sets the fields of its partitions that the machine owns.
+    fn initial_record(&self, mut record: PartitionGroupRecord) -> Result<PartitionGroupRecord, Rejection> {
+        for (partition, index) in record.partitions.iter().zip(1..) {
             self.check_replicas(&partition.replicas, index)?;
         }
-        let mut record =
-            PartitionGroupRecord { generation: self.ended_generations, extra_sets: Vec::new(), ..requested.clone() };
         for partition in &mut record.partitions {
             (partition.previous_voters, partition.is_unconfirmed) = (None, false);
             partition.configuration = match record.protocol {
@@ -154,8 +164,7 @@ impl ClusterRegistry {
                 Protocol::PrimaryBackup => Some(self.first_configuration(partition, record.generation)?),
             };
         }
-        self.partition_groups.insert(record.name.clone(), record.clone());
-        Ok(Reply::PartitionGroup(Box::new(record)))
+        Ok(record)
     }
 
     fn check_generation(&self, next: u64) -> Result<(), Rejection> {
@@ -174,7 +183,7 @@ impl ClusterRegistry {
         known.ok_or_else(|| validate::invalid("replicas", format_args!("`{name}` is not a member of the cluster")))
     }
 
-    /// Returns the initial configuration. All replicas start empty, so all are in sync.
+    /// Returns the initial configuration. All replicas start with the same state, so all are in sync.
     fn first_configuration(&self, partition: &PartitionRecord, generation: u64) -> Result<Configuration, Rejection> {
         let runs: Vec<Run> = partition.replicas.iter().map(|(name, _)| self.run_of(name)).collect::<Result<_, _>>()?;
         let primary = runs.first().copied().ok_or_else(|| validate::invalid("replicas", "is empty"))?;

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use crate::command::{
     Addressee, AwaitMode, Command, Condition, DeadLetterSelection, Fence, GroupOp, LockOp, MapOp, QueueOp, RegistryOp,
-    ReplicaMove, Settlement, Submission,
+    ReplicaMove, RestoreOp, Settlement, Submission,
 };
 use crate::hash::{FNV_64_OFFSET_BASIS, FNV_64_PRIME, words};
 use crate::ids::{MemberName, NodeId, PartitionId, Term};
@@ -234,5 +234,10 @@ fn registry(hash: Fingerprint, op: &RegistryOp) -> Fingerprint {
         RegistryOp::SetDefaultGroup { name, is_initial } => {
             hash.word(15).text(name.as_str()).word((*is_initial).into())
         }
+        RegistryOp::Restore(RestoreOp::Begin(timeline)) => hash.word(16).word(timeline.0.into()),
+        RegistryOp::Restore(RestoreOp::AddPrimitives { generation, primitives }) => {
+            primitives.iter().map(|(address, _)| address).fold(hash.word(17).word(*generation), Fingerprint::address)
+        }
+        RegistryOp::Restore(RestoreOp::Finish(plan)) => hash.word(18).word(plan.generation),
     }
 }

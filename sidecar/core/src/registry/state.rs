@@ -32,6 +32,9 @@ pub struct ClusterRegistry {
     /// its encoding, and is absent from a remote result of `Query::Registry`.
     #[serde(skip)]
     pub default_group: Option<PartitionGroupName>,
+    /// The generation that an unfinished restore has reserved. Only the management group's replicas know it.
+    #[serde(skip)]
+    pub restoring: Option<u64>,
 }
 
 impl ClusterRegistry {

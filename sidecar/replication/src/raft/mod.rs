@@ -8,6 +8,7 @@
 //! | reads and leases | `read`, `read_rounds`, `lease`, `acks` |
 //! | membership changes | `reconfigure`, `reconfiguration_plan` |
 //! | snapshots and purging the log | `snapshots`, `compaction` |
+//! | the first state of a restored replica | `seed` |
 //! | recovery after the loss of a majority | `quorum_override` |
 
 use std::collections::BTreeMap;
@@ -50,6 +51,7 @@ mod read_rounds;
 mod reconfiguration_plan;
 mod reconfigure;
 mod response_observer;
+pub(crate) mod seed;
 pub(crate) mod snapshots;
 mod state_machine;
 

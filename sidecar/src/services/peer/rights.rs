@@ -60,6 +60,7 @@ fn is_own(
             | RegistryOp::MoveReplicas(_)
             | RegistryOp::SetZone { .. }
             | RegistryOp::SetDefaultGroup { .. }
+            | RegistryOp::Restore(_)
             | RegistryOp::Reconfigure { .. } => false,
         },
         Command::OpenSession { member, .. } => may_be(&member),

@@ -137,7 +137,7 @@ fn map<R: std::fmt::Debug + Send + 'static>(
 
 impl Wire for Http {
     fn connect(endpoint: &str) -> Self {
-        let client = reqwest::Client::builder().build().expect("build an HTTP client");
+        let client = coterie_workloads::http::client();
         let (identity, deadline, partition_group) = (None, Duration::from_secs(10), String::new());
         Self { client, endpoint: endpoint.to_owned(), identity, deadline, partition_group }
     }

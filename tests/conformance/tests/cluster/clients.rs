@@ -92,7 +92,7 @@ fn a_held_lock_keeps_another_partition_group_from_becoming_the_first_default() {
             prepare_cluster(move |_, builder| builder.profile(Profile::Consensus).partition_group("fast", group()));
         start(&cluster, [0, 1, 2]).await;
         let url = format!("{}/v1/locks/nightly/acquire?partition-group=raft", cluster.endpoint(0));
-        let request = reqwest::Client::new().post(url).body(r#"{"ttl_ms": 60000}"#);
+        let request = coterie_workloads::http::client().post(url).body(r#"{"ttl_ms": 60000}"#);
         request.send().await.expect("send").error_for_status().expect("acquire");
         let mut admin = cluster.access(0).connect().await.expect("connect");
         let change = SetDefaultPartitionGroupRequest { name: "fast".into(), force: false };
@@ -156,7 +156,7 @@ fn leaders_and_a_lost_quorum_are_logged_once_and_the_loss_shows_in_metrics() {
         member.leave().await.expect("leave");
         let metrics = async |index| {
             let url = format!("http://127.0.0.1:{}/metrics", cluster.member(index).health_port);
-            reqwest::get(url).await.expect("metrics").text().await.expect("text")
+            coterie_workloads::http::client().get(url).send().await.expect("metrics").text().await.expect("text")
         };
         (0..2).for_each(|index| cluster.kill(index).expect("kill"));
         for index in [2, client] {

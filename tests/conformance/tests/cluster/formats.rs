@@ -10,7 +10,7 @@ use coterie_core::config::builder::Group;
 use serde_json::Value;
 
 async fn get(cluster: &LocalCluster, path: &str) -> Value {
-    let http = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let http = coterie_workloads::http::client();
     let response = http.get(format!("{}/v1/{path}", cluster.endpoint(0))).send().await.expect("a response");
     let text = response.text().await.expect("a body");
     parse(&text)

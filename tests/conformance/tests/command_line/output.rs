@@ -53,7 +53,11 @@ fn lists_show_what_the_http_api_shows() {
             let table = shell.exits(0, &format!("coterie {kind} --endpoint member-1/coterie.sock")).await;
             assert!(table.lines().nth(1).is_some_and(|row| row.starts_with(name)), "{table}");
             let listed: Value = shell.exits(0, &format!("coterie {kind} -o JSON")).await.parse().expect("JSON");
-            let response = reqwest::get(format!("{}/v1/{kind}", client.endpoint())).await.expect("GET");
+            let response = coterie_workloads::http::client()
+                .get(format!("{}/v1/{kind}", client.endpoint()))
+                .send()
+                .await
+                .expect("GET");
             let served: Value = response.json().await.expect("JSON");
             for (field, value) in listed[0].as_object().expect("an item") {
                 assert!(field == "revision" || served[kind][0][field] == *value, "{field}: {listed} and {served}");

@@ -163,7 +163,8 @@ async fn raw_request(
 ) -> (u16, String, serde_json::Value) {
     let endpoint = shared_cluster().await.endpoint(0);
     let method = method.parse().expect("a method");
-    let mut request = reqwest::Client::new().request(method, format!("{endpoint}{path}")).body(body.to_owned());
+    let mut request =
+        coterie_workloads::http::client().request(method, format!("{endpoint}{path}")).body(body.to_owned());
     for (name, value) in headers {
         request = request.header(*name, *value);
     }

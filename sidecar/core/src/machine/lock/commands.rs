@@ -15,6 +15,7 @@ use crate::limits::{LOCK_WAITERS_MAX, LOCKS_MAX, PRIMITIVES_MAX};
 use crate::machine::Machine;
 use crate::machine::context::ApplyContext;
 use crate::machine::sessions::SessionResource;
+use crate::timeline::Timeline;
 use crate::validate;
 
 /// A lock that moves in leaves the partition at least half of its revisions.
@@ -80,7 +81,7 @@ impl Machine {
         }
         let terms = self.term_floor.0 % (1 << TERM_BITS);
         self.term_floor = Term((generation_of(floor) << TERM_BITS) | terms);
-        self.revision = self.revision.max(Revision(revision));
+        self.revision = self.revision.max(Revision(Timeline::of(self.revision).first_revision().0 + revision));
         Ok(Reply::Done)
     }
 

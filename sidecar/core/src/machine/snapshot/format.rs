@@ -61,6 +61,8 @@ pub(super) enum Part<'a> {
     RequestedResult(Revision, TaskId, Cow<'a, TaskResult>, u64),
     /// Machine version 3.
     DefaultGroup(Cow<'a, PartitionGroupName>),
+    /// The generation of an unfinished restore. Machine version 6.
+    Restoring(u64),
 }
 
 /// The scalar state of the machine.

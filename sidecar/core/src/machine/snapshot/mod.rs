@@ -16,7 +16,7 @@
 //! | sessions | |
 //! | groups | members |
 //! | clients | results |
-//! | the registry's members, partition groups, primitives and default partition group | |
+//! | the registry's members, partition groups, primitives, default partition group and unfinished restore | |
 //! | maps | entries |
 //! | locks | requests |
 //! | lock reservations | |
@@ -141,6 +141,7 @@ impl MachineImage {
             unknown_generations: _,
             deleted_since_recovery: _,
             default_group,
+            restoring,
         } = &self.registry;
         let head = std::iter::once(Part::Head(self.head.clone()));
         let sessions = self.sessions.iter().map(|(id, session)| Part::Session(*id, Ref(session)));
@@ -157,6 +158,7 @@ impl MachineImage {
         let registry = registry.chain(partition_groups.map(|group| Part::PartitionGroup(Ref(group))));
         let registry = registry.chain(primitives.iter().map(|(address, at)| Part::Primitive(Ref(address), *at)));
         let registry = registry.chain(default_group.iter().map(|name| Part::DefaultGroup(Ref(name))));
+        let registry = registry.chain(restoring.map(Part::Restoring));
         let maps = self.maps.iter().flat_map(|(name, map)| {
             let cut = usize::from(is_on(Mutant::CutSnapshotShort));
             let entries = map.entries().iter().take(map.entries().len().saturating_sub(cut));

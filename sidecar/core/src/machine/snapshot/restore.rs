@@ -167,6 +167,7 @@ impl Restorer {
             }
             Part::Primitive(address, record) => registry.primitives.push(address.into_owned(), record).then_some(())?,
             Part::DefaultGroup(name) => registry.default_group.replace(name.into_owned()).is_none().then_some(())?,
+            Part::Restoring(generation) => registry.restoring.replace(generation).is_none().then_some(())?,
             Part::Map(name, map) => self.open = OpenRecord::Map(name.into_owned(), map.into_owned()),
             Part::ReservedLock(name) => reserved_locks.push(name.into_owned(), ()).then_some(())?,
             Part::Lock(name) => self.open = OpenRecord::Lock(name.into_owned(), Lock::default()),

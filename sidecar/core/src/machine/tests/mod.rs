@@ -30,6 +30,7 @@ mod properties;
 mod queues;
 mod recovery;
 mod registry;
+mod restores;
 mod results;
 mod sessions;
 mod snapshots;

@@ -1,0 +1,21 @@
+//! Takes, verifies and restores backups. It opens no file or socket itself, so the simulator runs it too.
+//!
+//! | module | job |
+//! |---|---|
+//! | `frames` | the bytes of a backup: checksums and encryption |
+//! | `archive` | its records: a manifest, and the chunks of each partition |
+//! | `take`, `restore` | the calls to the `members` |
+//!
+//! docs/design/backups.md gives the reasons.
+
+mod archive;
+mod frames;
+mod members;
+mod restore;
+mod take;
+
+pub use archive::{Contents, Manifest, PartitionEntry, verify};
+pub use frames::{Error, Passphrase, Sink};
+pub use members::Members;
+pub use restore::Restore;
+pub use take::take;

@@ -1,0 +1,138 @@
+//! Restores a backup into a new cluster. The backup is read twice, so that a damaged one changes nothing.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, ensure};
+use coterie_core::PartitionId;
+use coterie_core::timeline::Timeline;
+use coterie_proto::admin::{
+    BeginRestoreRequest, BeginRestoreResponse, FinishRestoreRequest, ImportPartitionRequest, PlannedPartition,
+    StatusResponse,
+};
+use futures_util::future::try_join_all;
+use futures_util::stream::{self, StreamExt as _};
+use tokio::io::AsyncRead;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use crate::archive::{ArchiveReader, Contents, VerifiedBackup};
+use crate::frames::Passphrase;
+use crate::members::{Members, describe};
+
+/// A restore that is checked, and has changed nothing yet.
+pub struct Restore<'a> {
+    members: &'a Members,
+    passphrase: Option<&'a Passphrase>,
+    backup: VerifiedBackup,
+    timeline_min: Timeline,
+}
+
+impl<'a> Restore<'a> {
+    /// Verifies the whole backup, and checks that the cluster can take it.
+    ///
+    /// # Errors
+    /// The backup is unreadable, or the cluster is in use, incomplete, too old or configured differently.
+    pub async fn prepare(
+        members: &'a Members,
+        source: impl AsyncRead + Unpin,
+        passphrase: Option<&'a Passphrase>,
+    ) -> Result<Self> {
+        let backup = ArchiveReader::open(source, passphrase).await?.verify().await?;
+        let dry_run = BeginRestoreRequest { dry_run: true, ..Default::default() };
+        let plan = members.until_available(async |_| begin(members, &backup, dry_run.clone()).await).await?;
+        Ok(Self { members, passphrase, backup, timeline_min: Timeline(plan.timeline_min) })
+    }
+
+    /// Returns what the backup holds.
+    pub fn contents(&self) -> &Contents {
+        &self.backup.contents
+    }
+
+    /// Returns the first timeline after those of the backup and the cluster. An earlier restore of the same data may
+    /// have used it, which only the caller can know.
+    pub fn timeline_min(&self) -> Timeline {
+        self.timeline_min
+    }
+
+    /// Restores the backup, which `source` reads from its start again. Returns the cluster's status once every partition
+    /// has a leader.
+    ///
+    /// # Errors
+    /// A member failed or lacks space. The cluster then serves nothing until a restore succeeds.
+    pub async fn run(&self, source: impl AsyncRead + Unpin, timeline: Timeline) -> Result<StatusResponse> {
+        let Self { members, backup, .. } = self;
+        let mut reader = ArchiveReader::open(source, self.passphrase).await?;
+        ensure!(reader.frames.header == backup.header, "another backup has replaced it meanwhile");
+        let settings = BeginRestoreRequest { timeline: timeline.0, ..Default::default() };
+        let plan = begin(members, backup, settings).await.map_err(describe)?;
+        let count = plan.partitions.len();
+        self.send(&mut reader, plan)
+            .await
+            .context("the restore is unfinished, and the cluster serves nothing until you repeat it")?;
+        let elected = members.until_available(async |status| {
+            let states = || status.partition_groups.iter().flat_map(|group| &group.partition_states);
+            let is_serving = states().count() > count && states().all(|state| state.has_quorum);
+            if is_serving { Ok(status) } else { Err(Status::unavailable("see `coterie status`")) }
+        });
+        elected.await.context("the data is restored, but not every partition has a leader yet")
+    }
+
+    async fn send(&self, reader: &mut ArchiveReader<impl AsyncRead + Unpin>, plan: BeginRestoreResponse) -> Result<()> {
+        let BeginRestoreResponse { generation, plan, partitions, timeline_min: _ } = plan;
+        let id = |planned: &PlannedPartition| PartitionId {
+            group: planned.partition_group.as_str().into(),
+            index: planned.partition,
+        };
+        let mut unsent: BTreeMap<_, _> = partitions.into_iter().map(|planned| (id(&planned), planned)).collect();
+        while let Some(entry) = reader.partition().await?.filter(|entry| !entry.id.group.is_system()) {
+            let planned =
+                unsent.remove(&entry.id).with_context(|| format!("its registry lacks partition {}", entry.id))?;
+            let (partition, memory_bytes) = (Some(planned), entry.memory_bytes);
+            let settings = ImportPartitionRequest { partition, generation, memory_bytes, ..Default::default() };
+            import(self.members, settings, reader).await.with_context(|| format!("partition {}", entry.id))?;
+        }
+        ensure!(unsent.is_empty(), "it lacks {} partitions of its registry", unsent.len());
+        let mut client = self.members.backups(&self.members.first)?;
+        client.finish_restore(FinishRestoreRequest { plan }).await.map(drop).map_err(describe)
+    }
+}
+
+async fn begin(
+    members: &Members,
+    backup: &VerifiedBackup,
+    settings: BeginRestoreRequest,
+) -> Result<BeginRestoreResponse, Status> {
+    let chunks =
+        backup.management_chunks.iter().map(|chunk| BeginRestoreRequest { chunk: chunk.clone(), ..Default::default() });
+    let messages: Vec<_> = std::iter::once(settings).chain(chunks).collect();
+    Ok(members.backups(&members.first)?.begin_restore(stream::iter(messages)).await?.into_inner())
+}
+
+/// Sends the reader's current partition to all its replicas at once.
+async fn import(
+    members: &Members,
+    settings: ImportPartitionRequest,
+    reader: &mut ArchiveReader<impl AsyncRead + Unpin>,
+) -> Result<()> {
+    let (mut senders, mut calls) = (Vec::new(), Vec::new());
+    for replica in settings.partition.iter().flat_map(|planned| &planned.replicas) {
+        let (sender, chunks) = mpsc::channel(1);
+        let messages = stream::iter([settings.clone()]).chain(ReceiverStream::new(chunks));
+        let mut client = members.backups(&replica.address)?;
+        senders.push(sender);
+        calls.push(
+            async move { client.import_partition(messages).await.map_err(describe).context(replica.member.clone()) },
+        );
+    }
+    let feed = async move {
+        while let Some(chunk) = reader.chunk().await? {
+            for sender in &senders {
+                // A call that has ended reports its own error.
+                let _ = sender.send(ImportPartitionRequest { chunk: chunk.clone(), ..Default::default() }).await;
+            }
+        }
+        Ok(())
+    };
+    tokio::try_join!(biased; feed, try_join_all(calls)).map(drop)
+}

@@ -1,0 +1,40 @@
+//! Continues the state of a backed-up partition in a later [timeline](crate::timeline).
+
+use coterie_mutants::{Mutant, is_on};
+
+use super::Machine;
+use super::context::ApplyContext;
+use super::recovery::ATTEMPTS_JUMP;
+use crate::code::Rejection;
+use crate::ids::{TERM_BITS, Term};
+use crate::timeline::Timeline;
+use crate::{validate, version};
+
+/// The jumps of task attempts in each timeline. The former cluster may use all but one for its recoveries.
+const ATTEMPT_JUMPS: u32 = 4;
+
+const _: () = assert!(Timeline::MAX.0 * ATTEMPT_JUMPS < u32::MAX / ATTEMPTS_JUMP);
+
+impl Machine {
+    /// Turns a backup into the first state of a restored partition of this generation. All sessions end, and every
+    /// counter moves to the generation's timeline. Each replica computes the same state.
+    ///
+    /// # Errors
+    /// `invalid_argument` for the management group, and if the state has reached that timeline.
+    pub fn into_restored(mut self, generation: u64) -> Result<Self, Rejection> {
+        self.check_holds_primitives()?;
+        let (former, timeline) = (Timeline::of(self.revision), Timeline::of_generation(generation));
+        let reached = former.max(Timeline::of_generation(self.term_floor.0 >> TERM_BITS));
+        validate::in_range("timeline", timeline.0, reached.next().0..=Timeline::MAX.0, "")?;
+        self.raise_version(self.version.max(version::V6))?;
+        let mut floor = self.term_floor;
+        if !is_on(Mutant::RestoreOldTimeline) {
+            (floor, self.revision) = (Term(generation << TERM_BITS), timeline.first_revision());
+        }
+        let Self { version, revision, now_ms, time_ms, .. } = self;
+        let mut context = ApplyContext { version, revision, now_ms, proposed_ms: now_ms, time_ms, events: Vec::new() };
+        self.fence_lost_history(&mut context, floor, (timeline.0 - former.0) * ATTEMPT_JUMPS);
+        self.index_releases(&context.events);
+        Ok(self)
+    }
+}

@@ -1,0 +1,163 @@
+//! A member's part in restoring a backup. The caller of the admin service drives the steps; see docs/design/backups.md.
+
+use coterie_core::command::{RegistryOp, Reply, RestoreOp, RestorePlan};
+use coterie_core::machine::Machine;
+use coterie_core::registry::{ClusterRegistry, PartitionGroupRecord, Protocol};
+use coterie_core::timeline::Timeline;
+use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Rejection, Run, placement, validate, version};
+use coterie_proto::admin::{BeginRestoreResponse, PlannedPartition, PlannedReplica};
+use coterie_replication::{Target, seed_replica, storage_key};
+
+use super::context::ClusterContext;
+use super::{groups, voters};
+use crate::base::deadline::Deadline;
+use crate::base::limits;
+use crate::base::rejections::unexpected_reply;
+
+/// Places the partition groups that a backup's management group lists. With a timeline, it also begins the restore.
+pub(crate) async fn begin(
+    context: &ClusterContext,
+    backup: &Machine,
+    timeline: Option<Timeline>,
+) -> Result<BeginRestoreResponse, Rejection> {
+    let view = context.cluster_view().view()?;
+    version::require("a restore", backup.version().max(version::V6), view.machine_version)?;
+    let backup = backup.registry();
+    if voters::management_protocol(context) != Protocol::Raft {
+        let message = "a restore needs a management group on disks: put the profile `consensus` before `data-grid`";
+        return Err(Rejection::new(ErrorCode::InvalidArgument, message));
+    }
+    let registry = super::registry::read_linearizable(context).await?;
+    check_unused(context, &registry).await?;
+    let groups = backup.partition_groups.values().map(|group| place(context, &registry, group.clone()));
+    let groups = groups.collect::<Result<Vec<_>, _>>()?;
+    let partitions: Vec<_> = groups.iter().flat_map(|group| planned_partitions(&registry, group)).collect();
+    let replicas = partitions.iter().flat_map(|partition| &partition.replicas);
+    let runs = replicas.map(|replica| (MemberName(replica.member.clone()), Run(replica.run))).collect();
+    let mut plan = RestorePlan { generation: 0, groups, runs, default_group: backup.default_group.clone() };
+    if let Some(member) = plan.runs.keys().find(|member| !context.is_up(member)) {
+        return Err(Rejection::new(ErrorCode::NoQuorum, format!("member `{member}` is unreachable; start it first")));
+    }
+    let timeline_min = Timeline::after(backup.ended_generations.max(registry.ended_generations)).0;
+    let response = BeginRestoreResponse { timeline_min, partitions, ..Default::default() };
+    let Some(timeline) = timeline else { return Ok(response) };
+
+    validate::in_range("timeline", timeline.0, timeline_min..=Timeline::MAX.0, "")?;
+    let Reply::Count(generation) = propose(context, RestoreOp::Begin(timeline)).await? else {
+        return Err(unexpected_reply("beginning a restore"));
+    };
+    tracing::info!(%timeline, generation, "restore began");
+    let primitives: Vec<_> = backup.primitives.iter().map(|(address, record)| (address.clone(), *record)).collect();
+    for batch in primitives.chunks(limits::RESTORED_PRIMITIVES_PER_COMMAND) {
+        propose(context, RestoreOp::AddPrimitives { generation, primitives: batch.to_vec() }).await?;
+    }
+    plan.generation = generation;
+    Ok(BeginRestoreResponse { generation, plan: coterie_core::command::encode(&plan).into(), ..response })
+}
+
+async fn check_unused(context: &ClusterContext, registry: &ClusterRegistry) -> Result<(), Rejection> {
+    for name in registry.partition_groups.keys() {
+        if super::default_group::is_in_use(context, name, Deadline::for_request(context.env())).await? {
+            let message =
+                format!("the partition group `{name}` holds groups, maps or locks; restore into a new cluster");
+            return Err(Rejection::new(ErrorCode::NotEmpty, message));
+        }
+    }
+    Ok(())
+}
+
+/// Places a partition group. If this member's file declares it, the file says how many replicas go where.
+fn place(
+    context: &ClusterContext,
+    registry: &ClusterRegistry,
+    mut group: PartitionGroupRecord,
+) -> Result<PartitionGroupRecord, Rejection> {
+    let name = group.name.clone();
+    let failed = |code, cause: &str| Rejection::new(code, format!("the backup's partition group `{name}`: {cause}"));
+    let declared = context.config().partition_groups.get(&name);
+    let awaited = context.listed_voters().iter().chain(declared.iter().flat_map(|declared| &declared.members));
+    if let Some(member) = awaited.into_iter().find(|member| !registry.members.contains_key(*member)) {
+        return Err(failed(ErrorCode::NoQuorum, &format!("member `{member}` has not joined yet; start it first")));
+    }
+    if let Some(declared) = declared {
+        (group.replicas, group.min_in_sync) = (declared.replicas, declared.min_in_sync);
+        group.members = if declared.is_pinned { declared.members.clone() } else { Vec::new() };
+        if let Some(conflict) = groups::describe_conflict(&name, declared, &group, "backup") {
+            return Err(Rejection::new(ErrorCode::ExistsDifferently, conflict));
+        }
+    }
+    placement::place_restored(registry, group).map_err(|rejection| failed(rejection.code, &rejection.message))
+}
+
+fn planned_partitions(registry: &ClusterRegistry, group: &PartitionGroupRecord) -> Vec<PlannedPartition> {
+    let replica = |(name, node): &(MemberName, NodeId)| {
+        let member = &registry.members[name];
+        PlannedReplica { member: name.0.clone(), address: member.address.clone(), node_id: node.0, run: member.run }
+    };
+    let planned = (1..).zip(&group.partitions).map(|(partition, record)| PlannedPartition {
+        partition_group: group.name.0.clone(),
+        partition,
+        in_memory: group.protocol == Protocol::PrimaryBackup,
+        replicas: record.replicas.iter().map(replica).collect(),
+    });
+    planned.collect()
+}
+
+/// Checks that a replica is planned for this process, and fits into its memory beside the earlier ones.
+pub(crate) fn reserve(
+    context: &ClusterContext,
+    planned: &PlannedPartition,
+    generation: u64,
+    memory_bytes: u64,
+) -> Result<(), Rejection> {
+    if !planned.replicas.iter().any(|replica| replica.run == context.run()) {
+        let message = format!("member `{}` has restarted during the restore; restore again", context.name());
+        return Err(Rejection::new(ErrorCode::ExistsDifferently, message));
+    }
+    let staged_bytes = context.staged_replicas().reserve(generation, memory_bytes)?;
+    let memory = context.capacity().memory();
+    if memory.can_restore(staged_bytes) {
+        return Ok(());
+    }
+    let [needed, limit] = [staged_bytes, memory.limit_bytes.unwrap_or_default()].map(|bytes| bytes >> 20);
+    let message =
+        format!("the replicas take at least {needed} MiB, too much for the memory limit of {limit} MiB; raise it");
+    Err(Rejection::new(ErrorCode::StorageFull, message))
+}
+
+/// Keeps the first state of a replica until the restore finishes.
+pub(crate) async fn stage(
+    context: &ClusterContext,
+    planned: PlannedPartition,
+    generation: u64,
+    machine: Machine,
+) -> Result<(), Rejection> {
+    let id = PartitionId { group: planned.partition_group.as_str().into(), index: planned.partition };
+    if planned.in_memory {
+        let machine = machine.with_supported_version(context.versions().machine);
+        return context.staged_replicas().insert(id, generation, machine);
+    }
+    let store =
+        context.store().ok_or_else(|| Rejection::new(ErrorCode::InvalidArgument, "this sidecar has no volume"))?;
+    let voter = |replica: PlannedReplica| Target { node: NodeId(replica.node_id), member: MemberName(replica.member) };
+    let (key, voters) = (storage_key(&id, generation), planned.replicas.into_iter().map(voter).collect());
+    let seeded = seed_replica(context.env(), &store.log, store.snapshots.clone(), &key, voters, machine).await;
+    seeded.map_err(|error| match error.kind() {
+        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
+            Rejection::new(ErrorCode::StorageFull, "the replica does not fit the volume; enlarge it")
+        }
+        _ => Rejection::new(ErrorCode::Internal, format!("store the replica: {error}")),
+    })
+}
+
+/// Puts the restored partitions into service.
+pub(crate) async fn finish(context: &ClusterContext, plan: RestorePlan) -> Result<(), Rejection> {
+    let generation = plan.generation;
+    propose(context, RestoreOp::Finish(plan)).await?;
+    tracing::info!(generation, "restore finished");
+    Ok(())
+}
+
+async fn propose(context: &ClusterContext, op: RestoreOp) -> Result<Reply, Rejection> {
+    Ok(context.router().write_registry(RegistryOp::Restore(op), Deadline::for_request(context.env())).await?.1)
+}

@@ -1,0 +1,204 @@
+//! `coterie backup`, `inspect` and `restore`.
+
+use std::path::Path;
+use std::time::Duration;
+
+use coterie_cli::local::{LocalCluster, PARTITION_GROUP, Plan, READY_TIMEOUT};
+use coterie_conformance::harness::{member_names, prepare_cluster, run_alone, start, start_cluster};
+use coterie_conformance::{eventually, run};
+use coterie_core::config::builder::Group;
+use coterie_workloads::real::Clients;
+use coterie_workloads::restores;
+use serde_json::Value;
+use tonic::transport::Channel;
+
+use crate::shell::{exits, sh};
+
+/// A user's shell in the directory of the backups, with one cluster's addresses. `$API` is the URL of its `/v1`.
+struct Terminal<'a>(&'a LocalCluster, &'a Path);
+
+impl Terminal<'_> {
+    /// Asserts the exit status, and returns both outputs.
+    async fn exits(&self, status: i32, line: &str) -> String {
+        let (Self(cluster, directory), mut command) = (self, sh(&format!("exec 2>&1; {line}")));
+        command
+            .current_dir(directory)
+            .env("COTERIE_ENDPOINT", cluster.endpoint(0))
+            .env("API", cluster.endpoint(0) + "/v1");
+        command
+            .env("COTERIE_ADMIN_MEMBER", cluster.access(0).member)
+            .env("COTERIE_ADMIN_IDENTITY", cluster.access(0).identity);
+        exits(command, status).await
+    }
+
+    async fn prints(&self, status: i32, line: &str, expected: &str) {
+        let output = self.exits(status, line).await;
+        assert!(output.contains(expected), "{line}: expected {expected:?} in\n{output}");
+    }
+
+    /// Returns the first line of a stream of events that matches a pattern.
+    async fn event(&self, path: &str, pattern: &str) -> String {
+        let curl = format!("rm -f events; mkfifo events; curl -sN \"$API/{path}\" >events &");
+        self.exits(0, &format!("{curl} grep -m1 '{pattern}' events; kill $! 2>/dev/null || true")).await
+    }
+
+    async fn term(&self) -> u64 {
+        self.exits(0, "coterie lead g -- printenv COTERIE_TERM 2>/dev/null").await.parse().expect("a term")
+    }
+}
+
+async fn start_one() -> LocalCluster {
+    LocalCluster::start(1).await.expect("start")
+}
+
+fn clients(cluster: &LocalCluster) -> Clients {
+    Clients::start(1, &[("member-1".to_owned(), cluster.endpoint(0))]).expect("start the clients")
+}
+
+async fn wait_for_counters(clients: &Clients) {
+    let before = restores::counts(clients.history());
+    clients.wait_for_writes().await.expect("writes");
+    let issued = || async { restores::has_issued_since(clients.history(), before).then_some(()).ok_or(String::new()) };
+    eventually("the clients get a term, a token and a revision", issued).await;
+}
+
+#[test]
+fn d4_a_backup_under_load_has_every_earlier_write_and_its_restore_repeats_no_counter() {
+    run_alone(async {
+        let (directory, former) = (tempfile::tempdir().expect("a directory"), start_cluster().await);
+        let before = clients(&former);
+        wait_for_counters(&before).await;
+        let began = before.history().next();
+        Terminal(&former, directory.path()).exits(0, "coterie backup a.backup").await;
+        let backup = began..before.history().next();
+        wait_for_counters(&before).await;
+        before.history().stop_clients();
+        (0..3).try_for_each(|index| former.kill(index)).expect("kill");
+
+        let restored = start_cluster().await;
+        println!("{}", Terminal(&restored, directory.path()).exits(0, "coterie restore a.backup").await);
+        // The restored state is on the disks, and reaches a member that loses its own.
+        (0..3).try_for_each(|index| restored.kill(index)).expect("kill");
+        std::fs::remove_dir_all(restored.data_dir(0)).expect("remove a volume");
+        start(&restored, [1, 2, 0]).await;
+        let channel = Channel::from_shared(restored.endpoint(0)).expect("a URL").connect_lazy();
+        let found =
+            restores::check_registers(before.history(), backup, channel).await.expect("the values of the backup");
+        let after = clients(&restored);
+        wait_for_counters(&after).await;
+        let counters = restores::check_counters(before.history(), after.history()).expect("higher counters");
+        println!(
+            "{} operations before, {found} registers restored; {counters}",
+            before.history().observations().operations.len()
+        );
+    });
+}
+
+#[test]
+fn d4_d17_each_restore_of_one_backup_has_its_own_identity_ends_sessions_and_continues_higher() {
+    run(async {
+        let (directory, cluster) = (tempfile::tempdir().expect("a directory"), start_one().await);
+        let former = Terminal(&cluster, directory.path());
+        former.exits(0, "curl -fs -X PUT $API/maps/m/entries/k -d kept && curl -fs -X PUT $API/groups/g").await;
+        former.exits(0, r#"curl -fs $API/locks/l/acquire -d '{"ttl_ms": 600000}'"#).await;
+        former.exits(0, "curl -fs $API/groups/g/queues/q/tasks?detached=true -d task").await;
+        former.exits(0, "coterie backup a.backup && curl -fs -X PUT $API/maps/m/entries/k -d lost").await;
+        let position = former.event("maps/m/watch", "^id:").await.replace("id:", "");
+        let (mut term, mut ids) = (former.term().await, Vec::new());
+        for timeline in [1, 2] {
+            let cluster = start_one().await;
+            let restored = Terminal(&cluster, directory.path());
+            let result = restored.exits(0, "coterie restore a.backup --json 2>/dev/null").await;
+            let result: Value = serde_json::from_str(&result).expect("JSON");
+            assert!(result["timeline"] == timeline && !ids.contains(&result["cluster_id"]), "{result}");
+            ids.push(result["cluster_id"].clone());
+            restored.prints(0, "curl -fs $API/maps/m/entries/k", "kept").await;
+            restored.prints(0, "curl -fs -X POST $API/locks/l/acquire", "token").await;
+            assert!(restored.event("groups/g/queues/q/tasks", "attempt").await.contains("dGFzaw=="));
+            assert_eq!(
+                restored.event(&format!("maps/m/watch?after={}", position.trim()), "^event:").await,
+                "event: resync"
+            );
+            let earlier = std::mem::replace(&mut term, restored.term().await);
+            assert!(term > earlier, "{term} after {earlier}");
+            restored.prints(0, "coterie backup .", &format!("timeline {timeline}")).await;
+            restored.prints(1, "coterie restore a.backup", "restore into a new cluster").await;
+        }
+    });
+}
+
+#[test]
+fn partitions_in_memory_are_restored_on_every_replica() {
+    let start_in_memory = || async {
+        let cluster = prepare_cluster(|_, builder| {
+            let data = Group::primary_backup().backups(1).partitions(2);
+            builder.management_group(Group::raft(member_names())).partition_group(PARTITION_GROUP, data)
+        });
+        start(&cluster, [0, 1, 2]).await;
+        cluster
+    };
+    run_alone(async {
+        let (directory, former) = (tempfile::tempdir().expect("a directory"), start_in_memory().await);
+        let terminal = Terminal(&former, directory.path());
+        // This map lives in a set of partitions of its own, which only its record names.
+        terminal.exits(0, r#"curl -fs -X PUT $API/maps/e -d '{"replication": {"backups": 2}}'"#).await;
+        terminal.exits(0, "for m in a b c d e; do curl -fs -X PUT $API/maps/$m/entries/k -d $m || exit; done").await;
+        terminal.prints(0, "coterie backup a.backup", "data/4").await;
+        drop(former);
+
+        let other = start_one().await;
+        Terminal(&other, directory.path()).prints(1, "coterie restore a.backup", "use the backup's value").await;
+        let restored = start_in_memory().await;
+        let terminal = Terminal(&restored, directory.path());
+        terminal.exits(0, "coterie restore a.backup").await;
+        restored.stop(1).await.expect("stop");
+        terminal.prints(0, "for m in a b c d e; do curl -s $API/maps/$m/entries/k; done", "abcde").await;
+    });
+}
+
+#[test]
+fn a_backup_that_is_cut_or_damaged_is_refused_by_name_and_changes_nothing() {
+    run(async {
+        let (directory, cluster) = (tempfile::tempdir().expect("a directory"), start_one().await);
+        let terminal = Terminal(&cluster, directory.path());
+        terminal.exits(0, "coterie backup a.backup && head -c -1 a.backup >cut.backup").await;
+        terminal.exits(0, "sed s/member-1/member-9/ a.backup >damaged.backup").await;
+        for command in ["inspect", "restore"] {
+            for fault in ["cut", "damaged"] {
+                terminal
+                    .prints(1, &format!("coterie {command} {fault}.backup"), &format!("{fault}.backup: it is {fault}"))
+                    .await;
+            }
+        }
+        terminal.prints(1, "coterie backup a.backup", "a.backup: it already exists").await;
+        terminal.exits(0, "curl -fs -X PUT $API/maps/m/entries/k -d v && ! test -e timeline-1").await;
+        terminal.exits(0, "for n in 1 2 3; do coterie backup 'my backups' --keep 2 || exit; done").await;
+        assert_eq!(terminal.exits(0, "stat -c %a my*/*").await, "600\n600");
+    });
+}
+
+#[test]
+fn a_cluster_that_awaits_a_restore_serves_nothing_until_it_has_a_backup_of_format_1() {
+    run(async {
+        let cluster = LocalCluster::prepare(&Plan::new(1)).expect("prepare");
+        let terminal = Terminal(&cluster, cluster.home());
+        let wrapper = format!("#!/bin/sh\nexec \"{}\" \"$@\" --await-restore", cluster.sidecar().display());
+        terminal.exits(0, &format!("echo '{wrapper}' >sidecar && chmod +x sidecar")).await;
+        cluster.spawn_with(0, &cluster.home().join("sidecar")).expect("start");
+        eventually("the member says what it waits for", || async {
+            let reason = cluster.wait_member(0, Duration::ZERO).await.expect_err("it is not ready").to_string();
+            if reason.contains("waits for a backup") { Ok(()) } else { Err(reason) }
+        })
+        .await;
+        terminal.prints(0, "curl -s -X PUT $API/maps/m/entries/k -d v", "no_quorum").await;
+
+        let restore = concat!("coterie restore --timeline 7 '", env!("CARGO_MANIFEST_DIR"), "/formats/1.backup'");
+        terminal.prints(1, restore, "it is encrypted").await;
+        let restore = format!("echo the passphrase of format 1 | {restore} --passphrase-file /dev/stdin");
+        terminal.prints(0, &restore, "partitions 1, replicas 1").await;
+        cluster.wait_ready(READY_TIMEOUT).await.expect("it becomes ready");
+        terminal.prints(0, "curl -s $API/maps/settings/entries/colour", "blue").await;
+        terminal.prints(0, "curl -s $API/groups/g/queues/mail", r#""ready":"1""#).await;
+        assert_eq!(terminal.term().await, (7 << 54) + 1);
+    });
+}

@@ -1,0 +1,157 @@
+//! Takes a backup under the clients of the chaos scenario, lets them continue, and restores it into a new cluster.
+//!
+//! The first attempt to restore reads only half of the backup, and a member crashes during the second. On disks, all
+//! members crash once more afterwards. Every third seed keeps the data in memory.
+
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use coterie_backup::{Members, Restore};
+use coterie_workloads::history::History;
+use coterie_workloads::rng::SeededRng;
+use coterie_workloads::{groups, locks, registers, restores};
+
+use crate::cluster::{Cluster, CrashLoss, HostRun, SimHost, StorageMode};
+use crate::world::HOSTS;
+use crate::{application, chaos};
+
+const SIMULATED_TIME_MAX: Duration = Duration::from_secs(300);
+const INTERVAL: Duration = Duration::from_millis(20);
+/// A crashed host may close no connection.
+const ATTEMPT_MAX: Duration = Duration::from_secs(40);
+
+thread_local! {
+    /// The former cluster's history and the time of its backup, from when the restored cluster may be used.
+    static FORMER: RefCell<Option<(History, Range<u64>)>> = const { RefCell::new(None) };
+}
+
+/// Runs the scenario. Returns the traces of both clusters, and a summary.
+pub fn run(seed: u64) -> Result<(String, String)> {
+    let storage = if seed.is_multiple_of(3) { StorageMode::InMemory } else { StorageMode::OnDisk };
+    let rng = SeededRng::new(seed, "restore");
+    let mut cluster = Cluster::start(seed, SIMULATED_TIME_MAX, storage, chaos::applications);
+    let former = cluster.history.clients.clone();
+    wait_for_counters(&mut cluster)?;
+    cluster.advance(rng.millis(2_000, 6_000))?;
+    let began = former.next();
+    let backup: Rc<[u8]> = Job::start(&mut cluster, "backup", take()).finish(&mut cluster)??.into();
+    let during = began..former.next();
+    wait_for_counters(&mut cluster)?;
+    drop(cluster);
+
+    let mut cluster = Cluster::start(seed, SIMULATED_TIME_MAX, storage, applications);
+    wait_until_ready(&mut cluster)?;
+    let cut = Job::start(&mut cluster, "cut", restore(backup.clone(), backup.len() / 2)).finish(&mut cluster)?;
+    ensure!(cut.as_ref().is_err_and(|error| format!("{error:#}").contains("cut off")), "half a backup: {cut:?}");
+    let disturbed = Job::start(&mut cluster, "disturbed", restore(backup.clone(), backup.len()));
+    cluster.advance(rng.millis(0, 300))?;
+    restart(&mut cluster, &[rng.choose(&HOSTS[1..])]);
+    if disturbed.finish(&mut cluster)?.is_err() {
+        cluster.wait_for("the restarted member", has_restarted(&cluster))?;
+        let repeated = Job::start(&mut cluster, "repeated", restore(backup.clone(), backup.len())).finish(&mut cluster)?;
+        // The disturbed attempt may have finished without its reply.
+        repeated.or_else(|error| if format!("{error:#}").contains("holds groups") { Ok(()) } else { Err(error) })?;
+    }
+    if storage == StorageMode::OnDisk {
+        restart(&mut cluster, &HOSTS);
+    }
+    wait_until_ready(&mut cluster)?;
+    FORMER.set(Some((former.clone(), during)));
+    wait_for_counters(&mut cluster)?;
+
+    let restored = cluster.history.clients.clone();
+    let violations = restored.observations().violations.join("\n");
+    ensure!(violations.is_empty(), "{violations}");
+    let summary = restores::check_counters(&former, &restored)?;
+    let trace = [&former, &restored].map(|history| history.observations().trace.clone()).concat();
+    Ok((trace, summary))
+}
+
+fn members() -> Members {
+    Members::new(&format!("{}:7301", HOSTS[0]), |address| Ok(application::channel_to(address.to_owned())))
+}
+
+async fn take() -> Result<Vec<u8>> {
+    let mut backup = Vec::new();
+    coterie_backup::take(&members(), &mut backup, None).await?;
+    Ok(backup)
+}
+
+/// Restores a backup, of which only so many bytes can be read a second time.
+async fn restore(backup: Rc<[u8]>, readable_bytes: usize) -> Result<()> {
+    let members = members();
+    let restore = Restore::prepare(&members, &*backup, None).await?;
+    restore.run(&backup[..readable_bytes], restore.timeline_min()).await.map(drop)
+}
+
+/// A command that an administrator runs on a host of its own.
+struct Job<T> {
+    name: &'static str,
+    result: Rc<RefCell<Option<Result<T>>>>,
+}
+
+impl<T: 'static> Job<T> {
+    fn start(cluster: &mut Cluster<'_>, name: &'static str, work: impl Future<Output = Result<T>> + 'static) -> Self {
+        let job = Self { name, result: Rc::default() };
+        let (result, history) = (job.result.clone(), cluster.history.clone());
+        cluster.sim.client(name, async move {
+            let ended = tokio::time::timeout(ATTEMPT_MAX, work).await.context("no response").flatten();
+            history.note(name, &ended.as_ref().map_or_else(|error| format!("FAILED {error:#}"), |_| "DONE".to_owned()));
+            result.replace(Some(ended));
+            // The host stays up, so that its connections close.
+            std::future::pending().await
+        });
+        job
+    }
+
+    fn finish(self, cluster: &mut Cluster<'_>) -> Result<Result<T>> {
+        cluster.wait_for(self.name, || self.result.borrow().is_some())?;
+        self.result.take().context("the job has no result")
+    }
+}
+
+fn restart(cluster: &mut Cluster<'_>, hosts: &[&str]) {
+    hosts.iter().for_each(|host| cluster.crash(host, CrashLoss::Unflushed));
+    hosts.iter().for_each(|host| cluster.restart(host));
+}
+
+/// Returns a test of whether the host that crashed last has registered again. It is not ready during a restore.
+fn has_restarted(cluster: &Cluster<'_>) -> impl Fn() -> bool + use<> {
+    let history = cluster.history.clients.clone();
+    move || history.observations().trace.rsplit_once("CRASH").is_some_and(|(_, since)| since.contains("state running"))
+}
+
+fn wait_until_ready(cluster: &mut Cluster<'_>) -> Result<()> {
+    while !cluster.sim_hosts().all(SimHost::is_ready) {
+        ensure!(cluster.sim.elapsed() < SIMULATED_TIME_MAX / 2, "the new cluster did not become ready");
+        cluster.advance(INTERVAL)?;
+    }
+    Ok(())
+}
+
+fn wait_for_counters(cluster: &mut Cluster<'_>) -> Result<()> {
+    let history = cluster.history.clients.clone();
+    let before = restores::counts(&history);
+    cluster.wait_for("a term, a token and a revision", || restores::has_issued_since(&history, before))
+}
+
+/// Checks the restored registers through the first host that sees the signal, and then starts clients there.
+fn applications(host_run: HostRun) {
+    let context = chaos::client_context(&host_run);
+    tokio::spawn(async move {
+        let (former, during) = loop {
+            match FORMER.take() {
+                Some(former) => break former,
+                None => tokio::time::sleep(INTERVAL).await,
+            }
+        };
+        match restores::check_registers(&former, during, application::channel()).await {
+            Ok(found) => context.history.note(host_run.host, &format!("RESTORED {found} registers")),
+            Err(error) => context.history.record_violation(host_run.host, format!("{error:#}")),
+        }
+        [registers::start, locks::start, groups::start].iter().for_each(|start| start(&context));
+    });
+}
