@@ -2,7 +2,8 @@
 //! group comes last. Manifest and entries are JSON, and the chunks are those of the state machine's snapshot.
 
 use bytes::Bytes;
-use coterie_core::PartitionId;
+use coterie_core::timeline::Timeline;
+use coterie_core::{PartitionId, Revision};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncRead;
@@ -56,6 +57,13 @@ pub struct Contents {
     pub partitions: Vec<PartitionEntry>,
     /// Its size.
     pub bytes: u64,
+}
+
+impl Contents {
+    /// Returns the timeline of the cluster that was backed up.
+    pub fn timeline(&self) -> Timeline {
+        Timeline::of(Revision(self.partitions.last().map_or(0, |management| management.revision)))
+    }
 }
 
 /// A backup whose every byte was checked.

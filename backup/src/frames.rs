@@ -54,7 +54,7 @@ pub enum Error {
     #[error("it is encrypted; pass --passphrase-file")]
     PassphraseMissing,
     /// Anyone could have written it, although the caller expects a backup from someone with the passphrase.
-    #[error("it is not encrypted; if you expect that, leave out --passphrase-file")]
+    #[error("it is not encrypted; if you expect that, leave out --passphrase-file and its variable")]
     NotEncrypted,
     /// The first frame does not open.
     #[error("the passphrase is wrong, or the start of the backup is damaged")]

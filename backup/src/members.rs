@@ -69,7 +69,9 @@ impl Members {
 pub(crate) fn describe(status: Status) -> anyhow::Error {
     match std::iter::successors(std::error::Error::source(&status), |cause| cause.source()).last() {
         Some(cause) => anyhow!("the connection failed: {cause}"),
-        None if status.code() == Code::Unimplemented => anyhow!("the member does not support backups; upgrade it"),
+        None if status.code() == Code::Unimplemented && status.message().is_empty() => {
+            anyhow!("the member does not support backups; upgrade it")
+        }
         None => anyhow!(status.message().to_owned()),
     }
 }

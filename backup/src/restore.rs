@@ -25,7 +25,7 @@ pub struct Restore<'a> {
     members: &'a Members,
     passphrase: Option<&'a Passphrase>,
     backup: VerifiedBackup,
-    timeline_min: Timeline,
+    dry_run: BeginRestoreResponse,
 }
 
 impl<'a> Restore<'a> {
@@ -41,7 +41,7 @@ impl<'a> Restore<'a> {
         let backup = ArchiveReader::open(source, passphrase).await?.verify().await?;
         let dry_run = BeginRestoreRequest { dry_run: true, ..Default::default() };
         let plan = members.until_available(async |_| begin(members, &backup, dry_run.clone()).await).await?;
-        Ok(Self { members, passphrase, backup, timeline_min: Timeline(plan.timeline_min) })
+        Ok(Self { members, passphrase, backup, dry_run: plan })
     }
 
     /// Returns what the backup holds.
@@ -52,7 +52,17 @@ impl<'a> Restore<'a> {
     /// Returns the first timeline after those of the backup and the cluster. An earlier restore of the same data may
     /// have used it, which only the caller can know.
     pub fn timeline_min(&self) -> Timeline {
-        self.timeline_min
+        Timeline(self.dry_run.timeline_min)
+    }
+
+    /// Returns the timeline of a failed attempt in this cluster, if this restore may take it over.
+    pub fn unfinished_timeline(&self) -> Option<Timeline> {
+        Some(Timeline(self.dry_run.unfinished_timeline)).filter(|timeline| *timeline >= self.timeline_min())
+    }
+
+    /// Returns what a person should know about the cluster's configuration.
+    pub fn warnings(&self) -> &[String] {
+        &self.dry_run.warnings
     }
 
     /// Restores the backup, which `source` reads from its start again. Returns the cluster's status once every partition
@@ -79,7 +89,7 @@ impl<'a> Restore<'a> {
     }
 
     async fn send(&self, reader: &mut ArchiveReader<impl AsyncRead + Unpin>, plan: BeginRestoreResponse) -> Result<()> {
-        let BeginRestoreResponse { generation, plan, partitions, timeline_min: _ } = plan;
+        let BeginRestoreResponse { generation, plan, partitions, .. } = plan;
         let id = |planned: &PlannedPartition| PartitionId {
             group: planned.partition_group.as_str().into(),
             index: planned.partition,

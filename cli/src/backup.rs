@@ -10,7 +10,7 @@ use coterie_core::timeline::Timeline;
 use serde_json::json;
 
 use crate::admin::AdminAccess;
-use crate::output::Format;
+use crate::output::{Format, log};
 use crate::signals::{SHUTDOWN, Signals};
 
 mod names;
@@ -32,7 +32,7 @@ pub struct BackupArgs {
     /// time and the cluster, unless this ends in `.backup`.
     destination: String,
     /// Afterwards deletes all but this many of the cluster's backups there. Backups that you have named stay.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = parse_count)]
     keep: Option<NonZeroUsize>,
     #[command(flatten)]
     encryption: Encryption,
@@ -66,6 +66,10 @@ pub struct RestoreArgs {
     encryption: Encryption,
     #[command(flatten)]
     access: AdminAccess,
+}
+
+fn parse_count(text: &str) -> Result<NonZeroUsize, &'static str> {
+    text.trim().parse().map_err(|_| "give the number of backups to keep, at least 1")
 }
 
 #[derive(clap::Args, Debug)]
@@ -112,6 +116,9 @@ pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
     };
     let contents = write.await.with_context(|| format!("back up to {path}"))?;
     print::contents(&path, &contents, passphrase.is_some(), format)?;
+    if let Err(error) = record_timeline(&store, contents.timeline()).await {
+        log(format_args!("warning: create {}: {error:#}", store.path(&names::timeline(contents.timeline()))));
+    }
     let Some(keep) = keep else { return Ok(()) };
     let files = store.list().await.context("list the earlier backups")?;
     for old in names::expired(files.keys(), &name, keep) {
@@ -145,9 +152,10 @@ pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     let run = async {
         let restore = Box::pin(Restore::prepare(&members, store.open(&name).await?, passphrase.as_ref())).await?;
         format.progress(format_args!("verified {backup}: {}", print::origin(restore.contents())))?;
+        restore.warnings().iter().for_each(|warning| log(format_args!("warning: {warning}")));
         let timeline = match timeline {
             Some(number) => Timeline(number),
-            None => claim_timeline(&store, restore.timeline_min()).await?,
+            None => claim_timeline(&store, &restore).await?,
         };
         anyhow::Ok((timeline, Box::pin(restore.run(store.open(&name).await?, timeline)).await?))
     };
@@ -162,11 +170,22 @@ pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     Ok(format.result(format_args!("restored into cluster {}, timeline {timeline}", status.cluster_id), &result)?)
 }
 
+/// Marks a running cluster's timeline as used, in case its restore could not, or the file is lost.
+async fn record_timeline(store: &Store, timeline: Timeline) -> Result<()> {
+    if timeline > Timeline::default() && timeline >= names::next_timeline(store.list().await?.keys()) {
+        store.create_marker(&names::timeline(timeline)).await?;
+    }
+    Ok(())
+}
+
 /// Takes a timeline above those of all earlier restores from this directory, and records that.
-async fn claim_timeline(store: &Store, lowest: Timeline) -> Result<Timeline> {
+async fn claim_timeline(store: &Store, restore: &Restore<'_>) -> Result<Timeline> {
     let advice = "without access to the directory, pass a --timeline above that of every earlier restore";
     let files = store.list().await.with_context(|| format!("list the used timelines ({advice})"))?;
-    let timeline = names::next_timeline(files.keys()).max(lowest);
+    let timeline = names::next_timeline(files.keys()).max(restore.timeline_min());
+    if let Some(unfinished) = restore.unfinished_timeline().filter(|unfinished| unfinished.next() == timeline) {
+        return Ok(unfinished);
+    }
     ensure!(
         timeline <= Timeline::MAX,
         "all {} timelines are used; pass --timeline to reuse that of a trial",

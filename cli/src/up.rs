@@ -105,7 +105,7 @@ fn print(cluster: &LocalCluster, args: &Args, start: Instant, format: Format) ->
     );
     lines.extend(suggestions.iter().map(|command| format!("try: {command}")));
     lines.extend([
-        format!("for `coterie drain`, `transfer` and `voters`: export COTERIE_ADMIN_MEMBER={member} COTERIE_ADMIN_IDENTITY={}", quote(&identity)),
+        format!("for `coterie backup`, `restore`, `drain`, `transfer` and `voters`: export COTERIE_ADMIN_MEMBER={member} COTERIE_ADMIN_IDENTITY={}", quote(&identity)),
         format!("ready after {} ms", start.elapsed().as_millis()),
     ]);
     let ready = json!({

@@ -3,8 +3,6 @@
 use std::io;
 
 use coterie_backup::{Contents, Manifest, PartitionEntry};
-use coterie_core::Revision;
-use coterie_core::timeline::Timeline;
 use serde_json::{Value, json};
 
 use super::names::time;
@@ -14,11 +12,7 @@ use crate::table::table;
 /// Says where and when a backup was taken.
 pub(super) fn origin(contents: &Contents) -> String {
     let Manifest { cluster_id, started_ms, .. } = &contents.manifest;
-    format!("cluster {}, timeline {}, at {:.0}", cluster_id.escape_debug(), timeline(contents), time(*started_ms))
-}
-
-fn timeline(contents: &Contents) -> Timeline {
-    Timeline::of(Revision(contents.partitions.last().map_or(0, |management| management.revision)))
+    format!("cluster {}, timeline {}, at {:.0}", cluster_id.escape_debug(), contents.timeline(), time(*started_ms))
 }
 
 pub(super) fn contents(path: &str, contents: &Contents, is_encrypted: bool, format: Format) -> io::Result<()> {
@@ -33,7 +27,7 @@ pub(super) fn contents(path: &str, contents: &Contents, is_encrypted: bool, form
     let Manifest { cluster_id, started_ms, release, .. } = &contents.manifest;
     let json = json!({
         "backup": path, "bytes": contents.bytes.to_string(), "encrypted": is_encrypted, "cluster_id": cluster_id,
-        "timeline": timeline(contents).0, "started": time(*started_ms).to_string(), "release": release,
+        "timeline": contents.timeline().0, "started": time(*started_ms).to_string(), "release": release,
         "partitions": partitions,
     });
     let (size, encryption) = (size(contents.bytes), if is_encrypted { "encrypted" } else { "not encrypted" });

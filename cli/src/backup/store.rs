@@ -38,6 +38,7 @@ impl Location {
     pub(super) fn parse(text: &str) -> Result<Self> {
         let text = text.trim();
         ensure!(!text.is_empty(), "the location is empty; name a directory, a backup or a URL");
+        ensure!(text != "-", "a backup does not go through a pipe; name a directory, a backup or a URL");
         let (scheme, path) = text.split_once("://").unwrap_or(("file", text));
         let scheme = scheme.to_ascii_lowercase();
         if scheme == "file" {

@@ -35,7 +35,8 @@ impl Timeline {
         Self::saturating(revision.0 >> TERM_BITS)
     }
 
-    pub(crate) fn of_generation(generation: u64) -> Self {
+    /// Returns the timeline of a generation.
+    pub fn of_generation(generation: u64) -> Self {
         Self::saturating(generation / GENERATIONS)
     }
 

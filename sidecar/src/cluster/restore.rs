@@ -4,7 +4,7 @@ use coterie_core::command::{RegistryOp, Reply, RestoreOp, RestorePlan};
 use coterie_core::machine::Machine;
 use coterie_core::registry::{ClusterRegistry, PartitionGroupRecord, Protocol};
 use coterie_core::timeline::Timeline;
-use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Rejection, Run, placement, validate, version};
+use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Rejection, Run, placement, routing, validate, version};
 use coterie_proto::admin::{BeginRestoreResponse, PlannedPartition, PlannedReplica};
 use coterie_replication::{Target, seed_replica, storage_key};
 
@@ -38,8 +38,13 @@ pub(crate) async fn begin(
     if let Some(member) = plan.runs.keys().find(|member| !context.is_up(member)) {
         return Err(Rejection::new(ErrorCode::NoQuorum, format!("member `{member}` is unreachable; start it first")));
     }
-    let timeline_min = Timeline::after(backup.ended_generations.max(registry.ended_generations)).0;
-    let response = BeginRestoreResponse { timeline_min, partitions, ..Default::default() };
+    // A restore moves the generations to its timeline when it begins, and the revision when it finishes.
+    let (begun, finished) = (Timeline::of_generation(registry.ended_generations), Timeline::of(view.revision));
+    let timeline_min = Timeline::after(backup.ended_generations).max(begun).max(finished.next()).0;
+    let unfinished_timeline = if begun > finished && registry.partition_groups.is_empty() { begun.0 } else { 0 };
+    let warnings = default_group_warning(context, backup).into_iter().collect();
+    let response =
+        BeginRestoreResponse { timeline_min, unfinished_timeline, partitions, warnings, ..Default::default() };
     let Some(timeline) = timeline else { return Ok(response) };
 
     validate::in_range("timeline", timeline.0, timeline_min..=Timeline::MAX.0, "")?;
@@ -53,6 +58,18 @@ pub(crate) async fn begin(
     }
     plan.generation = generation;
     Ok(BeginRestoreResponse { generation, plan: coterie_core::command::encode(&plan).into(), ..response })
+}
+
+/// Warns if requests that name no partition group would not find the backup's data.
+fn default_group_warning(context: &ClusterContext, backup: &ClusterRegistry) -> Option<String> {
+    let (file, former) =
+        (super::default_group::from_config(context.config()), routing::resolve(backup, None, None).ok()?);
+    let used = routing::default_group(backup, file.as_ref()).filter(|used| **used != former)?;
+    Some(format!(
+        "the backup's default partition group is `{former}`, but the file of {} makes it `{used}`, so applications will not find \
+         their data: set `default-partition-group: {former}` in every file, or name that group in each request",
+        context.name()
+    ))
 }
 
 async fn check_unused(context: &ClusterContext, registry: &ClusterRegistry) -> Result<(), Rejection> {

@@ -27,6 +27,7 @@ pub fn collect(context: &ClusterContext) -> v1::StatusResponse {
         state: state.label().to_owned(),
         reason: Some(state.reason())
             .filter(|reason| !reason.is_empty())
+            .or_else(|| groups::awaited_restore(context, view.as_ref()?).map(str::to_owned))
             .or_else(|| groups::conflict(context))
             .unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),

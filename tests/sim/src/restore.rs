@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use coterie_backup::{Members, Restore};
+use coterie_core::timeline::Timeline;
 use coterie_workloads::history::History;
 use coterie_workloads::rng::SeededRng;
 use coterie_workloads::{groups, locks, registers, restores};
@@ -51,7 +52,8 @@ pub fn run(seed: u64) -> Result<(String, String)> {
     restart(&mut cluster, &[rng.choose(&HOSTS[1..])]);
     if disturbed.finish(&mut cluster)?.is_err() {
         cluster.wait_for("the restarted member", has_restarted(&cluster))?;
-        let repeated = Job::start(&mut cluster, "repeated", restore(backup.clone(), backup.len())).finish(&mut cluster)?;
+        let repeated =
+            Job::start(&mut cluster, "repeated", restore(backup.clone(), backup.len())).finish(&mut cluster)?;
         // The disturbed attempt may have finished without its reply.
         repeated.or_else(|error| if format!("{error:#}").contains("holds groups") { Ok(()) } else { Err(error) })?;
     }
@@ -84,7 +86,7 @@ async fn take() -> Result<Vec<u8>> {
 async fn restore(backup: Rc<[u8]>, readable_bytes: usize) -> Result<()> {
     let members = members();
     let restore = Restore::prepare(&members, &*backup, None).await?;
-    restore.run(&backup[..readable_bytes], restore.timeline_min()).await.map(drop)
+    restore.run(&backup[..readable_bytes], Timeline(1)).await.map(drop)
 }
 
 /// A command that an administrator runs on a host of its own.

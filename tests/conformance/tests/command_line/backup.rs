@@ -1,7 +1,6 @@
 //! `coterie backup`, `inspect` and `restore`.
 
 use std::path::Path;
-use std::time::Duration;
 
 use coterie_cli::local::{LocalCluster, PARTITION_GROUP, Plan, READY_TIMEOUT};
 use coterie_conformance::harness::{member_names, prepare_cluster, run_alone, start, start_cluster};
@@ -186,11 +185,13 @@ fn a_cluster_that_awaits_a_restore_serves_nothing_until_it_has_a_backup_of_forma
         terminal.exits(0, &format!("echo '{wrapper}' >sidecar && chmod +x sidecar")).await;
         cluster.spawn_with(0, &cluster.home().join("sidecar")).expect("start");
         eventually("the member says what it waits for", || async {
-            let reason = cluster.wait_member(0, Duration::ZERO).await.expect_err("it is not ready").to_string();
+            let reason =
+                terminal.exits(0, &format!("curl -s 127.0.0.1:{}/readyz || true", cluster.member(0).health_port)).await;
             if reason.contains("waits for a backup") { Ok(()) } else { Err(reason) }
         })
         .await;
         terminal.prints(0, "curl -s -X PUT $API/maps/m/entries/k -d v", "no_quorum").await;
+        terminal.prints(0, "coterie status", "waits for a backup").await;
 
         let restore = concat!("coterie restore --timeline 7 '", env!("CARGO_MANIFEST_DIR"), "/formats/1.backup'");
         terminal.prints(1, restore, "it is encrypted").await;
@@ -200,5 +201,22 @@ fn a_cluster_that_awaits_a_restore_serves_nothing_until_it_has_a_backup_of_forma
         terminal.prints(0, "curl -s $API/maps/settings/entries/colour", "blue").await;
         terminal.prints(0, "curl -s $API/groups/g/queues/mail", r#""ready":"1""#).await;
         assert_eq!(terminal.term().await, (7 << 54) + 1);
+        terminal.exits(0, "coterie backup later && test -e later/timeline-7").await;
+    });
+}
+
+#[test]
+fn a_restore_warns_if_the_new_cluster_has_another_default_partition_group() {
+    run(async {
+        let plan = Plan::new(1).configure(|local, builder| {
+            let group = || Group::raft([&local.name]);
+            builder.management_group(group()).partition_group("main", group()).default_partition_group("main")
+        });
+        let (former, restored) = (start_one().await, LocalCluster::prepare(&plan).expect("prepare"));
+        start(&restored, [0]).await;
+        Terminal(&former, former.home()).exits(0, "coterie backup a.backup").await;
+        Terminal(&restored, former.home())
+            .prints(0, "coterie restore a.backup", "set `default-partition-group: data`")
+            .await;
     });
 }
