@@ -5,6 +5,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::maintenance::{MaintenanceStatus, MaintenanceWindow};
 use crate::opaque::{self, Amounts, ClaimTemplate, PodTemplate};
 use crate::reason::Reason;
 use crate::upgrade::{OutdatedClients, SidecarStatus};
@@ -164,6 +165,17 @@ pub struct ClusterSpec {
     /// up to date.
     #[serde(default)]
     pub paused: bool,
+
+    /// While true, the Cluster has no pods, dedicated ones included. Its volumes are kept whatever their retention, and
+    /// in-memory partition groups lose their data. Other changes of the pods wait until it resumes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hibernated: bool,
+
+    /// The times in which the operator may start to replace pods of its own accord, as for an upgrade to its image; at
+    /// most 16. Without any it may always. Changes of the spec never wait for a window.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub maintenance_windows: Vec<MaintenanceWindow>,
 }
 
 impl ClusterSpec {
@@ -385,7 +397,8 @@ pub struct ClusterStatus {
     /// The generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Paused, Invalid or Unknown.
+    /// The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Hibernating, Hibernated,
+    /// Resuming, Paused, Invalid or Unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub phase: String,
     /// Ready pods out of desired pods, for example `3/3`.
@@ -431,12 +444,15 @@ pub struct ClusterStatus {
     /// The client sidecars that run another image than `sidecar.image`. Recreate their pods to upgrade them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outdated_clients: Option<OutdatedClients>,
+    /// The state of the maintenance windows. It is absent if the Cluster has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<MaintenanceStatus>,
     /// The members, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "members")]
     pub members: Vec<Member>,
     /// The conditions Ready, Available, Progressing, Degraded, ScaleDownBlocked, ReconciliationPaused,
-    /// CertificatesExpiring, Warning, PodsNotInjected and Upgraded.
+    /// CertificatesExpiring, Warning, PodsNotInjected, Upgraded and Hibernated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "opaque::conditions")]
     pub conditions: Vec<Condition>,

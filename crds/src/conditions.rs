@@ -46,6 +46,7 @@ named_enum! {
         Warning => "Something should be changed. This does not affect Ready. The message lists every warning with its fix.",
         PodsNotInjected => "Pods of other workloads request a client sidecar and have none.",
         Upgraded => "No upgrade to the operator's sidecar image is pending or in progress.",
+        Hibernated => "The Cluster is hibernated, and all its pods are gone.",
         DataAtRisk => "A partition's acknowledged writes are in the memory of at most one member.",
         NameConflict => "An older PartitionGroup or a profile has this group's name.",
         DeletionBlocked => "The object is being deleted, but the group cannot be deleted yet.",
@@ -101,12 +102,13 @@ const CLUSTER_FAILURES: &[Reason] = &[
     VolumePending,
     NodeDown,
     PodsNotReady,
+    PodsNotStopped,
     DisruptionBudgetConflict,
     RolloutBlocked,
     NoMemberAnswers,
 ];
 
-const PLANNED_CHANGES: &[Reason] = &[RollingOut, Scaling, Resizing];
+const PLANNED_CHANGES: &[Reason] = &[RollingOut, Scaling, Resizing, Hibernating, Resuming];
 
 const WARNINGS: &[Reason] = &[
     SidecarOutOfMemory,
@@ -144,11 +146,11 @@ macro_rules! conditions {
 pub const CONDITIONS: &[ConditionReasons] = conditions! {
     Cluster Ready:
         true [&[Ready]]
-        false [&[Forming], PLANNED_CHANGES, CLUSTER_FAILURES, APPLY_FAILURES, PARTITION_FAILURES]
+        false [&[Forming, Hibernated], PLANNED_CHANGES, CLUSTER_FAILURES, APPLY_FAILURES, PARTITION_FAILURES]
         unknown [&[ReconcileFailed]];
     Cluster Available:
         true [&[PartitionsServe]]
-        false [&[Forming, PartitionsWithoutQuorum]]
+        false [&[Forming, PartitionsWithoutQuorum, Hibernating, Hibernated]]
         unknown [&[NoMemberAnswers, ReconcileFailed]];
     Cluster Progressing:
         true [&[Creating], PLANNED_CHANGES, &[AuthorityReplaced, Starting, Moving]]
@@ -160,14 +162,15 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     Cluster Warning: true [WARNINGS] false [&[NothingToSay]];
     Cluster PodsNotInjected: true [&[PodsNotInjected]] false [&[AllInjected]];
     Cluster Upgraded: true [&[UpToDate, ImagePinned]] false [&[UpgradePending, Upgrading]];
+    Cluster Hibernated: true [&[Hibernated]] false [&[NotHibernated, Hibernating, Resuming]];
 
     PartitionGroup Ready:
         true [&[Ready]]
-        false [GROUP_ABSENT, &[ChangeWaits, RollingOut, Deleting], PARTITION_FAILURES]
+        false [GROUP_ABSENT, &[ChangeWaits, RollingOut, Deleting, Hibernated, Resuming], PARTITION_FAILURES]
         unknown [&[ReconcileFailed]];
     PartitionGroup Available:
         true [&[PartitionsServe]]
-        false [&[PartitionsWithoutQuorum]]
+        false [&[PartitionsWithoutQuorum, Hibernated]]
         unknown [GROUP_ABSENT, &[ReconcileFailed]];
     PartitionGroup Degraded: true [PARTITION_FAILURES, APPLY_FAILURES] false [&[AsWanted]] unknown [GROUP_ABSENT];
     PartitionGroup DataAtRisk: true [&[OneCopyLeft, NoCopyLeft]] false [&[EnoughCopies, OnDisks]] unknown [&[Unknown]];

@@ -15,6 +15,7 @@ mod named_enum;
 
 pub mod cluster;
 pub mod conditions;
+pub mod maintenance;
 pub mod opaque;
 pub mod partition_group;
 pub mod reason;

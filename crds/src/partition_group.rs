@@ -222,7 +222,8 @@ pub struct PartitionGroupStatus {
     /// The generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Conflict, Refused, Deleting, Invalid or Unknown.
+    /// The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Hibernated, Resuming,
+    /// Conflict, Refused, Deleting, Invalid or Unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub phase: String,
     /// Healthy partitions out of all partitions, for example `3/3`.

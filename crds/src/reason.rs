@@ -30,6 +30,7 @@ reasons! {
     AsWanted => "No failure is known.", NOTHING;
     NotAsked => "Nothing blocks a scale-down or a deletion.", NOTHING;
     NotPaused => "The operator applies changes of the spec.", NOTHING;
+    NotHibernated => "The Cluster is not hibernated.", NOTHING;
     Renewed => "Certificates are renewed in time.", NOTHING;
     NothingToSay => "There are no warnings.", NOTHING;
     AllInjected => "Every pod that requests a client sidecar has one.", NOTHING;
@@ -46,7 +47,7 @@ reasons! {
     Starting => "Some pods are not ready, and no planned change is in progress.", "See the condition Degraded.";
     RollingOut => "Pods are being replaced one by one with the current spec.", WAIT;
     UpgradePending => "The operator has another sidecar image. The Cluster keeps its own until its turn, and the message says what it waits for.",
-        "Wait. If it lasts, check the Cluster that the message names.";
+        "Wait. If it lasts, check the Cluster or the [maintenance window](../operations/maintenance-windows.md) that the message names.";
     Upgrading => "The members are being replaced with the operator's sidecar image. Later Clusters wait until this one is Ready.",
         "Wait. If the Cluster is Degraded, correct the operator's image or [go back](../operations/upgrade.md#if-the-upgrade-stops).";
     Scaling => "Pods or voters are being added or removed. A pod stops only after its replicas have moved.", WAIT;
@@ -56,6 +57,10 @@ reasons! {
         "Leave the Secret unchanged until the time in the message.";
     Paused => "`spec.paused` is true. The operator only renews certificates, publishes leaders and reports status.",
         "Set `spec.paused` to false to resume.";
+    Hibernating => "`spec.hibernated` is true, and the pods are stopping.", WAIT;
+    Hibernated => "The Cluster is [hibernated](../operations/hibernation.md): its pods are stopped, and its volumes are kept.",
+        "Set the Cluster's `spec.hibernated` to false to resume.";
+    Resuming => "The pods of a Cluster that was hibernated are starting.", WAIT;
     ChangeWaits => "The members could not apply a change of the PartitionGroup yet. The group runs unchanged.",
         "Wait. If it lasts, check the Cluster's conditions.";
     Deleting => "The PartitionGroup is being deleted.", "If it lasts, see the condition DeletionBlocked.";
@@ -87,6 +92,8 @@ reasons! {
         "Raise the quota, or adjust the resources of the sidecar and the template.";
     PodsNotReady => "Pods are missing or not ready. For a PartitionGroup, its dedicated pods have not all joined or cannot be brought to the spec.",
         "See the message, and `problem` in the Cluster's `status.members`.";
+    PodsNotStopped => "Pods of a hibernating Cluster have not stopped within `spec.progressDeadlineSeconds`.",
+        "Check their nodes and finalizers. If a node is gone, delete the Node.";
     NodeDown => "A pod's node is not ready, or was deleted.",
         "Restore the node. If it is gone, delete the Node, and the pod's claim if its volume cannot move.";
     Unschedulable => "The scheduler finds no node for a pod.", "Add capacity, or relax the template's scheduling rules.";

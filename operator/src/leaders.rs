@@ -88,7 +88,7 @@ impl LeaderTasks {
         }
         let is_current =
             |tasks: &ClusterTasks| tasks.is_cleaned_up && tasks.leaders == *wanted && tasks.namespaces == *namespaces;
-        if self.clusters().get(&owner.uid).is_some_and(is_current) {
+        if !cluster.hibernated && self.clusters().get(&owner.uid).is_some_and(is_current) {
             return Ok(());
         }
         // The old tasks stop first, or they would recreate the objects that are deleted here.
@@ -101,6 +101,9 @@ impl LeaderTasks {
                 delete::<Lease>(&self.client, &owner, &name).await?;
             }
         }
+        if cluster.hibernated {
+            return self.vacate(cluster).await;
+        }
         self.start(owner, wanted.clone(), namespaces, true);
         Ok(())
     }
@@ -108,12 +111,29 @@ impl LeaderTasks {
     /// Publishes the leaders of a paused Cluster, for the Services that already exist.
     pub(crate) async fn resume(&self, cluster: &ValidatedCluster) -> Result<(), WriteFailure> {
         let owner = cluster.owner();
-        if self.clusters().contains_key(&owner.uid) {
+        if cluster.hibernated || self.clusters().contains_key(&owner.uid) {
             return Ok(());
         }
         let services = self.existing_services(&owner).await?;
         let leaders = cluster.leaders.iter().filter(|leader| services.contains(&leader.service)).cloned().collect();
         self.start(owner, leaders, &cluster.issue_policy.namespaces, false);
+        Ok(())
+    }
+
+    /// Publishes that no group has a leader. No member is left to report it, and another pod may get the leader's address.
+    async fn vacate(&self, cluster: &ValidatedCluster) -> Result<(), WriteFailure> {
+        let owner = cluster.owner();
+        for leader in &cluster.leaders {
+            let failed = |error| failure(format!("the leader of {}", leader.service), error);
+            let lease = self.client.api::<Lease>(&owner.namespace).get_opt(&leader.service).await.map_err(failed)?;
+            let publisher = self.publisher(&owner, leader.clone(), &cluster.issue_policy.namespaces);
+            match publisher.publish_leader(&GroupLeader::vacant(lease.as_ref())).await {
+                Err(Error::Kube { source, .. }) => return Err(failed(source)),
+                Err(Error::Write(failure)) => return Err(failure),
+                // Only a watch has these errors.
+                Ok(()) | Err(Error::Observe(_) | Error::Watch(_)) => {}
+            }
+        }
         Ok(())
     }
 

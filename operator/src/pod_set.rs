@@ -44,6 +44,10 @@ pub(crate) async fn apply(
     set: &DesiredPodSet,
     members_client: Option<&MembersClient>,
 ) -> ApplyResult {
+    // Changes wait until the Cluster resumes. Only pods without a StatefulSet need one, which then stops them.
+    if cluster.hibernated && !observed.has_orphans() {
+        return ApplyResult::Complete;
+    }
     let transfers = async {
         for transfer in &set.transfers {
             let Some(members_client) = members_client else { break };

@@ -31,5 +31,6 @@ pub mod names;
 pub mod ownership;
 pub mod quantity;
 pub mod recovery;
+pub mod schedule;
 
 pub use coterie_core::config::log_level;

@@ -57,6 +57,10 @@ pub const OPERATOR_AUTHORITY_ANNOTATION: &str = "coterie.dev/operator-authority"
 pub const LEADER_LABEL: &str = "coterie.dev/leader";
 /// The annotation with the group's term, on the Lease that publishes its leader.
 pub const TERM_ANNOTATION: &str = "coterie.dev/term";
+/// The annotation of a hibernated StatefulSet with the number of pods that it had.
+pub const HIBERNATED_ANNOTATION: &str = "coterie.dev/hibernated-replicas";
+/// The annotation of a StatefulSet that tells a change of the spec from a change by the operator.
+pub const SPEC_ANNOTATION: &str = "coterie.dev/spec-hash";
 /// The annotation of a pod that turns the wrapping of probes around `coterie lead` on (`true`) or off (`false`).
 pub const LEAD_PROBES_ANNOTATION: &str = "coterie.dev/lead-probes";
 /// The Cluster annotation that names a partition group to become the default although the current one holds data.

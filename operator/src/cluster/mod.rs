@@ -1,6 +1,7 @@
 //! The Cluster controller.
 
 mod apply;
+mod hibernation;
 #[cfg(test)]
 mod tests;
 mod upgrade_queue;
@@ -10,8 +11,11 @@ use std::time::Duration;
 
 use coterie_crds::conditions::ConditionType;
 use coterie_crds::{Cluster, ClusterStatus};
+use coterie_operator_core::cluster::hibernation::may_scale;
 use coterie_operator_core::cluster::status_input::StatusInput;
-use coterie_operator_core::cluster::{ObservedState, OperatorSettings, events, plan, progress, status, validate};
+use coterie_operator_core::cluster::{
+    ObservedState, OperatorSettings, events, maintenance, plan, progress, status, validate,
+};
 use coterie_operator_core::condition;
 use coterie_operator_core::ownership::Owner;
 use jiff::Timestamp;
@@ -28,7 +32,7 @@ use crate::reconcile_error::Error;
 
 /// The requeue interval of a Cluster that is not ready.
 const REQUEUE_SHORT: Duration = Duration::from_secs(5);
-/// The requeue interval of a ready Cluster. Members are polled, not watched.
+/// The requeue interval of a ready or hibernated Cluster. Members are polled, not watched.
 const REQUEUE_LONG: Duration = Duration::from_secs(15);
 
 /// The parts that the Cluster controller uses.
@@ -81,14 +85,20 @@ pub(crate) async fn reconcile(
     };
     let Observation { mut observed, certificates, members_client } =
         observe::observe(client, identity, &validated).await?;
+    maintenance::hold_rollout(&validated, &mut observed, Timestamp::now());
+    let may_scale = may_scale(cluster, &observed);
     let desired = plan(&validated, &observed);
-    let apply_result = match certificates {
+    let mut apply_result = match certificates {
         Ok(certificates) => {
             apply::apply(client, leaders, &validated, &mut observed, &desired, certificates, members_client.as_ref())
                 .await
         }
         Err(apply_result) => apply_result,
     };
+    // This follows the apply, so that pods resume with the current template. It does not depend on its success.
+    if may_scale && let Err(failure) = hibernation::scale(client, &validated).await {
+        apply_result = failure.into();
+    }
     let input = StatusInput {
         cluster: &validated,
         generation,
@@ -99,7 +109,8 @@ pub(crate) async fn reconcile(
     };
     let mut next = status::status(input, Timestamp::now());
     let is_ready = condition::is_true(&next.conditions, ConditionType::Ready);
-    let is_settled = is_ready && desired.set.evict.is_empty() && !progress::is_scaling(&next.conditions);
+    let is_settled = (is_ready && desired.set.evict.is_empty() && !progress::is_scaling(&next.conditions))
+        || condition::is_true(&next.conditions, ConditionType::Hibernated);
     let turn = upgrades.schedule(client, settings, cluster, &mut next).await.map_err(Error::OtherClusters)?;
     write_status(client, cluster, &previous, next, &observed).await?;
     drop(turn);

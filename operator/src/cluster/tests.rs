@@ -417,7 +417,7 @@ async fn an_unreadable_cluster_keeps_the_rest_of_its_status() {
         assert_eq!(status[kept], object["status"][kept], "{kept}");
     }
     let conditions = status["conditions"].as_array().expect("the status has conditions");
-    assert_eq!(conditions.len(), 10);
+    assert_eq!(conditions.len(), 11);
     assert!(conditions.iter().all(|condition| condition["lastTransitionTime"] == "2020-01-01T00:00:00Z"), "{status}");
 }
 

@@ -3,6 +3,7 @@
 use coterie_crds::reason::Reason;
 use coterie_crds::{Cluster, ClusterStatus};
 use coterie_operator_core::cluster::{OperatorSettings, upgrade, upgrade_order};
+use jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::Store;
@@ -37,12 +38,12 @@ impl UpgradeQueue {
         // The cache is enough to keep waiting, which spares the API server a list for each waiting Cluster.
         let cached = self.cache.state();
         let readable = cached.iter().filter_map(|it| it.0.as_ref().ok());
-        let mut wait_reason = upgrade_order::wait_reason(cluster, next, readable, settings);
+        let mut wait_reason = upgrade_order::wait_reason(cluster, next, readable, settings, Timestamp::now());
         let mut guard = None;
         if wait_reason.is_none() {
             guard = Some(self.start.lock().await);
             let all = list(client, settings.namespace.as_deref()).await?;
-            wait_reason = upgrade_order::wait_reason(cluster, next, all.iter(), settings);
+            wait_reason = upgrade_order::wait_reason(cluster, next, all.iter(), settings, Timestamp::now());
         }
         upgrade_order::record(next, wait_reason, settings);
         Ok(guard)

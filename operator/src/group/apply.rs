@@ -49,6 +49,7 @@ pub(super) async fn apply(
             | Decision::NameConflict(_)
             | Decision::ClusterNotFound(_)
             | Decision::ClusterNotReady(_)
+            | Decision::Hibernated(_)
             | Decision::Settled(_)
             | Decision::WaitForPods(_)
             | Decision::DeleteLater(_),

@@ -3,10 +3,11 @@
 
 use coterie_crds::cluster::Retention;
 use coterie_operator_core::apply_result::ApplyResult;
-use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, plan, rollout};
+use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, maintenance, plan, rollout};
 use coterie_operator_core::group::decide;
 use coterie_operator_core::members::AdminOutcome;
 use coterie_operator_core::names;
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
@@ -37,6 +38,7 @@ pub(super) async fn ensure(
     members_client: Option<&MembersClient>,
 ) -> Result<Progress, Error> {
     let mut observed = observe::pod_set(client, &pods.owner(), &pods.set_name(), running.clone()).await?;
+    maintenance::hold_rollout(pods, &mut observed, Timestamp::now());
     let set = plan::pod_set(pods, &observed);
     let apply_result = match pods.paused {
         true => ApplyResult::Paused,

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use coterie_crds::conditions::ConditionType;
 use coterie_crds::{Cluster, PartitionGroup};
-use coterie_operator_core::cluster::{ObservedState, OperatorSettings, ValidatedCluster, health, progress, validate};
+use coterie_operator_core::cluster::{
+    ObservedState, OperatorSettings, ValidatedCluster, health, hibernation, progress, validate,
+};
 use coterie_operator_core::condition;
 use coterie_operator_core::group::status::{self, Rollout};
 use coterie_operator_core::group::{Decision, decide, decide_unreadable, group_name};
@@ -106,12 +108,16 @@ pub(crate) async fn reconcile(
     let mut rollout = Rollout { is_pending: is_outdated, failure, ..Rollout::default() };
     if let ReferencedCluster::Found(object, Some(cluster)) = &cluster {
         let is_changing = object.status.as_ref().is_some_and(|it| progress::planned_reason(&it.conditions).is_some());
+        // The Cluster's status may not show yet that it resumes.
+        rollout.is_resuming = !cluster.hibernated
+            && object.status.as_ref().is_some_and(|it| it.phase == "Resuming" || hibernation::is_reported(it));
         if is_changing || is_outdated || previous.phase == status::UPDATING {
             rollout.restarting = progress::restarting(cluster, &observed, Timestamp::now());
         }
     }
     let next = status::status(group, &decision, &outcome, &observed.view, &rollout, Timestamp::now());
-    let is_settled = condition::is_true(&next.conditions, ConditionType::Ready) && !has_more_steps;
+    let is_settled = (condition::is_true(&next.conditions, ConditionType::Ready) && !has_more_steps)
+        || matches!(decision, Decision::Hibernated(_));
     crate::status::update(client, group, &next, status::events(&previous, &next)).await.map_err(Error::WriteStatus)?;
     let is_new = matches!(decision, Decision::Apply(_)) && outcome == AdminOutcome::Done;
     Ok(Action::requeue(match (is_settled, is_new) {

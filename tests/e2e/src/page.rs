@@ -71,10 +71,12 @@ mod tests {
 
     use super::*;
 
-    const PAGES: [&str; 11] = [
+    const PAGES: [&str; 13] = [
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
         "docs/operations/capacity.md",
+        "docs/operations/hibernation.md",
+        "docs/operations/maintenance-windows.md",
         "docs/operations/migrating.md",
         "docs/operations/monitoring.md",
         "docs/operations/scaling.md",

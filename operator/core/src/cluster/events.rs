@@ -6,7 +6,7 @@ use coterie_crds::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::observed::{ObservedState, VolumeClaim};
-use super::{progress, upgrade};
+use super::{hibernation, progress, upgrade};
 use crate::condition::{self, Event, Severity};
 
 /// Returns the events for the changes between two statuses.
@@ -15,13 +15,15 @@ pub fn events(previous: &ClusterStatus, next: &ClusterStatus) -> Vec<Event> {
     let is_published = |condition: &&Condition| match ConditionType::parse(&condition.type_) {
         Some(ConditionType::Ready) => condition.status == "True" || condition.reason == Reason::InvalidSpec,
         Some(ConditionType::Available) => {
-            next.phase != "Forming"
+            !["Forming", "Resuming"].contains(&next.phase.as_str())
+                && !hibernation::is_reported(next)
                 && condition.reason != Reason::Forming
                 && condition.reason != Reason::NoMemberAnswers
         }
         Some(ConditionType::Progressing) => condition.reason == Reason::AuthorityReplaced,
         Some(ConditionType::Degraded) => condition.reason != Reason::NameNotFreeYet,
         Some(ConditionType::Upgraded) => condition.status == "True",
+        Some(ConditionType::Hibernated) => false,
         _ => true,
     };
     let published: Vec<_> = next.conditions.iter().filter(is_published).cloned().collect();
@@ -31,6 +33,12 @@ pub fn events(previous: &ClusterStatus, next: &ClusterStatus) -> Vec<Event> {
         && change != progress::planned_reason(&previous.conditions)
     {
         events.push(Event::normal(reason, &progressing.message));
+    }
+    if let Some(hibernated) = condition::find(&next.conditions, ConditionType::Hibernated)
+        && hibernated.reason == Reason::Hibernated
+        && hibernation::state(previous) != Reason::Hibernated
+    {
+        events.push(Event::normal(Reason::Hibernated, &hibernated.message));
     }
     // An upgrade is planned, so its steps are no warnings.
     for reason in [Reason::UpgradePending, Reason::Upgrading] {

@@ -4,11 +4,12 @@
 use coterie_crds::conditions::{ConditionStatus, ConditionType};
 use coterie_crds::reason::Reason;
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use super::observed::ObservedState;
+use super::observed::{ObservedState, Pod};
 use super::status_input::StatusInput;
 use super::validate::ValidatedCluster;
-use super::{budget, plan, progress};
+use super::{budget, hibernation, plan, progress};
 use crate::apply_result::ApplyResult;
 use crate::condition::{self, ConditionUpdate};
 use crate::members::Partition;
@@ -52,6 +53,10 @@ impl Findings {
         let has_failed = previous.conditions.iter().any(|condition| condition.reason == Reason::ReconcileFailed);
         let mut findings = Self::default();
         findings.apply_result(apply_result, has_failed);
+        if cluster.hibernated {
+            findings.pods_not_stopped(cluster, observed, now);
+            return findings;
+        }
         findings.identities(observed);
         findings.claims(cluster, observed, &pods, &is_expected);
         findings.pods(observed, &pods, &is_expected);
@@ -62,12 +67,21 @@ impl Findings {
             findings.failure(Reason::RolloutBlocked, message);
         }
         if available.status != ConditionStatus::True && previous.cluster_id.is_some() {
-            let is_new = progress::planned_reason(&previous.conditions) == Some(Reason::Creating);
-            let timeout_seconds = if is_new { cluster.progress_deadline_seconds } else { ELECTION_SECONDS };
+            let is_starting =
+                matches!(progress::planned_reason(&previous.conditions), Some(Reason::Creating | Reason::Resuming));
+            let timeout_seconds = if is_starting { cluster.progress_deadline_seconds } else { ELECTION_SECONDS };
             let before =
                 condition::find(&previous.conditions, ConditionType::Available).filter(|it| it.status != "True");
-            let has_lasted =
-                before.is_some_and(|it| now.as_second() - it.last_transition_time.0.as_second() > timeout_seconds);
+            let is_old = |it: &Condition| now.as_second() - it.last_transition_time.0.as_second() > timeout_seconds;
+            // The time in hibernation does not count.
+            let has_lasted = before.is_some_and(is_old)
+                && match hibernation::state(previous) {
+                    Reason::Hibernating | Reason::Hibernated => false,
+                    Reason::Resuming => {
+                        condition::find(&previous.conditions, ConditionType::Progressing).is_some_and(is_old)
+                    }
+                    _ => true,
+                };
             if has_lasted || findings.failures().next().is_some() {
                 findings.failure(available.reason, available.message.clone());
             }
@@ -213,6 +227,17 @@ impl Findings {
         let reason = if is_node_down { Reason::NodeDown } else { Reason::PodsNotReady };
         let message = format!("{} of {} pods are not ready ({})", unready.len(), pods.len(), each.join("; "));
         self.add(reason, message, unready.iter().all(|pod| is_expected(pod)));
+    }
+
+    fn pods_not_stopped(&mut self, cluster: &ValidatedCluster, observed: &ObservedState, now: Timestamp) {
+        let is_overdue = |since: Timestamp| now.as_second() - since.as_second() > cluster.progress_deadline_seconds;
+        let is_stuck = |pod: &Pod| pod.is_terminating && pod.since.is_some_and(is_overdue);
+        let stuck: Vec<&str> =
+            observed.members().filter(|(_, pod)| is_stuck(pod)).map(|(name, _)| name.as_str()).collect();
+        if !stuck.is_empty() {
+            let message = format!("pods do not stop ({}); check their nodes and finalizers", stuck.join(", "));
+            self.failure(Reason::PodsNotStopped, message);
+        }
     }
 
     fn partitions(&mut self, observed: &ObservedState, is_expected: &dyn Fn(&str) -> bool) {

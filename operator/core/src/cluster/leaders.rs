@@ -33,6 +33,12 @@ pub struct GroupLeader {
 }
 
 impl GroupLeader {
+    /// Returns no leader, in the last term that the Lease shows.
+    pub fn vacant(lease: Option<&Lease>) -> Self {
+        let term = lease.and_then(|it| it.metadata.annotations.as_ref()?.get(names::TERM_ANNOTATION)?.parse().ok());
+        Self { member: None, term: term.unwrap_or(0) }
+    }
+
     /// Returns the name and namespace of the leader's pod.
     pub fn pod<'a>(&'a self, owner: &'a Owner) -> Option<(&'a str, &'a str)> {
         let member = self.member.as_deref()?;

@@ -20,6 +20,8 @@ pub struct ObservedState {
     pub stateful_set: Option<StatefulSet>,
     /// The pods of that StatefulSet, by name: the Cluster's own, or one PartitionGroup's dedicated pods.
     pub pods: BTreeMap<String, Pod>,
+    /// How many of `pods` count as up to date only because they wait for a maintenance window.
+    pub held_pods: usize,
     /// The Cluster's other member pods.
     pub others: BTreeMap<String, Pod>,
     /// The pods' data claims, by name.
@@ -57,6 +59,11 @@ impl ObservedState {
     /// Returns the pods of all members.
     pub fn members(&self) -> impl Iterator<Item = (&String, &Pod)> {
         self.pods.iter().chain(&self.others)
+    }
+
+    /// Returns whether pods run without their StatefulSet, as in the middle of a resize.
+    pub fn has_orphans(&self) -> bool {
+        self.stateful_set.is_none() && !self.pods.is_empty()
     }
 
     /// Returns whether this pod exists, is ready and is not terminating.
@@ -102,6 +109,19 @@ pub struct StatefulSet {
     pub claim_size: Option<String>,
     /// Whether it is being deleted.
     pub is_deleted: bool,
+    /// The number of pods that it had, while it is hibernated.
+    pub hibernated_replicas: Option<u32>,
+    /// The value of [`names::SPEC_ANNOTATION`].
+    pub spec_record: Option<String>,
+    /// When a user last ran `kubectl rollout restart` on it.
+    pub restarted_at: Option<String>,
+}
+
+impl StatefulSet {
+    /// Returns the number of pods that it has when it is not hibernated.
+    pub(super) fn awake_replicas(&self) -> u32 {
+        self.hibernated_replicas.unwrap_or(self.replicas)
+    }
 }
 
 /// A pod.
@@ -182,13 +202,21 @@ impl From<&apps::StatefulSet> for StatefulSet {
         let observed = status.and_then(|status| status.observed_generation);
         let templates = spec.and_then(|spec| spec.volume_claim_templates.as_ref());
         let template = templates.and_then(|templates| templates.first());
+        let replicas = spec.and_then(|spec| u32::try_from(spec.replicas?).ok()).unwrap_or(0);
+        let pod_annotations = spec.and_then(|spec| spec.template.metadata.as_ref()?.annotations.as_ref());
+        let annotation = |name: &str| object.metadata.annotations.as_ref()?.get(name);
         Self {
             uid: object.metadata.uid.clone().unwrap_or_default(),
-            replicas: spec.and_then(|spec| u32::try_from(spec.replicas?).ok()).unwrap_or(0),
+            replicas,
             update_revision: status.and_then(|status| status.update_revision.clone()).unwrap_or_default(),
             is_observed: observed.is_some() && observed >= object.metadata.generation,
             claim_size: template.and_then(requested),
             is_deleted: object.metadata.deletion_timestamp.is_some(),
+            hibernated_replicas: annotation(names::HIBERNATED_ANNOTATION)
+                .filter(|_| replicas == 0)
+                .and_then(|it| it.parse().ok()),
+            spec_record: annotation(names::SPEC_ANNOTATION).cloned(),
+            restarted_at: pod_annotations.and_then(|all| all.get("kubectl.kubernetes.io/restartedAt")).cloned(),
         }
     }
 }

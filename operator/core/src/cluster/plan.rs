@@ -12,11 +12,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelecto
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
-use super::observed::ObservedState;
+use super::observed::{ObservedState, StatefulSet};
 use super::rollout::LeadershipTransfer;
 use super::validate::{DefaultGroup, ValidatedCluster};
 use super::volumes::{self, Resize};
-use super::{budget, configuration, default_group, pod, rollout};
+use super::{budget, configuration, default_group, maintenance, pod, rollout};
 use crate::members::{GroupSpec, SYSTEM};
 use crate::names;
 use crate::ownership::metadata;
@@ -100,7 +100,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &ObservedState) -> DesiredStat
             configuration::client(cluster).to_yaml(),
         ),
         network_policy: cluster.network_policy.then(|| network_policy(cluster)),
-        default_group: default_group::change(cluster, observed),
+        default_group: default_group::change(cluster, observed).filter(|_| !cluster.hibernated),
         set: pod_set(cluster, observed),
     }
 }
@@ -132,7 +132,8 @@ pub fn pod_set(cluster: &ValidatedCluster, observed: &ObservedState) -> DesiredP
 pub fn pod_count(cluster: &ValidatedCluster, observed: &ObservedState) -> u32 {
     // A recreated StatefulSet adopts the existing pods and deletes those beyond its size.
     let present = observed.pods.keys().filter_map(|pod| names::index(&cluster.set_name(), pod)).max();
-    let running = observed.stateful_set.as_ref().map_or(present.map_or(0, |last| last + 1), |set| set.replicas);
+    let running =
+        observed.stateful_set.as_ref().map_or(present.map_or(0, |last| last + 1), StatefulSet::awake_replicas);
     if cluster.has_fewer_pods_than_voters() {
         return running.max(cluster.voters);
     }
@@ -145,7 +146,7 @@ pub fn pod_count(cluster: &ValidatedCluster, observed: &ObservedState) -> u32 {
 
 /// Returns the registered members whose retirement flag must change.
 fn retire(cluster: &ValidatedCluster, observed: &ObservedState) -> BTreeMap<String, bool> {
-    if cluster.has_fewer_pods_than_voters() {
+    if cluster.hibernated || cluster.has_fewer_pods_than_voters() {
         return BTreeMap::new();
     }
     let pods = cluster.data_pods().map(|index| (cluster.pod(index), index));
@@ -158,7 +159,7 @@ fn retire(cluster: &ValidatedCluster, observed: &ObservedState) -> BTreeMap<Stri
 
 /// Returns the management group and the profiles' groups whose replica count is wrong, once enough members exist.
 fn replica_changes(cluster: &ValidatedCluster, observed: &ObservedState) -> Vec<GroupSpec> {
-    if cluster.dedicated.is_some() || cluster.has_fewer_pods_than_voters() {
+    if cluster.hibernated || cluster.dedicated.is_some() || cluster.has_fewer_pods_than_voters() {
         return Vec::new();
     }
     let is_in_service = |index: &u32| observed.view.is_retired(&cluster.pod(*index)) == Some(false);
@@ -280,10 +281,14 @@ fn stateful_set(cluster: &ValidatedCluster, observed: &ObservedState) -> Value {
         "spec": claim,
     })];
     claims.extend(cluster.claim_templates.iter().map(|template| template.0.clone()));
+    let mut metadata = metadata(&cluster.owner(), cluster.set_name());
+    if let Some(record) = maintenance::spec_record(cluster, observed) {
+        metadata.annotations.get_or_insert_default().insert(names::SPEC_ANNOTATION.to_owned(), record);
+    }
     json!({
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
-        "metadata": metadata(&cluster.owner(), cluster.set_name()),
+        "metadata": metadata,
         "spec": {
             "replicas": pod_count(cluster, observed),
             "serviceName": names::service(&cluster.name),

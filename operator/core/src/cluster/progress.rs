@@ -13,14 +13,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use super::observed::ObservedState;
 use super::status_input::StatusInput;
 use super::validate::ValidatedCluster;
-use super::{expiry, rollout};
+use super::{expiry, hibernation, rollout};
 use crate::condition::{self, ConditionUpdate};
 use crate::members::Partition;
 
 /// Returns the planned change that a Cluster's conditions show.
 pub fn planned_reason(conditions: &[Condition]) -> Option<Reason> {
     let progressing = condition::find(conditions, ConditionType::Progressing)?;
-    [Reason::Creating, Reason::Resizing, Reason::RollingOut, Reason::Scaling]
+    [Reason::Creating, Reason::Resizing, Reason::RollingOut, Reason::Scaling, Reason::Hibernating, Reason::Resuming]
         .into_iter()
         .find(|reason| progressing.reason == *reason)
 }
@@ -39,6 +39,12 @@ pub(super) fn planned_change(
 ) -> Option<ConditionUpdate> {
     let StatusInput { cluster, observed, desired, previous, .. } = input;
     let update = |reason, message: String| Some(progressing(reason, message));
+    if hibernation::is_reported(previous)
+        || (hibernation::state(previous) == Reason::Resuming
+            && (ready < wanted as usize || !observed.view.is_healthy()))
+    {
+        return update(Reason::Resuming, format!("resuming from hibernation: {ready} of {wanted} pods are ready"));
+    }
     let ongoing =
         if previous.members.is_empty() { Some(Reason::Creating) } else { planned_reason(&previous.conditions) };
     let is_observed = observed.stateful_set.as_ref().is_some_and(|set| set.is_observed && !set.is_deleted);
@@ -113,6 +119,18 @@ pub(super) fn condition(
     if let Some(moving) = observed.view.list_partitions(Partition::is_moving) {
         return progressing(Reason::Moving, format!("partitions are moving to other members ({moving})"));
     }
+    settled()
+}
+
+/// Returns the condition Progressing of a Cluster that should have no pods, from its condition Hibernated.
+pub(super) fn while_asleep(observed: &ObservedState, hibernated: &ConditionUpdate) -> ConditionUpdate {
+    match hibernated.reason {
+        Reason::Hibernating => progressing(Reason::Hibernating, &hibernated.message),
+        _ => expiry::ca_rotation(observed).unwrap_or_else(settled),
+    }
+}
+
+fn settled() -> ConditionUpdate {
     ConditionUpdate::new(ConditionType::Progressing, false, Reason::Settled, "no change is in progress")
 }
 

@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use super::observed::ObservedState;
 use super::status_input::StatusInput;
 use super::validate::{self, ValidatedCluster};
-use super::{expiry, health, plan, progress, upgrade, warnings};
+use super::{expiry, health, hibernation, maintenance, plan, progress, upgrade, warnings};
 use crate::condition::{self, ConditionUpdate};
 use crate::members::{Group, SYSTEM};
 use crate::names;
@@ -21,16 +21,26 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
     let StatusInput { cluster, generation, observed, previous, .. } = input;
     let wanted = plan::pod_count(cluster, observed);
     let ready = (0..wanted).filter(|index| observed.is_pod_ready(&names::pod(&cluster.name, *index))).count();
-    let available = available(observed, previous);
     let blocked = scale_down_blocked(cluster, observed, wanted);
-    let change = progress::planned_change(input, wanted, ready, blocked.status == ConditionStatus::True);
+    let (change, available, progressing, hibernated);
+    if cluster.hibernated {
+        hibernated = hibernation::asleep(observed);
+        change = None;
+        available = ConditionUpdate::new(ConditionType::Available, false, hibernated.reason, &hibernated.message);
+        progressing = progress::while_asleep(observed, &hibernated);
+    } else {
+        change = progress::planned_change(input, wanted, ready, blocked.status == ConditionStatus::True);
+        hibernated = hibernation::awake(change.as_ref(), cluster.paused);
+        available = self::available(observed, previous);
+        progressing = progress::condition(observed, change.clone(), wanted, ready);
+    }
     let findings = health::Findings::collect(input, &available, change.is_some(), now);
     let readiness = findings.ready(change.as_ref(), &available, wanted);
     let upgraded = upgrade::condition(input, readiness.status == ConditionStatus::True);
     let updates = vec![
         readiness,
         available,
-        progress::condition(observed, change, wanted, ready),
+        progressing,
         findings.degraded(),
         blocked,
         paused(cluster.paused),
@@ -38,6 +48,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         warnings::condition(cluster, observed),
         not_injected(&observed.uninjected_pods),
         upgraded,
+        hibernated,
     ];
     let conditions = condition::conditions(updates, &previous.conditions, generation, now);
     let phase = phase(cluster, observed, &conditions, previous);
@@ -45,7 +56,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
     let implicit_default = observed.view.implicit_default().map(|group| group.spec.name.as_str());
     ClusterStatus {
         phase: phase.to_owned(),
-        ready: format!("{ready}/{wanted}"),
+        ready: format!("{ready}/{}", if cluster.hibernated { 0 } else { wanted }),
         selector: format!("{},!{}", names::selector_text(&cluster.name), names::DEDICATED_LABEL),
         founding_voters: base.cluster_id.as_ref().and_then(|_| i32::try_from(cluster.founders).ok()),
         default_partition_group: match observed.view.knows_members() {
@@ -53,12 +64,13 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
             false => previous.default_partition_group.clone(),
         },
         certificates_expire: expiry::first_member_expiry(observed, cluster.issue_policy.certificate_seconds)
-            .or_else(|| previous.certificates_expire.clone()),
+            .or_else(|| previous.certificates_expire.clone().filter(|_| !cluster.hibernated)),
         // The count keeps its last value while no member responds.
         data_losses: data_losses(cluster, observed).max(previous.data_losses),
         machine_version: observed.view.machine_version().map(i64::from).or(previous.machine_version),
         sidecar: Some(upgrade::sidecar_status(cluster, previous)),
         outdated_clients: upgrade::outdated_clients(cluster, observed),
+        maintenance: maintenance::status(cluster, observed, now),
         members: members(cluster, observed, wanted, &previous.members),
         conditions,
         observed_generation: base.observed_generation,
@@ -206,8 +218,14 @@ fn phase(
     let is_available = condition::is_true(conditions, ConditionType::Available);
     let is_degraded = condition::is_true(conditions, ConditionType::Degraded);
     let is_starting = progress::planned_reason(conditions) == Some(Reason::Creating) && !is_degraded;
-    if cluster.paused {
+    if condition::is_true(conditions, ConditionType::Hibernated) {
+        "Hibernated"
+    } else if cluster.paused {
         "Paused"
+    } else if cluster.hibernated {
+        "Hibernating"
+    } else if progress::planned_reason(conditions) == Some(Reason::Resuming) && !is_degraded {
+        "Resuming"
     } else if condition::is_true(conditions, ConditionType::Ready) {
         "Running"
     } else if is_available && is_degraded {

@@ -10,7 +10,8 @@
 //! | could start too | never | if its batch comes first |
 //!
 //! So a Cluster starts only if all upgrading ones are in its batch. That keeps the limit even while batches shift,
-//! because Clusters are created or deleted. A Cluster that cannot start, such as a paused one, delays no other.
+//! because Clusters are created or deleted. A Cluster that cannot start, such as a paused one or one outside its
+//! maintenance windows, delays no other. Neither does a hibernated one, even in the middle of its upgrade.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +19,11 @@ use coterie_crds::cluster::{Cluster, ClusterStatus};
 use coterie_crds::conditions::ConditionType;
 use coterie_crds::reason::Reason;
 use coterie_crds::upgrade::SidecarStatus;
+use jiff::Timestamp;
 
 use super::validate::{OperatorSettings, validate};
-use super::{probes, upgrade};
+use super::windows::MaintenanceWindows;
+use super::{hibernation, probes, upgrade};
 use crate::condition;
 
 /// Returns what a Cluster with a pending upgrade waits for, or `None` if it may start. `status` is its newest status.
@@ -30,6 +33,7 @@ pub fn wait_reason<'a>(
     status: &'a ClusterStatus,
     all: impl Iterator<Item = &'a Cluster>,
     settings: &OperatorSettings,
+    now: Timestamp,
 ) -> Option<String> {
     let target = settings.sidecar_image.as_str();
     let unpinned = all.filter(|it| it.spec.sidecar.image.is_none() && it.metadata.deletion_timestamp.is_none());
@@ -38,7 +42,7 @@ pub fn wait_reason<'a>(
     // The operator's own image supports every version. An image that the chart pins may be an older one.
     let versions = sorted.values().filter_map(|(_, status)| upgrade::version_with(status, target));
     let known_version = versions.max().filter(|_| settings.is_sidecar_pinned);
-    let obstacle = |cluster, status| obstacle(cluster, status, settings, known_version);
+    let obstacle = |cluster, status| obstacle(cluster, status, settings, known_version, now);
     if let Some(obstacle) = obstacle(cluster, status) {
         return Some(obstacle);
     }
@@ -47,6 +51,9 @@ pub fn wait_reason<'a>(
     let current = status.sidecar.as_ref().map(|sidecar| &sidecar.image);
     let mut first_in_line = None;
     for (position, ((namespace, name), &(other, status))) in sorted.iter().enumerate() {
+        if hibernation::is_reported(status) {
+            continue;
+        }
         let is_degraded = condition::is_true(&status.conditions, ConditionType::Degraded);
         let is_same_upgrade = |it: &SidecarStatus| it.image == target && it.previous_image.as_ref() == current;
         let state = if upgrade::has_reason(status, Reason::Upgrading) {
@@ -82,6 +89,7 @@ fn obstacle(
     status: &ClusterStatus,
     settings: &OperatorSettings,
     known_version: Option<i64>,
+    now: Timestamp,
 ) -> Option<String> {
     let target = settings.sidecar_image.as_str();
     let is_way_back = status.sidecar.as_ref().is_some_and(|it| it.previous_image.as_deref() == Some(target));
@@ -92,8 +100,11 @@ fn obstacle(
             && status.members.iter().all(|member| member.state == "running")
             && validate(cluster, settings).is_ok_and(|upgraded| probes::are_wrapped_by_default(&upgraded))
     };
+    let windows = MaintenanceWindows::parse(&cluster.spec.maintenance_windows, &mut Vec::new());
     if cluster.spec.paused {
         Some("spec.paused is true".to_owned())
+    } else if cluster.spec.hibernated {
+        Some("spec.hibernated is true".to_owned())
     } else if let Some(active) = upgrade::version_beyond(status, target) {
         Some(format!(
             "the machine version has risen to {active} since this Cluster ran that image; if the image supports it, set spec.sidecar.image"
@@ -103,7 +114,9 @@ fn obstacle(
             "no Cluster has run that image above machine version {known}, as this one would; if the image supports it, set spec.sidecar.image"
         ))
     } else if is_ready(status) || (is_reconciled && (is_way_back || needs_wrapped_probes())) {
-        None
+        // Going back is a repair if the Cluster is not Ready, and repairs do not wait.
+        let opening = windows.closed_until(now).filter(|_| is_ready(status) || !is_way_back)?;
+        Some(format!("the next maintenance window opens at {opening}"))
     } else {
         Some("this Cluster is not Ready; to upgrade it anyway, set spec.sidecar.image".to_owned())
     }

@@ -14,6 +14,8 @@ use coterie_crds::partition_group::{self, DEDICATED_MEMBERS_MAX};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use serde_json::{Map, Value};
 
+use super::hibernation;
+use super::windows::MaintenanceWindows;
 use crate::issue::IssuePolicy;
 use crate::ownership::Owner;
 use crate::{names, quantity};
@@ -108,6 +110,10 @@ pub struct ValidatedCluster {
     pub is_namespace_scoped: bool,
     /// Whether the Cluster is paused.
     pub paused: bool,
+    /// Whether the Cluster should have no pods.
+    pub hibernated: bool,
+    /// When the operator may start to replace pods of its own accord.
+    pub windows: MaintenanceWindows,
     /// The partition group that these pods are dedicated to, or `None` for the Cluster's own pods.
     pub dedicated: Option<DedicatedGroup>,
 }
@@ -277,6 +283,8 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
         leaders,
         security,
         paused,
+        hibernated: _,
+        maintenance_windows,
     } = &cluster.spec;
     let data_members = cluster.spec.data_members();
     let founders = cluster.status.as_ref().and_then(|status| status.founding_voters);
@@ -312,6 +320,7 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
     }
     check_storage("spec.storage", storage, &mut problems);
     let template = template.as_ref().and_then(|template| split(template, &mut problems));
+    let windows = MaintenanceWindows::parse(maintenance_windows, &mut problems);
     let timing = timing(sidecar.timing);
     let sidecar = container(sidecar, settings);
     if !problems.is_empty() {
@@ -351,6 +360,8 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
         operator_version: settings.version,
         is_namespace_scoped: settings.namespace.is_some(),
         paused: *paused,
+        hibernated: hibernation::is_wanted(cluster),
+        windows,
         dedicated: None,
     })
 }

@@ -36,6 +36,12 @@ pub(super) fn resize(cluster: &ValidatedCluster, observed: &ObservedState) -> Op
     let is_smaller = |size: &Option<String>| amount(size.as_ref()).is_some_and(|size| size < wanted);
     let is_larger = |size: &Option<String>| amount(size.as_ref()).is_some_and(|size| size > wanted);
     let set = observed.stateful_set.as_ref().filter(|set| !set.is_deleted)?;
+    // Until its pods exist again, only the StatefulSet knows how many members a resuming Cluster needs.
+    if set.hibernated_replicas.is_some()
+        || (set.replicas > cluster.replicas && observed.pods.len() < set.replicas as usize)
+    {
+        return None;
+    }
     let is_set_outdated = is_smaller(&set.claim_size) || is_larger(&set.claim_size);
     let claims = select(observed, |it| is_smaller(&it.size) || (is_larger(&it.size) && is_smaller(&it.capacity)));
     let is_stuck = |pod: &&String| {

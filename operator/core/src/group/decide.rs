@@ -8,6 +8,7 @@ use coterie_crds::partition_group::{
 };
 
 use crate::apply_result::ApplyResult;
+use crate::cluster::hibernation;
 use crate::cluster::observed::ObservedState;
 use crate::cluster::validate::{ValidatedCluster, check_storage};
 use crate::members::{self, GroupSpec, MembersView, SYSTEM};
@@ -24,6 +25,8 @@ pub enum Decision {
     ClusterNotFound(String),
     /// The Cluster cannot accept the group at the moment.
     ClusterNotReady(String),
+    /// The Cluster is hibernated. Holds the cause and the fix.
+    Hibernated(String),
     /// The group must be created or updated.
     Apply(GroupSpec),
     /// The group exists and matches the spec.
@@ -78,6 +81,9 @@ pub fn decide(
         // This object never created a group. The data under its name, if any, belongs to another object.
         (true, Some(_), _) | (true, _, None) => Decision::RemoveFinalizer,
         (true, None, Some(cluster)) if cluster.metadata.deletion_timestamp.is_some() => Decision::RemoveFinalizer,
+        (true, None, Some(cluster)) if hibernation::is_in_effect(cluster) => {
+            Decision::DeleteLater(hibernated(cluster_name))
+        }
         (true, None, Some(_)) => delete(group_name(group), *deletion_policy, group.spec.dedicated.is_some(), view),
         (false, _, None) => Decision::ClusterNotFound(format!(
             "there is no Cluster `{cluster_name}` in this namespace; create it, or recreate the PartitionGroup with another spec.clusterRef"
@@ -98,6 +104,10 @@ pub fn decide_unreadable(group: &PartitionGroup, cause: &str) -> Decision {
     } else {
         Decision::ClusterNotReady(cause)
     }
+}
+
+fn hibernated(cluster_name: &str) -> String {
+    format!("the Cluster `{cluster_name}` is hibernated: set its spec.hibernated to false")
 }
 
 fn delete(name: &str, policy: DeletionPolicy, has_pods: bool, view: &MembersView) -> Decision {
@@ -123,6 +133,9 @@ fn apply(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Decis
     let cluster_name = &group.spec.cluster_ref.name;
     if cluster.metadata.deletion_timestamp.is_some() {
         return Decision::ClusterNotReady(format!("the Cluster `{cluster_name}` is being deleted"));
+    }
+    if hibernation::is_in_effect(cluster) {
+        return Decision::Hibernated(hibernated(cluster_name));
     }
     if !view.has_management_quorum() {
         return Decision::ClusterNotReady(format!(

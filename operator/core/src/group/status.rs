@@ -25,6 +25,8 @@ pub struct Rollout {
     pub restarting: BTreeSet<String>,
     /// Whether the group's dedicated pods differ from the spec.
     pub is_pending: bool,
+    /// Whether the Cluster is resuming from hibernation, without a failure.
+    pub is_resuming: bool,
     /// The condition Degraded, if they cannot be brought to the spec.
     pub failure: Option<ConditionUpdate>,
 }
@@ -49,6 +51,7 @@ pub fn status(
         Decision::NameConflict(_)
         | Decision::ClusterNotFound(_)
         | Decision::ClusterNotReady(_)
+        | Decision::Hibernated(_)
         | Decision::DeleteLater(_)
         | Decision::RemoveFinalizer => None,
     };
@@ -63,7 +66,9 @@ pub fn status(
     ];
     let partitions = match (known, decision) {
         (Some(known), _) => known.states.iter().map(|(index, state)| partition(*index, state, view)).collect(),
-        (None, Decision::ClusterNotReady(_) | Decision::DeleteLater(_)) => without_leaders(&previous.partitions),
+        (None, Decision::ClusterNotReady(_) | Decision::Hibernated(_) | Decision::DeleteLater(_)) => {
+            without_leaders(&previous.partitions)
+        }
         (None, _) => Vec::new(),
     };
     let total = known
@@ -88,7 +93,9 @@ pub fn status(
 /// Returns the events for the changes between two statuses.
 pub fn events(previous: &PartitionGroupStatus, next: &PartitionGroupStatus) -> Vec<Event> {
     let is_published = |condition: &&Condition| match ConditionType::parse(&condition.type_) {
-        Some(ConditionType::Ready) => condition.reason != Reason::Forming && condition.reason != Reason::RollingOut,
+        Some(ConditionType::Ready) => [Reason::Forming, Reason::RollingOut, Reason::Hibernated, Reason::Resuming]
+            .into_iter()
+            .all(|planned| condition.reason != planned),
         Some(ConditionType::NameConflict | ConditionType::DeletionBlocked) => condition.status == "True",
         // False is worth an event only after True.
         Some(ConditionType::DataAtRisk) => {
@@ -136,6 +143,9 @@ impl ServiceStatus {
             let phase = if self.available.status == ConditionStatus::True { "Degraded" } else { self.phase };
             return Self { phase, degraded, ..self };
         }
+        if rollout.is_resuming && ["Pending", "Forming", "Unavailable", "Degraded"].contains(&self.phase) {
+            return self.planned("Resuming", Reason::Resuming, "the Cluster is resuming from hibernation");
+        }
         let mut lagging = known.into_iter().flat_map(|known| known.states.values()).flat_map(|state| &state.lagging);
         let is_explained =
             self.ready.reason == Reason::ReplicasLag && lagging.all(|member| rollout.restarting.contains(member));
@@ -143,9 +153,13 @@ impl ServiceStatus {
         if !is_explained && !is_pending {
             return self;
         }
-        let message = "the group's pods are being updated";
+        self.planned(UPDATING, Reason::RollingOut, "the group's pods are being updated")
+    }
+
+    /// Makes Ready false for a reason that is no failure.
+    fn planned(self, phase: &'static str, reason: Reason, message: &str) -> Self {
         let degraded = ConditionUpdate::new(ConditionType::Degraded, false, Reason::AsWanted, message);
-        Self { degraded, ..self }.not_ready(UPDATING, Reason::RollingOut, message)
+        Self { degraded, ..self }.not_ready(phase, reason, message)
     }
 
     /// Returns a status in which the group serves, but is degraded and not ready for the same reason.
@@ -188,6 +202,12 @@ fn service(
         (Decision::Invalid(cause), _) => ServiceStatus::not_serving("Invalid", Reason::InvalidSpec, cause),
         (Decision::NameConflict(cause), _) => ServiceStatus::not_serving("Conflict", Reason::NameConflict, cause),
         (Decision::ClusterNotFound(cause), _) => ServiceStatus::not_serving("Pending", Reason::ClusterNotFound, cause),
+        (Decision::Hibernated(cause), _) => ServiceStatus {
+            phase: "Hibernated",
+            ready: ConditionUpdate::new(ConditionType::Ready, false, Reason::Hibernated, cause),
+            available: ConditionUpdate::new(ConditionType::Available, false, Reason::Hibernated, cause),
+            degraded: ConditionUpdate::new(ConditionType::Degraded, false, Reason::AsWanted, cause),
+        },
         (Decision::WaitForPods(cause), _) => waiting(known, group, Reason::PodsNotReady, cause),
         (Decision::Apply(_), AdminOutcome::RetryLater(cause)) if known.is_some() => {
             waiting(known, group, Reason::ChangeWaits, &format!("the change of the spec is not applied yet: {cause}"))

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use coterie_crds::cluster::{Cluster, ClusterStatus};
+use coterie_operator_core::apply_result::ApplyResult;
 use coterie_operator_core::cluster::observed::{Pod, StatefulSet, VolumeClaim};
+use coterie_operator_core::cluster::status_input::StatusInput;
 use coterie_operator_core::cluster::validate::IssuerEndpoint;
-use coterie_operator_core::cluster::{ObservedState, OperatorSettings, ValidatedCluster, validate};
+use coterie_operator_core::cluster::{ObservedState, OperatorSettings, ValidatedCluster, plan, status, validate};
 use coterie_operator_core::members::{Group, GroupSpec, Member, MemberReport, MembersView, Partition, SYSTEM};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -139,6 +141,7 @@ pub fn observed() -> ObservedState {
             is_observed: true,
             claim_size: Some("1Gi".to_owned()),
             is_deleted: false,
+            ..StatefulSet::default()
         }),
         pods: (0..3).map(|index| (format!("orders-{index}"), pod(index, "new"))).collect(),
         claims: pods(3).into_iter().map(|pod| (format!("coterie-data-{pod}"), claim.clone())).collect(),
@@ -156,6 +159,16 @@ pub fn observed() -> ObservedState {
 /// Returns the state before any object exists.
 pub fn nothing() -> ObservedState {
     ObservedState::default()
+}
+
+/// Returns the status that follows `previous` when this spec is applied at this second.
+pub fn status_after(previous: &ClusterStatus, spec: Value, observed: &ObservedState, second: i64) -> ClusterStatus {
+    let cluster = &validate(&Cluster { status: Some(previous.clone()), ..cluster(spec) }, &settings()).unwrap();
+    let (desired, apply_result) = (&plan(cluster, observed), &ApplyResult::Complete);
+    status::status(
+        StatusInput { cluster, generation: Some(7), observed, desired, apply_result, previous },
+        time(second),
+    )
 }
 
 pub fn condition<'a>(status: &'a ClusterStatus, kind: &str) -> (&'a str, &'a str) {

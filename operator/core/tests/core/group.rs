@@ -340,3 +340,25 @@ fn a_rollout_makes_a_group_updating_and_only_another_lagging_member_or_a_failed_
     let failure = health::apply_failure(&ApplyResult::ResizeRejected("no".to_owned()), false);
     assert_eq!(phase(&[], &Rollout { is_pending: true, failure, ..Rollout::default() }), "Degraded");
 }
+
+#[test]
+fn a_group_hibernates_and_resumes_with_its_cluster_without_a_warning() {
+    let (mut data, silent) = (group("data", 0, json!({})), MembersView::default());
+    for (phase, view) in [("Running", &with_data(2)), ("Hibernated", &silent), ("Resuming", &silent)] {
+        let decision = decide(&data, &[], Some(&cluster(json!({"hibernated": phase == "Hibernated"}))), view);
+        let rollout = Rollout { is_resuming: phase == "Resuming", ..Rollout::default() };
+        let next = status::status(&data, &decision, &AdminOutcome::Done, view, &rollout, time(1));
+        assert_eq!((next.phase.as_str(), next.primitives, next.partitions[0].term), (phase, 2, 5));
+        assert_eq!(condition(&next, "Degraded"), is("False", "AsWanted"));
+        if let Some(previous) = data.status.replace(next.clone()) {
+            assert_eq!(status::events(&previous, &next), []);
+        }
+    }
+}
+
+#[test]
+fn a_deletion_waits_while_the_cluster_is_hibernated() {
+    let decision =
+        decide(&group("data", 0, deleted()), &[], Some(&cluster(json!({"hibernated": true}))), &with_data(0));
+    assert!(matches!(&decision, Decision::DeleteLater(cause) if cause.contains("spec.hibernated")), "{decision:?}");
+}

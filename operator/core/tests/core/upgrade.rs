@@ -22,6 +22,7 @@ use crate::fixtures::{self, condition, nothing, time, validated};
 struct Fleet {
     settings: OperatorSettings,
     clusters: Vec<Cluster>,
+    second: i64,
 }
 
 /// Returns a healthy Cluster whose members run this image.
@@ -60,7 +61,7 @@ impl Fleet {
         let concurrent_upgrades_max = NonZeroUsize::new(limit).unwrap();
         let settings =
             OperatorSettings { sidecar_image: "old".to_owned(), concurrent_upgrades_max, ..fixtures::settings() };
-        let mut fleet = Self { settings, clusters: Vec::new() };
+        let mut fleet = Self { settings, clusters: Vec::new(), second: 100 };
         for index in 0..count {
             fleet.create(&format!("n{index}"));
             fleet.reconcile(index, &running("old"));
@@ -73,6 +74,12 @@ impl Fleet {
         let mut cluster = fixtures::cluster(json!({}));
         cluster.metadata.namespace = Some(namespace.to_owned());
         self.clusters.push(cluster);
+    }
+
+    /// Gives a Cluster a window from the second 3600 to the second 5400 of each day.
+    fn add_window(&mut self, index: usize) {
+        let window = json!({"schedule": "0 1 * * *", "durationMinutes": 30});
+        self.clusters[index].spec.maintenance_windows.push(serde_json::from_value(window).unwrap());
     }
 
     fn install(&mut self, image: &str) {
@@ -93,9 +100,15 @@ impl Fleet {
         let apply_result = if cluster.paused { &ApplyResult::Paused } else { &ApplyResult::Complete };
         let desired = &plan(cluster, observed);
         let input = StatusInput { cluster, generation: Some(7), observed, desired, apply_result, previous };
-        let mut next = status::status(input, time(100));
+        let mut next = status::status(input, time(self.second));
         if condition(&next, "Upgraded").1 == "UpgradePending" {
-            let wait = upgrade_order::wait_reason(&self.clusters[index], &next, self.clusters.iter(), &self.settings);
+            let wait = upgrade_order::wait_reason(
+                &self.clusters[index],
+                &next,
+                self.clusters.iter(),
+                &self.settings,
+                time(self.second),
+            );
             upgrade_order::record(&mut next, wait, &self.settings);
         }
         let reason = condition(&next, "Upgraded").1.to_owned();
@@ -428,4 +441,57 @@ fn the_status_keeps_the_last_machine_version_that_was_reported() {
         fleet.reconcile(0, &observed);
         assert_eq!(fleet.status(0).machine_version, Some(4));
     }
+}
+
+#[test]
+fn a_hibernated_cluster_delays_no_other_before_in_or_after_its_upgrade() {
+    for steps in [&[][..], &["old"], &["old", "new"]] {
+        let mut fleet = Fleet::new(2, 1);
+        for image in steps {
+            fleet.reconcile(0, &running(image));
+        }
+        fleet.clusters[0].spec.hibernated = true;
+        fleet.reconcile(0, &nothing());
+        fleet.assert_starts(1);
+    }
+}
+
+#[test]
+fn a_cluster_resumes_with_its_image_and_is_upgraded_once_it_is_ready() {
+    let mut fleet = Fleet::new(1, 1);
+    for hibernated in [true, false] {
+        fleet.clusters[0].spec.hibernated = hibernated;
+        assert_eq!(fleet.reconcile(0, &nothing()), "UpgradePending");
+        assert_eq!(fleet.held(0).sidecar.image, "old");
+    }
+    fleet.assert_starts(0);
+}
+
+#[test]
+fn an_upgrade_starts_only_in_a_window_and_continues_after_it() {
+    let mut fleet = Fleet::new(3, 1);
+    fleet.add_window(0);
+    fleet.add_window(1);
+    fleet.assert_waits(0, "the next maintenance window opens at 1970-01-01T01:00:00Z");
+    assert_eq!(fleet.status(0).maintenance.unwrap().pending, ["upgrade to new"]);
+    fleet.assert_starts(2);
+    fleet.reconcile(2, &running("new"));
+    fleet.second = 3600;
+    fleet.assert_waits(1, "n0/orders comes first");
+    fleet.assert_starts(0);
+    fleet.second = 5400;
+    assert_eq!(fleet.reconcile(0, &rolling()), "Upgrading");
+    assert_eq!(fleet.reconcile(0, &running("new")), "UpToDate");
+    fleet.assert_waits(1, "opens at 1970-01-02T01:00:00Z");
+}
+
+#[test]
+fn only_a_cluster_that_is_not_ready_goes_back_outside_its_window() {
+    let mut fleet = Fleet::new(1, 1);
+    fleet.assert_starts(0);
+    fleet.reconcile(0, &running("new"));
+    fleet.add_window(0);
+    fleet.install("old");
+    assert_eq!(fleet.reconcile(0, &running("new")), "UpgradePending");
+    assert_eq!(fleet.reconcile(0, &broken("new")), "Upgrading");
 }

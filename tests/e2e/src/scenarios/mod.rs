@@ -8,9 +8,11 @@ mod examples;
 mod failover;
 mod first_release;
 mod first_week;
+mod hibernation;
 mod histories;
 mod languages;
 mod leaders;
+mod maintenance;
 mod manual;
 mod migration;
 mod nodes;
@@ -410,6 +412,22 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Operator,
         upgrade::clusters_upgraded_in_turn,
         "three Clusters take a new image one by one and list old clients; a wrong image stops at the first, which goes back",
+    ),
+    scenario(
+        "upgrade_waits_for_window",
+        false,
+        120,
+        Needs::Operator,
+        maintenance::upgrade_waits_for_window,
+        "a new image and a new template wait for the maintenance window, which the status names",
+    ),
+    scenario(
+        "hibernated_and_resumed",
+        false,
+        120,
+        Needs::Operator,
+        hibernation::hibernated_and_resumed,
+        "all pods stop and come back with the durable data; leaders, clients and PartitionGroups follow",
     ),
     scenario(
         "volumes_come_along",
