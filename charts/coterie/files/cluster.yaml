@@ -102,6 +102,11 @@ spec:
                 - External
                 nullable: true
                 type: string
+              hibernated:
+                description: |-
+                  While true, the Cluster has no pods, dedicated ones included. Its volumes are kept whatever their retention, and
+                  in-memory partition groups lose their data. Other changes of the pods wait until it resumes.
+                type: boolean
               leaders:
                 description: |-
                   The groups whose leaders are published as Kubernetes objects, at most 32. The objects follow an election within
@@ -170,6 +175,39 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.leaders names a service twice; give each group its own service name
                   rule: self.all(l, self.exists_one(m, m.service == l.service))
+              maintenanceWindows:
+                description: |-
+                  The times in which the operator may start to replace pods of its own accord, as for an upgrade to its image; at
+                  most 16. Without any it may always. Changes of the spec never wait for a window.
+                items:
+                  description: >-
+                    A recurring time in which the operator may start to replace pods of its own
+                    accord.
+                  properties:
+                    durationMinutes:
+                      description: How many minutes the window stays open, from 1 to 10080 (a week).
+                      format: int32
+                      maximum: 10080.0
+                      minimum: 1.0
+                      type: integer
+                    schedule:
+                      description: "When the window opens, in the five cron fields of a CronJob: `0 2 * * SAT` is every Saturday at 02:00."
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                    timeZone:
+                      description: >-
+                        The IANA time zone of the schedule, for example `Europe/Berlin`. Defaults to
+                        UTC.
+                      maxLength: 64
+                      nullable: true
+                      type: string
+                  required:
+                  - durationMinutes
+                  - schedule
+                  type: object
+                maxItems: 16
+                type: array
               managementVoters:
                 default: 3
                 description: |-
@@ -549,7 +587,7 @@ spec:
               conditions:
                 description: |-
                   The conditions Ready, Available, Progressing, Degraded, ScaleDownBlocked, ReconciliationPaused,
-                  CertificatesExpiring, Warning, PodsNotInjected and Upgraded.
+                  CertificatesExpiring, Warning, PodsNotInjected, Upgraded and Hibernated.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -628,6 +666,26 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              maintenance:
+                description: The state of the maintenance windows. It is absent if the Cluster has none.
+                nullable: true
+                properties:
+                  nextWindow:
+                    description: When the next window opens.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  openUntil:
+                    description: When the open window closes. It is absent while none is open.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  pending:
+                    description: The work that has not started and needs an open window.
+                    items:
+                      type: string
+                    type: array
+                type: object
               members:
                 description: The members, by name.
                 items:
@@ -724,7 +782,9 @@ spec:
                 - pods
                 type: object
               phase:
-                description: "The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Paused, Invalid or Unknown."
+                description: |-
+                  The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Hibernating, Hibernated,
+                  Resuming, Paused, Invalid or Unknown.
                 type: string
               ready:
                 description: Ready pods out of desired pods, for example `3/3`.

@@ -418,7 +418,9 @@ spec:
                 - partition
                 x-kubernetes-list-type: map
               phase:
-                description: "The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Conflict, Refused, Deleting, Invalid or Unknown."
+                description: |-
+                  The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Hibernated, Resuming,
+                  Conflict, Refused, Deleting, Invalid or Unknown.
                 type: string
               primitives:
                 default: 0

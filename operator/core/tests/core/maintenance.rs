@@ -82,7 +82,7 @@ fn a_restart_with_kubectl_never_waits() {
 
 #[test]
 fn the_hash_of_a_spec_is_the_same_in_every_release() {
-    assert_eq!(outdated().stateful_set.unwrap().spec_record.unwrap(), "PIN/settled");
+    assert_eq!(outdated().stateful_set.unwrap().spec_record.unwrap(), "16cd7fd89824345a/settled");
 }
 
 #[test]
