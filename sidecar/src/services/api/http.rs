@@ -6,10 +6,11 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::Response;
+use axum::routing::get;
 use coterie_core::{ErrorCode, Rejection};
 
-use super::error;
 use super::ops::Ops;
+use super::{error, page};
 
 mod groups;
 mod handler;
@@ -30,9 +31,10 @@ pub fn routes() -> impl Iterator<Item = &'static Route> {
         .flatten()
 }
 
-/// Returns the router, with error responses for unknown paths and methods.
+/// Returns the router, with the status page and error responses for unknown paths and methods.
 pub fn router(ops: Ops) -> Router {
     let router = routes().fold(Router::new(), |router, route| router.route(route.path, (route.handler)(route)));
+    let router = router.route(page::PATH, get(async || page::response()).fallback(unknown_path));
     router.method_not_allowed_fallback(wrong_method).fallback(unknown_path).with_state(ops)
 }
 

@@ -10,6 +10,7 @@
 //! | [`serve`](mod@serve), `origin`, `token` | accept connections; reject cross-site requests and missing tokens |
 //! | [`grpc`], [`http`] | turn requests into protobuf messages, and messages into responses |
 //! | [`json`], [`sse`], `openapi` | the JSON form of messages, server-sent events, the OpenAPI generator |
+//! | `page` | the status page for browsers |
 //! | [`stream`] | runs many operations over one gRPC stream |
 //! | [`ops`] | implements each operation once, for all protocols |
 //! | [`feed`], [`map_feed`], [`fan_out`] | produce the events of joins and watches |
@@ -49,6 +50,7 @@ pub mod map_feed;
 mod openapi;
 pub mod ops;
 mod origin;
+mod page;
 pub mod serve;
 pub mod sse;
 pub mod stream;

@@ -4,14 +4,14 @@
 //! a caller that was given the token can send it.
 
 use axum::extract::{Request, State};
-use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use coterie_core::{ErrorCode, Rejection};
 use ring::digest::{Digest, SHA256, digest};
 
-use super::error;
+use super::{error, page};
 
 /// The hash of the API token. Only hashes are compared, so the time of a comparison reveals nothing about the token.
 #[derive(Clone, Copy)]
@@ -32,6 +32,10 @@ impl Token {
 pub(super) async fn check(State(token): State<Token>, request: Request, next: Next) -> Response {
     if token.matches(request.headers()) {
         return next.run(request).await;
+    }
+    // An address bar cannot send the token. The page holds no data, and asks for it.
+    if page::is_requested(&request) {
+        return (StatusCode::FORBIDDEN, page::response()).into_response();
     }
     let message = "this sidecar requires its API token: set COTERIE_TOKEN, which the SDKs and `coterie` \
                    send, or send the header `authorization: Bearer TOKEN`";
