@@ -72,7 +72,7 @@ def test_names_stay_text_and_the_policy_allows_no_other_markup_or_script(start, 
 
 
 def test_a_large_cluster_is_read_and_shown_in_part(start, page):
-    [sidecar] = start(1)
+    sidecar, _ = start(2)
     for index in range(60):
         sidecar.call("PUT", f"groups/group-{index:02}")
     for _ in range(20):
@@ -81,6 +81,7 @@ def test_a_large_cluster_is_read_and_shown_in_part(start, page):
         page.goto(sidecar.url)
     assert len(listing.value.json()["groups"]) == 50
     expect(page.locator("#groups")).to_contain_text("The first 50.")
+    expect(page.locator("#members").get_by_text("voter")).to_have_count(1)
     page.get_by_label("Partition group").select_option("data")
     page.get_by_label("Names that begin with").fill(" group-59 ")
     expect(page.locator("#groups tbody tr")).to_contain_text(["and 11 more"])
