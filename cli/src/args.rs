@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 
 use crate::lead::supervisor;
 use crate::output::Format;
-use crate::{admin, demo, group, lead, list, probe, up};
+use crate::{admin, demo, group, kubernetes, lead, list, probe, up};
 
 #[cfg(test)]
 mod reference;
@@ -13,8 +13,9 @@ mod reference;
 ///
 /// In a pod with a sidecar, this program is `/run/coterie/bin/coterie`.
 ///
-/// Under the name `kubectl-coterie`, it is the plugin `kubectl coterie`, with the same commands. The plugin reads no
-/// kubeconfig. To reach the sidecar of a pod, run `kubectl port-forward POD 7300` in another terminal.
+/// Under the name `kubectl-coterie`, it is the plugin `kubectl coterie`, with the same commands. Those that take
+/// --namespace reach a Cluster on Kubernetes through `kubectl`. For the others to reach the sidecar of a pod, run
+/// `kubectl port-forward POD 7300` in another terminal.
 #[derive(Parser, Debug)]
 #[command(name = "coterie", version, after_long_help = GENERAL_HELP)]
 pub struct Cli {
@@ -28,6 +29,9 @@ pub struct Cli {
     /// Short for `--output json`.
     #[arg(long, global = true)]
     pub json: bool,
+    /// The options of a command for Kubernetes, if they precede its name. They are not global, because `lead` has `-n`.
+    #[command(flatten)]
+    pub kubernetes: kubernetes::Options,
     /// The command to run.
     #[command(subcommand)]
     pub command: Command,
@@ -46,8 +50,12 @@ pub enum Command {
     #[command(after_long_help = PROBE_HELP)]
     Probe(probe::Args),
     /// Shows the cluster: members, partitions with their leaders and terms, and names that look alike.
+    ///
+    /// With CLUSTER, --namespace, --context or --kubeconfig, it shows a Cluster on Kubernetes: its quorum, pods,
+    /// partitions and conditions. Otherwise it asks one sidecar. If none is named and none listens on the default port,
+    /// `kubectl coterie status` turns to Kubernetes.
     #[command(after_long_help = "Example:\n  $ coterie status")]
-    Status,
+    Status(kubernetes::Target),
     /// Lists the cluster's members.
     #[command(after_long_help = "Example:\n  $ coterie members")]
     Members,
@@ -83,13 +91,15 @@ pub enum Command {
     DefaultPartitionGroup(admin::DefaultPartitionGroup),
     #[command(after_long_help = "Example:\n  $ coterie delete-partition-group data --force")]
     DeletePartitionGroup(admin::DeletePartitionGroup),
+    #[command(flatten)]
+    Kubernetes(kubernetes::Command),
 }
 
 const GENERAL_HELP: &str = "\
 JSON output:
   Results go to standard output, and progress and errors to standard error. 64-bit numbers are
-  strings, and lists are arrays. `up`, `demo` and `group --watch` print one object per line. `lead`
-  leaves standard output to its command.
+  strings, and lists are arrays. `up`, `demo`, `logs` and `group --watch` print one object per line.
+  `lead` leaves standard output to its command.
 
 Durations:
   A number of seconds, or a value with units: 30, 500ms, 1h30m, 1d.
@@ -103,7 +113,7 @@ Environment:
 
 Exit status:
   0 on success, 1 on failure, 2 for invalid arguments. `lead` has its own. Signal N ends `demo`
-  with 128 + N.";
+  and the commands for Kubernetes with 128 + N.";
 
 const LEAD_HELP: &str = "\
 Environment of the command:

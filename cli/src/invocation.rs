@@ -16,7 +16,7 @@ pub fn is_plugin() -> bool {
 /// Returns the advice for a user whose sidecar is unreachable.
 pub fn unreachable_hint() -> &'static str {
     if is_plugin() {
-        "the plugin reads no kubeconfig; to reach the sidecar of a pod, run `kubectl port-forward POD 7300` in another terminal"
+        "this command asks one sidecar; to reach that of a pod, run `kubectl port-forward POD 7300` in another terminal"
     } else {
         "name a running sidecar with --endpoint, or start a local cluster with `coterie up`"
     }

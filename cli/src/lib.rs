@@ -12,6 +12,7 @@
 //! | [`group`] | `coterie group` |
 //! | [`list`] | `coterie groups`, `maps`, `locks`, `queues` |
 //! | [`admin`] | `coterie drain`, `transfer`, `voters`, `default-partition-group`, `delete-partition-group` |
+//! | [`kubernetes`] | `kubectl coterie status`, `check`, `report`, `leader`, `logs`, `hibernate`, `resume` |
 //!
 //! The doc comments of clap's structs are the help text, from which docs/reference/cli.md is generated.
 
@@ -20,6 +21,7 @@ pub mod args;
 pub mod demo;
 pub mod group;
 pub mod invocation;
+pub mod kubernetes;
 pub mod lead;
 pub mod list;
 pub mod local;

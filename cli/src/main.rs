@@ -2,12 +2,13 @@
 
 use std::process::ExitCode;
 
+use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _};
 use coterie_cli::args::{Cli, Command};
 use coterie_cli::lead::supervisor;
 use coterie_cli::output::{Format, log};
 use coterie_cli::status::Section;
-use coterie_cli::{admin, demo, group, invocation, lead, list, parse, probe, status, up};
+use coterie_cli::{admin, demo, group, invocation, kubernetes, lead, list, parse, probe, status, up};
 use coterie_client::Client;
 
 // One thread keeps `coterie probe` cheap on a node with many cores.
@@ -22,8 +23,7 @@ async fn main() -> ExitCode {
         Err(error) if !is_probe && is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             log(format_args!("{error:#}"));
-            let is_unreachable = matches!(error.downcast_ref(), Some(coterie_client::Error::Unreachable { .. }));
-            if is_unreachable && !starts_cluster {
+            if is_unreachable(&error) && !starts_cluster {
                 log(invocation::unreachable_hint());
             }
             ExitCode::FAILURE
@@ -33,8 +33,32 @@ async fn main() -> ExitCode {
 
 fn parse_arguments() -> Cli {
     let command = Cli::command();
-    let command = if invocation::is_plugin() { command.bin_name(invocation::PLUGIN_COMMAND) } else { command };
-    Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+    let mut command = if invocation::is_plugin() { command.bin_name(invocation::PLUGIN_COMMAND) } else { command };
+    let mut cli = Cli::from_arg_matches(&command.get_matches_mut()).unwrap_or_else(|error| error.exit());
+    cli.command = match cli.command {
+        Command::Status(target) if target.is_given() || cli.kubernetes.is_given() => {
+            Command::Kubernetes(kubernetes::Command::Status(target))
+        }
+        other => other,
+    };
+    let conflict = match matches!(cli.command, Command::Kubernetes(_)) {
+        true if cli.endpoint.is_some() => "--endpoint names one sidecar, but this is a command for Kubernetes; omit it",
+        false if cli.kubernetes.is_given() => {
+            "this command does not use Kubernetes; omit -n, --context and --kubeconfig"
+        }
+        _ => return cli,
+    };
+    command.error(ErrorKind::ArgumentConflict, conflict).exit()
+}
+
+fn is_unreachable(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(coterie_client::Error::Unreachable { .. }))
+}
+
+/// Returns whether the user has named a sidecar, with the option or in the environment.
+fn names_sidecar(endpoint: Option<&str>) -> bool {
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    endpoint.is_some() || is_set("COTERIE_SOCKET") || is_set("COTERIE_ENDPOINT")
 }
 
 /// Returns whether the reader of the output has gone away, as in `coterie groups | head`.
@@ -43,7 +67,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<std::io::Error>().is_some_and(broken)
 }
 
-async fn run(Cli { endpoint, output, json, command }: Cli) -> anyhow::Result<u8> {
+async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) -> anyhow::Result<u8> {
     let format = if json { Format::Json } else { output };
     let client = || match &endpoint {
         Some(endpoint) => Client::connect(&parse::endpoint(endpoint)),
@@ -55,7 +79,13 @@ async fn run(Cli { endpoint, output, json, command }: Cli) -> anyhow::Result<u8>
         Command::Lead(args) => return Box::pin(lead::run(&client()?, args)).await,
         Command::Supervise(args) => return supervisor::run(args).await,
         Command::Probe(args) => probe::run(args, format).await?,
-        Command::Status => status::run(&client()?, Section::All, format).await?,
+        Command::Kubernetes(command) => return kubernetes::run(command, &options, format).await,
+        Command::Status(target) => match status::run(&client()?, Section::All, format).await {
+            Err(error) if is_unreachable(&error) && invocation::is_plugin() && !names_sidecar(endpoint.as_deref()) => {
+                return kubernetes::run(kubernetes::Command::Status(target), &options, format).await;
+            }
+            result => result?,
+        },
         Command::Members => status::run(&client()?, Section::Members, format).await?,
         Command::Partitions => status::run(&client()?, Section::Partitions, format).await?,
         Command::Group(args) => group::run(&client()?, args, format).await?,

@@ -108,7 +108,7 @@ fn headline(status: &Status) -> String {
     if status.reason.is_empty() { head } else { format!("{head}: {}", status.reason) }
 }
 
-fn yes_no(flag: bool) -> &'static str {
+pub(crate) fn yes_no(flag: bool) -> &'static str {
     if flag { "yes" } else { "no" }
 }
 
@@ -116,7 +116,7 @@ fn look_alike_json(LookAlikeNames { kind, partition_group, group, names, escaped
     json!({"kind": kind, "partition_group": partition_group, "group": group, "names": names, "escaped": escaped})
 }
 
-fn to_json(status: &Status) -> Value {
+pub(crate) fn to_json(status: &Status) -> Value {
     let members = status.members.iter().map(|member| {
         json!({
             "name": member.name, "type": member.kind, "address": member.address, "zone": member.zone,

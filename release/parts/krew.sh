@@ -13,12 +13,15 @@ metadata:
 spec:
   version: v$version
   homepage: $(sed -n 's/^home: //p' charts/coterie/Chart.yaml)
-  shortDescription: Inspect Coterie's groups, locks and queues
+  shortDescription: Inspect, check and operate Coterie clusters
   description: |
     The command line of Coterie, which gives applications leader election,
     membership, locks, maps, task queues and messages through a sidecar.
+    It shows a Cluster's quorum, leaders and logs, checks it and names the fix
+    for each problem, writes a support archive, and hibernates and resumes it.
   caveats: |
-    The plugin connects to a sidecar, not to the Kubernetes API. Forward its port:
+    Commands without --namespace, such as maps and locks, ask one sidecar.
+    Forward its port first:
       kubectl port-forward POD 7300
   platforms:
 EOF

@@ -98,6 +98,12 @@ impl Client {
 
     /// Creates a client like [`Client::connect`], with the given options.
     pub fn connect_with(endpoint: &str, options: ClientOptions) -> Result<Self, Error> {
+        Self::connect_with_token(endpoint, options, &std::env::var(TOKEN_VARIABLE).unwrap_or_default())
+    }
+
+    /// Creates a client like [`Client::connect_with`] that sends this API token instead of `COTERIE_TOKEN`. An empty
+    /// token is not sent.
+    pub fn connect_with_token(endpoint: &str, options: ClientOptions, token: &str) -> Result<Self, Error> {
         let invalid = |reason: String| Error::Endpoint { endpoint: endpoint.to_owned(), reason };
         let settings = |uri: &str| -> Result<Endpoint, Error> {
             Ok(Endpoint::from_shared(uri.to_owned())
@@ -121,10 +127,10 @@ impl Client {
         } else {
             return Err(invalid("it must start with http:// or unix:".to_owned()));
         };
-        let token = std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.trim().is_empty());
-        let token = token.map(|token| AsciiMetadataValue::try_from(format!("Bearer {}", token.trim()))).transpose();
+        let token = Some(token.trim()).filter(|token| !token.is_empty());
+        let token = token.map(|token| AsciiMetadataValue::try_from(format!("Bearer {token}"))).transpose();
         let token = token.map_err(|_| {
-            invalid(format!("{TOKEN_VARIABLE} contains characters that are not allowed in an HTTP header"))
+            invalid(format!("the API token ({TOKEN_VARIABLE}) has characters that are not allowed in an HTTP header"))
         })?;
         let channel = AuthChannel::new(channel, BearerToken(token));
         let slots = ClientIdSlots::new(options.id);

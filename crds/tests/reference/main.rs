@@ -1,4 +1,5 @@
-//! Generates `docs/reference/resources.md` and `chart.md`, and fails if they are stale. `UPDATE=1` rewrites them.
+//! Generates `docs/reference/resources.md`, `chart.md` and the fixes of `coterie check`, and fails if they are stale.
+//! `UPDATE=1` rewrites them.
 
 use std::path::Path;
 
@@ -15,12 +16,16 @@ const FIELD_HEADER: &str = "| field | type | default | description |\n|---|---|-
 const OPAQUE: [&str; 3] = ["spec.template", "spec.volumeClaimTemplates", "status.conditions"];
 
 fn assert_fresh(page: &str, source: &str, text: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(page);
     let text = format!("<!-- Generated from {source} by `{COMMAND}`. Do not edit. -->\n{text}");
+    assert_file_fresh(&format!("docs/reference/{page}"), &text);
+}
+
+fn assert_file_fresh(file: &str, text: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
     if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
-        std::fs::write(&path, &text).expect("the page is writable");
+        std::fs::write(&path, text).expect("the file is writable");
     }
-    assert!(std::fs::read_to_string(&path).is_ok_and(|found| found == text), "{page} is stale: run `{COMMAND}`");
+    assert!(std::fs::read_to_string(&path).is_ok_and(|found| found == text), "{file} is stale: run `{COMMAND}`");
 }
 
 fn type_name(schema: &Value) -> String {
@@ -114,6 +119,22 @@ fn the_reference_of_resources_is_fresh() {
         assert!(page.contains(&format!("### {kind} conditions")), "the template lacks {kind}");
     }
     assert_fresh("resources.md", "crds/src and crds/tests/reference/resources.md.in", &page);
+}
+
+/// Rewrites `[text](../page.md)` to `text (docs/page.md)`, for a terminal.
+fn without_links(markdown: &str) -> String {
+    let Some((before, after)) = markdown.split_once("](../") else { return markdown.to_owned() };
+    let (before, text) = before.rsplit_once('[').expect("a link has a start");
+    format!("{before}{text} (docs/{}", without_links(after))
+}
+
+#[test]
+fn the_fixes_of_the_check_command_are_fresh() {
+    let mut table = format!("# Generated from crds/src/reason.rs by `{COMMAND}`. Do not edit.\n");
+    for reason in Reason::ALL {
+        table += &format!("{}\t{}\n", reason.as_str(), without_links(reason.action()));
+    }
+    assert_file_fresh("cli/src/kubernetes/check/fixes.tsv", &table);
 }
 
 #[test]

@@ -36,7 +36,7 @@ impl Page {
     }
 
     /// Returns the commands below `heading` as one script.
-    fn script(&self, heading: &str) -> Result<String> {
+    pub(crate) fn script(&self, heading: &str) -> Result<String> {
         let script: String =
             self.blocks.iter().filter(|(title, _)| title == heading).map(|(_, body)| body.as_str()).collect();
         ensure!(!script.is_empty(), "{} has no sh block below `{heading}`", self.path);
@@ -71,11 +71,12 @@ mod tests {
 
     use super::*;
 
-    const PAGES: [&str; 13] = [
+    const PAGES: [&str; 14] = [
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
         "docs/operations/capacity.md",
         "docs/operations/hibernation.md",
+        "docs/operations/kubectl-plugin.md",
         "docs/operations/maintenance-windows.md",
         "docs/operations/migrating.md",
         "docs/operations/monitoring.md",

@@ -110,6 +110,28 @@ fn the_plugin_finds_the_sidecar_behind_its_link_and_calls_itself_kubectl_coterie
 }
 
 #[test]
+fn the_plugin_asks_a_named_sidecar_unless_an_argument_selects_kubernetes() {
+    run(async {
+        let installation = Installation::new();
+        let mut up = installation.spawn("kubectl-coterie up --members 1 --api-port 0 --json");
+        // Without a kubectl in PATH, no command can reach the developer's Kubernetes.
+        let plugin =
+            format!("PATH=/nowhere COTERIE_ENDPOINT={} bin/kubectl-coterie", up.json().await["members"][0]["api"]);
+        for (arguments, status, words) in [
+            ("status", 0, "as seen by member-1"),
+            ("status orders", 1, "needs `kubectl`"),
+            ("status -n shop", 1, "needs `kubectl`"),
+            ("--context staging status", 1, "needs `kubectl`"),
+            ("check --endpoint ./none.sock", 2, "omit it"),
+            ("-n shop groups", 2, "does not use Kubernetes"),
+        ] {
+            let output = installation.exits(status, &format!("{plugin} {arguments}")).await;
+            assert!(output.contains(words), "{arguments}: {output}");
+        }
+    });
+}
+
+#[test]
 fn a_missing_sidecar_is_reported_with_the_places_that_were_searched() {
     run(async {
         let installation = Installation::new();

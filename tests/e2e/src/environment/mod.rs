@@ -73,6 +73,7 @@ impl Kill {
 impl Environment {
     /// Uses the cluster of `KUBECONFIG`, or starts one.
     pub(crate) fn start(keep: bool) -> Result<Self> {
+        link_plugin().context("link kubectl-coterie")?;
         let external = std::env::var_os("KUBECONFIG").filter(|value| !value.is_empty()).map(PathBuf::from);
         let local = local::kubeconfig()?;
         match external {
@@ -136,13 +137,20 @@ impl Environment {
         command
     }
 
-    /// Returns a shell that runs `script`, with `kubectl` and `helm` set to this namespace.
+    /// Returns a shell that runs `script`, with `kubectl`, `kubectl coterie` and `helm` set to this namespace.
     pub(crate) fn shell(&self, namespace: &str, script: &str) -> Command {
-        let tools =
-            r#"kubectl() { command "$KUBECTL" --namespace "$HELM_NAMESPACE" "$@"; }; helm() { command "$HELM" "$@"; }"#;
+        // kubectl accepts no option before the name of a plugin.
+        let tools = r#"
+            PATH=$PLUGINS:$(dirname "$(command -v "$KUBECTL")"):$PATH
+            kubectl() {
+                if [ "$1" = coterie ]; then command "$KUBECTL" coterie --namespace "$HELM_NAMESPACE" "${@:2}"
+                else command "$KUBECTL" --namespace "$HELM_NAMESPACE" "$@"; fi
+            }
+            helm() { command "$HELM" "$@"; }"#;
         let mut command = Command::new("bash");
         command.args(["-euc", &format!("{tools}\n{script}")]).env("HELM_NAMESPACE", namespace);
         command.envs([("KUBECONFIG", &self.kubeconfig), ("KUBECTL", &self.kubectl), ("HELM", &self.helm)]);
+        command.env("PLUGINS", plugin_directory());
         command
     }
 
@@ -294,6 +302,17 @@ fn cleanup_command(kubeconfig: &Path) -> Vec<String> {
          helm uninstall {RELEASE} --namespace {NAMESPACE}; kubectl delete namespace -l {LABEL}"
     );
     ["env", &format!("KUBECONFIG={}", kubeconfig.display()), "sh", "-c", &text].map(str::to_owned).to_vec()
+}
+
+fn plugin_directory() -> PathBuf {
+    std::env::current_exe().expect("this program has a path").with_file_name("kubectl-plugins")
+}
+
+/// Links the `coterie` beside this program under the plugin's name, as krew does.
+fn link_plugin() -> std::io::Result<()> {
+    let link = plugin_directory().join("kubectl-coterie");
+    std::fs::create_dir_all(plugin_directory())?;
+    if link.is_symlink() { Ok(()) } else { std::os::unix::fs::symlink("../coterie", link) }
 }
 
 fn require_program(program: &str) -> Result<PathBuf> {

@@ -122,7 +122,7 @@ pub(super) fn upgrade_and_scaling_pages(context: &Context<'_>) -> Result<()> {
     Ok(())
 }
 
-fn ensure_shows(output: &str, words: &[&str]) -> Result<()> {
+pub(super) fn ensure_shows(output: &str, words: &[&str]) -> Result<()> {
     for word in words {
         ensure!(output.contains(word), "the output lacks `{word}`:\n{output}");
     }

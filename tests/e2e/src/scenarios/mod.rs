@@ -17,6 +17,7 @@ mod manual;
 mod migration;
 mod nodes;
 mod outages;
+mod plugin;
 mod release;
 mod reporting;
 mod rights;
@@ -508,6 +509,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Nodes,
         data::nodes_lost_for_good,
         "two of three nodes never come back: a Recovery deletes their pods and claims, and the Cluster resumes",
+    ),
+    scenario(
+        "kubectl_plugin",
+        false,
+        120,
+        Needs::Operator,
+        plugin::kubectl_plugin,
+        "`kubectl coterie` on a Cluster with an API token: healthy, with few permissions, hibernated, and without a quorum",
     ),
     scenario(
         "dedicated_partition_group",

@@ -1,0 +1,63 @@
+//! What Kubernetes and the members report about one Cluster.
+
+use coterie_client::Status;
+use serde_json::Value;
+
+use super::object::{self, SIDECAR};
+
+/// Data, or why it could not be read. Commands continue with the rest.
+pub(super) type Fetched<T> = Result<T, String>;
+
+/// Keeps the message of an error.
+pub(super) fn fetched<T>(result: anyhow::Result<T>) -> Fetched<T> {
+    result.map_err(|error| format!("{error:#}"))
+}
+
+/// A Cluster with its parts.
+pub(super) struct ObservedCluster {
+    pub(super) cluster: Value,
+    pub(super) partition_groups: Fetched<Vec<Value>>,
+    pub(super) members: Vec<ObservedMember>,
+}
+
+/// A member's pod, and the responses of its sidecar.
+pub(super) struct ObservedMember {
+    pub(super) pod: Value,
+    pub(super) status: Fetched<Status>,
+    pub(super) metrics: Fetched<String>,
+}
+
+impl ObservedCluster {
+    /// Returns the status of each member that responded and takes part in the cluster.
+    pub(super) fn statuses(&self) -> impl Iterator<Item = &Status> {
+        self.members.iter().flat_map(|member| &member.status).filter(|status| status.state != "refused")
+    }
+
+    /// Returns the data members that the operator lists and that have no pod.
+    pub(super) fn missing_pods(&self) -> impl Iterator<Item = &str> {
+        let listed = object::items(&self.cluster["status"]["members"]).iter().filter(|it| it["role"] != "Client");
+        listed.map(|it| object::text(&it["name"])).filter(|name| self.members.iter().all(|it| it.name() != *name))
+    }
+
+    /// Returns whether pods are missing on purpose. A paused Cluster does not follow its spec.
+    pub(super) fn is_hibernated(&self) -> bool {
+        let spec = &self.cluster["spec"];
+        spec["hibernated"] == true && (spec["paused"] != true || object::is_true(&self.cluster, "Hibernated"))
+    }
+}
+
+impl ObservedMember {
+    pub(super) fn name(&self) -> &str {
+        object::name(&self.pod)
+    }
+
+    /// Returns whether Kubernetes says that the sidecar runs.
+    pub(super) fn is_running(&self) -> bool {
+        object::is_running(&self.pod, SIDECAR)
+    }
+
+    /// Returns the value of a metric without labels.
+    pub(super) fn gauge(&self, name: &str) -> Option<f64> {
+        self.metrics.as_ref().ok()?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+}
