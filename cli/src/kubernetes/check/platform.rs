@@ -24,7 +24,7 @@ pub(super) fn version(server: &str) -> Finding {
     match parse_version(server) {
         Some(version) if version >= KUBERNETES_MIN => Finding::ok(ID, format!("Kubernetes {server} is supported")),
         // A build from source without a version stamp calls itself v0.0.0.
-        Some([1.., ..]) => Finding::problem(ID, Failed, format!("Kubernetes {server} is too old"), &fix),
+        Some([major, ..]) if major > 0 => Finding::problem(ID, Failed, format!("Kubernetes {server} is too old"), &fix),
         _ => Finding::problem(ID, Skipped, format!("`{server}` is no release of Kubernetes"), &fix),
     }
 }
