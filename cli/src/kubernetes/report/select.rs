@@ -30,11 +30,13 @@ pub(super) fn nodes(nodes: &[Value], objects: &[&Value]) -> Vec<Value> {
     used.map(summary).collect()
 }
 
-/// Drops the lines that are about another namespace.
+/// Drops the lines that are about an object of another namespace.
 pub(super) fn log_lines(log: &str, namespace: &str) -> String {
     let is_foreign = |line: &str| {
         let record: Value = serde_json::from_str(line).unwrap_or_default();
-        record["fields"]["namespace"].as_str().is_some_and(|other| other != namespace)
+        let fields = &record["fields"];
+        (fields["name"].is_string() || fields["cluster"].is_string())
+            && fields["namespace"].as_str().is_some_and(|other| other != namespace)
     };
     log.split_inclusive('\n').filter(|line| !is_foreign(line)).collect()
 }
@@ -52,7 +54,8 @@ mod tests {
 
     #[test]
     fn the_operators_lines_about_other_namespaces_are_dropped() {
-        let [own, other] = ["shop", "bank"].map(|namespace| json!({"fields": {"namespace": namespace}}));
+        let [own, other] =
+            ["shop", "bank"].map(|namespace| json!({"fields": {"name": "orders", "namespace": namespace}}));
         assert_eq!(log_lines(&format!("{own}\n{other}\npanic\n"), "shop"), format!("{own}\npanic\n"));
     }
 }

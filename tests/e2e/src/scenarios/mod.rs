@@ -519,6 +519,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "`kubectl coterie` on a Cluster with an API token: healthy, with few permissions, hibernated, and without a quorum",
     ),
     scenario(
+        "kubectl_plugin_dead_nodes",
+        false,
+        90,
+        Needs::Nodes,
+        plugin::kubectl_plugin_dead_nodes,
+        "two of three nodes lose power: `kubectl coterie status` and `check` say that quorum is lost, until they return",
+    ),
+    scenario(
         "dedicated_partition_group",
         true,
         90,

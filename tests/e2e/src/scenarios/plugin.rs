@@ -19,15 +19,35 @@ use crate::process;
 
 /// A part of every credential in this scenario.
 const SECRET: &str = "sesame";
+/// What the commands say once two members are gone.
+const LOST: &str = "quorum is lost in system/1, data/1; unreachable: orders-1, orders-2";
 
 pub(super) fn kubectl_plugin(context: &Context<'_>) -> Result<()> {
-    let user = User { context, page: Page::read("docs/operations/kubectl-plugin.md")?, home: TempDir::new()? };
+    let user = User::new(context)?;
     user.shows(1, "kubectl coterie status", &["has no Cluster"])?;
     create_cluster(context)?;
     healthy(&user)?;
     with_few_permissions(&user)?;
     hibernation(&user)?;
     without_quorum(&user)
+}
+
+pub(super) fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
+    let user = User::new(context)?;
+    create_cluster(context)?;
+    let lost = context.kube.pods("")?.split_off(1);
+    context.step("the nodes of two members lose power, and Kubernetes still lists their pods as running");
+    let seen = lost.iter().try_for_each(|pod| context.environment.kill_node(&pod.node)).and_then(|()| {
+        poll::until("the survivor to miss both", seconds(60), || {
+            ensure_shows(&user.output("kubectl coterie status")?, &[LOST])
+        })?;
+        user.page_shows(0, "See the status", &[LOST])?;
+        user.page_shows(1, "Check a Cluster", &[LOST])
+    });
+    lost.iter().try_for_each(|pod| context.environment.start_node(&pod.node))?;
+    seen?;
+    poll::until("every check to pass", READY_TIMEOUT, || user.output("kubectl coterie check --strict"))?;
+    user.shows(0, "kubectl coterie logs --previous --tail 1", &["Z orders-1", "Z orders-2"])
 }
 
 /// Runs commands in a directory of its own.
@@ -37,7 +57,11 @@ struct User<'a> {
     home: TempDir,
 }
 
-impl User<'_> {
+impl<'a> User<'a> {
+    fn new(context: &'a Context<'a>) -> Result<Self> {
+        Ok(Self { context, page: Page::read("docs/operations/kubectl-plugin.md")?, home: TempDir::new()? })
+    }
+
     fn shell(&self, line: &str) -> Command {
         let mut shell = self.context.environment.shell(self.context.kube.namespace(), line);
         shell.current_dir(&self.home).env_remove("COTERIE_TOKEN");
@@ -184,16 +208,19 @@ fn without_quorum(user: &User<'_>) -> Result<()> {
     kube.run(&["wait", "quota/one-pod", "--for=jsonpath={.status.hard.pods}=1"])?;
     kube.run(&["delete", "pod", "orders-1", "orders-2"])?;
     fixture::wait_reason(user.context, "Available", "PartitionsWithoutQuorum")?;
-    let lost = "quorum is lost in system/1, data/1; unreachable: orders-1, orders-2";
     poll::until("the survivor to miss both", seconds(30), || {
-        ensure_shows(&user.output("kubectl coterie status")?, &[lost])
+        ensure_shows(&user.output("kubectl coterie status")?, &[LOST])
     })?;
-    user.page_shows(0, "See the status", &[lost, "there is no pod"])?;
-    user.page_shows(1, "Check a Cluster", &[lost, "fix: Bring the members back"])?;
+    user.page_shows(0, "See the status", &[LOST, "there is no pod"])?;
+    user.page_shows(1, "Check a Cluster", &[LOST, "fix: Bring the members back"])?;
     user.shows(1, "kubectl coterie leader orders", &["no member can name a leader"])?;
     user.shows(0, "kubectl coterie logs orders --level warn | grep 'quorum lost'", &["orders-0 WARN"])?;
     user.page_shows(0, "Write a support archive", &["/members/orders-0/status.json"])?;
-    user.report_has(&[lost, "coterie_has_quorum 0", "exceeded quota"])?;
+    user.report_has(&[LOST, "coterie_has_quorum 0", "exceeded quota"])?;
+    kube.apply(&manifests::partition_group_in_memory("cache", CLUSTER).to_string())?;
+    user.shows(1, "kubectl coterie hibernate orders", &["(cache)", "--force"])?;
+    user.shows(0, "kubectl coterie hibernate orders --force", &["is hibernated"])?;
+    user.shows(1, "kubectl coterie resume orders --timeout 2s", &["after 2s"])?;
     // Without a quorum, a PartitionGroup can be deleted only after its Cluster.
     kube.run(&["delete", fixture::CLUSTERS, CLUSTER]).map(drop)
 }
