@@ -112,7 +112,7 @@ impl LogPrinter {
         ensure!(self.args.follow || !pods.is_empty(), "there are no pods; see `kubectl coterie check`");
         if self.args.previous {
             pods.retain(|pod| has_previous(pod, self.container));
-            ensure!(!pods.is_empty(), "no container has restarted, so there is no previous log");
+            ensure!(!pods.is_empty(), "Kubernetes keeps no previous run of these containers; omit --previous");
         }
         let flags = self.flags();
         let flags: Vec<_> = flags.iter().map(String::as_str).chain(["--timestamps"]).collect();

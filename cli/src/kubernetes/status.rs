@@ -73,11 +73,13 @@ pub(super) fn render(summary: &Value) -> String {
     };
     let conditions: Value = items(&summary["conditions"]).iter().filter(is_notable).cloned().collect();
     let sections = [
-        Some(format!("Cluster {namespace}/{name}: {quorum}\nPhase:  {phase}\nID:     {id}\nImage:  {image}")),
+        Some(format!(
+            "Cluster {namespace}/{name}: {quorum}\nPhase:  {phase} (as the operator last reported)\nID:     {id}\nImage:  {image}"
+        )),
         rows(&summary["members"], &["NAME", "ROLE", "READY", "STATE", "RESTARTS", "VERSION", "NODE", "MESSAGE"]),
         rows(&summary["partitions"], &["PARTITION", "TYPE", "HAS QUORUM", "LEADER", "TERM", "REPLICAS", "UNREACHABLE"]),
         rows(&conditions, &["TYPE", "STATUS", "REASON", "MESSAGE"])
-            .map(|rows| format!("The operator reports:\n{rows}")),
+            .map(|rows| format!("The operator last reported:\n{rows}")),
     ];
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
 }

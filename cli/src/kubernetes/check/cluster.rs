@@ -29,6 +29,10 @@ const CONDITIONS: [(&str, &str, &str, Outcome); 8] = [
 
 /// Returns what the reference advises for a reason. The table is generated, because `coterie-crds` is not published.
 fn fix(reason: &str) -> &'static str {
+    // The reference also says how to unblock a deletion, which would read as advice to delete a Cluster in an outage.
+    if reason == "ClusterNotReady" {
+        return "Fix the Cluster's own problems first.";
+    }
     let found = include_str!("fixes.tsv").lines().find_map(|line| line.strip_prefix(reason)?.strip_prefix('\t'));
     found.unwrap_or("Look the reason up in docs/reference/resources.md of the operator's release.")
 }

@@ -35,7 +35,8 @@ pub(super) fn kubectl_plugin(context: &Context<'_>) -> Result<()> {
 pub(super) fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
     let user = User::new(context)?;
     create_cluster(context)?;
-    let lost = context.kube.pods("")?.split_off(1);
+    let pods = context.kube.pods("")?;
+    let (survivor, lost) = pods.split_first().context("there is no pod")?;
     context.step("the nodes of two members lose power, and Kubernetes still lists their pods as running");
     let seen = lost.iter().try_for_each(|pod| context.environment.kill_node(&pod.node)).and_then(|()| {
         poll::until("the survivor to miss both", seconds(60), || {
@@ -47,7 +48,14 @@ pub(super) fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
     lost.iter().try_for_each(|pod| context.environment.start_node(&pod.node))?;
     seen?;
     poll::until("every check to pass", READY_TIMEOUT, || user.output("kubectl coterie check --strict"))?;
-    user.shows(0, "kubectl coterie logs --previous --tail 1", &["Z orders-1", "Z orders-2"])
+
+    context.step("a sidecar crashes");
+    let sidecar = fixture::container(&context.kube, &survivor.name, "coterie")?;
+    context.environment.kill_container(&survivor.node, &sidecar)?.send()?;
+    poll::until("the log of its previous run", seconds(60), || {
+        ensure_shows(&user.output("kubectl coterie logs --previous --level warn")?, &["orders-0 WARN  quorum lost"])
+    })?;
+    user.page_shows(0, "Write a support archive", &["/members/orders-0/previous.log"])
 }
 
 /// Runs commands in a directory of its own.
