@@ -13,6 +13,7 @@
 //! | [`list`] | `coterie groups`, `maps`, `locks`, `queues` |
 //! | [`backup`] | `coterie backup`, `inspect`, `restore` |
 //! | [`admin`] | `coterie drain`, `transfer`, `voters`, `default-partition-group`, `delete-partition-group` |
+//! | [`kubernetes`] | `kubectl coterie status`, `check`, `report`, `leader`, `logs`, `hibernate`, `resume` |
 //!
 //! The doc comments of clap's structs are the help text, from which docs/reference/cli.md is generated.
 
@@ -22,6 +23,7 @@ pub mod backup;
 pub mod demo;
 pub mod group;
 pub mod invocation;
+pub mod kubernetes;
 pub mod lead;
 pub mod list;
 pub mod local;
