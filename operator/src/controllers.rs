@@ -23,6 +23,7 @@ use serde::de::DeserializeOwned;
 use crate::health::Readiness;
 use crate::identity::OperatorIdentity;
 use crate::leaders::LeaderTasks;
+use crate::metrics::Metrics;
 use crate::reconcile_error::Error;
 use crate::{cluster, group, recovery, status};
 
@@ -38,11 +39,12 @@ pub(crate) async fn run(
     identity: &Arc<OperatorIdentity>,
     settings: &OperatorSettings,
     readiness: Readiness,
+    metrics: &Metrics,
 ) {
     tokio::join!(
-        clusters(client, identity, settings, readiness),
-        groups(client, identity, settings),
-        recoveries(client, identity, settings.namespace.as_deref()),
+        clusters(client, identity, settings, readiness, metrics),
+        groups(client, identity, settings, metrics),
+        recoveries(client, identity, settings.namespace.as_deref(), metrics),
     );
 }
 
@@ -62,6 +64,7 @@ async fn clusters(
     identity: &Arc<OperatorIdentity>,
     settings: &OperatorSettings,
     readiness: Readiness,
+    metrics: &Metrics,
 ) {
     let namespace = settings.namespace.as_deref();
     let own = || watcher::Config::default().labels(&format!("app.kubernetes.io/managed-by={}", names::MANAGER));
@@ -70,6 +73,7 @@ async fn clusters(
         .owns(api::<Service>(client, namespace), own())
         .owns(api::<PodDisruptionBudget>(client, namespace), own());
     let store = controller.store();
+    metrics.activate(store.clone());
     let leaders = LeaderTasks::new(client.clone(), Arc::clone(identity));
     let (identity, settings) = (Arc::clone(identity), settings.clone());
     let upgrades = cluster::UpgradeQueue::new(store.clone());
@@ -79,10 +83,10 @@ async fn clusters(
             readiness.set();
         }
     };
-    tokio::join!(ready, drive(client, controller, cluster::reconcile, dependencies));
+    tokio::join!(ready, drive(client, metrics, controller, cluster::reconcile, dependencies));
 }
 
-async fn groups(client: &Client, identity: &Arc<OperatorIdentity>, settings: &OperatorSettings) {
+async fn groups(client: &Client, identity: &Arc<OperatorIdentity>, settings: &OperatorSettings, metrics: &Metrics) {
     let namespace = settings.namespace.as_deref();
     let all = watcher::Config::default;
     let controller = Controller::new(api::<DeserializeGuard<PartitionGroup>>(client, namespace), all());
@@ -99,19 +103,20 @@ async fn groups(client: &Client, identity: &Arc<OperatorIdentity>, settings: &Op
     let controller = controller.watches(api::<DeserializeGuard<Cluster>>(client, namespace), all(), referring);
     let (identity, settings) = (Arc::clone(identity), settings.clone());
     let dependencies = group::Dependencies { client: client.clone(), identity, settings, groups };
-    drive(client, controller, group::reconcile, dependencies).await;
+    drive(client, metrics, controller, group::reconcile, dependencies).await;
 }
 
-async fn recoveries(client: &Client, identity: &Arc<OperatorIdentity>, namespace: Option<&str>) {
+async fn recoveries(client: &Client, identity: &Arc<OperatorIdentity>, namespace: Option<&str>, metrics: &Metrics) {
     let controller = Controller::new(api::<DeserializeGuard<Recovery>>(client, namespace), watcher::Config::default());
     let dependencies = recovery::Dependencies { client: client.clone(), identity: Arc::clone(identity) };
-    drive(client, controller, recovery::reconcile, dependencies).await;
+    drive(client, metrics, controller, recovery::reconcile, dependencies).await;
 }
 
 /// Runs one controller until the process receives a termination signal. A failed reconciliation is reported in the
 /// object's status, logged and retried.
 async fn drive<K, D, F>(
     client: &Client,
+    metrics: &Metrics,
     controller: Controller<DeserializeGuard<K>>,
     reconcile: impl Fn(Arc<DeserializeGuard<K>>, Arc<D>) -> F,
     dependencies: D,
@@ -119,8 +124,12 @@ async fn drive<K, D, F>(
     K: Resource<DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
     F: Future<Output = Result<Action, Error>> + Send + 'static,
 {
+    let metrics = metrics.controller(&K::kind(&()));
     let results = controller.with_config(Config::default().concurrency(CONCURRENCY)).shutdown_on_signal().run(
-        |object, shared| status::report_failures(client.clone(), Arc::clone(&object), reconcile(object, shared)),
+        |object, shared| {
+            let reconciliation = Box::pin(reconcile(Arc::clone(&object), shared));
+            status::report_failures(client.clone(), object, metrics.clone().measure(reconciliation))
+        },
         |object, error, _| retry(object.as_ref(), error),
         Arc::new(dependencies),
     );

@@ -1,4 +1,4 @@
-//! `/livez` and `/readyz` on one port.
+//! `/livez`, `/readyz` and `/metrics` on one port.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
 use axum::routing::get;
 use tokio::net::TcpListener;
+
+use crate::metrics::Metrics;
 
 /// Whether this replica is ready: it has listed the Clusters, or is on standby.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +24,7 @@ impl Readiness {
 }
 
 /// Serves until the process exits.
-pub(crate) async fn serve(address: SocketAddr, readiness: Readiness) -> std::io::Result<()> {
+pub(crate) async fn serve(address: SocketAddr, readiness: Readiness, metrics: Metrics) -> std::io::Result<()> {
     let ready = move || async move {
         if readiness.0.load(Ordering::Acquire) {
             (StatusCode::OK, "ready")
@@ -30,7 +32,11 @@ pub(crate) async fn serve(address: SocketAddr, readiness: Readiness) -> std::io:
             (StatusCode::SERVICE_UNAVAILABLE, "the controllers have not read the custom resources yet")
         }
     };
-    let router = Router::new().route("/livez", get(|| async { "live" })).route("/readyz", get(ready));
+    let scrape = move || async move { ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], metrics.render()) };
+    let router = Router::new()
+        .route("/livez", get(|| async { "live" }))
+        .route("/readyz", get(ready))
+        .route("/metrics", get(scrape));
     axum::serve(listen(address).await?, router).await
 }
 

@@ -12,7 +12,7 @@
 //! | `observe` | reading a Cluster's state |
 //! | `admin`, `certificates`, `status` | the members' client, a Cluster's CA objects, status writes |
 //! | `identity`, `write`, `events` | the operator's CA, writes of owned objects, events |
-//! | `authority`, `kube_api` | signing, client helpers |
+//! | `authority`, `kube_api`, `metrics` | signing, client helpers, metrics |
 //!
 //! One replica is active and the others stand by. Objects are written by server-side apply and requests to members are
 //! idempotent, so a brief overlap of two active replicas only wastes work.
@@ -35,6 +35,7 @@ mod identity;
 mod issuer;
 mod kube_api;
 mod leaders;
+mod metrics;
 mod observe;
 mod options;
 mod pod_set;

@@ -18,7 +18,8 @@ pub(crate) struct Options {
     /// How many Clusters are upgraded to the sidecar's image at a time.
     #[arg(long, env = "COTERIE_MAX_CONCURRENT_UPGRADES", default_value = "1")]
     pub(crate) max_concurrent_upgrades: NonZeroUsize,
-    /// The address of `/livez` and `/readyz`. `[::]` includes IPv4, and means IPv4 alone where there is no IPv6.
+    /// The address of `/livez`, `/readyz` and `/metrics`. `[::]` includes IPv4, and means IPv4 alone where there is
+    /// no IPv6.
     #[arg(long, env = "COTERIE_HEALTH_ADDRESS", default_value = "[::]:8080")]
     pub(crate) health_address: SocketAddr,
     /// The Lease, in the operator's namespace, through which replicas elect the active one. Without it this replica is

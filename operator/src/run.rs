@@ -11,6 +11,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::election::Election;
 use crate::health::{self, Readiness};
 use crate::identity::OperatorIdentity;
+use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::{controllers, endpoint};
 
@@ -23,8 +24,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let client = Client::try_default().await.context("find the API server")?;
     let election =
         options.lease.map(|lease| Election::new(client.clone(), &own_namespace, lease, own_name.unwrap_or_default()));
-    let readiness = Readiness::default();
-    let mut health = tokio::spawn(health::serve(health_address, readiness.clone()));
+    let (readiness, metrics) = (Readiness::default(), Metrics::new());
+    let mut health = tokio::spawn(health::serve(health_address, readiness.clone(), metrics.clone()));
     let mut stop = signal(SignalKind::terminate()).context("wait for signals")?;
     let identity = tokio::select! {
         identity = OperatorIdentity::load_or_create(&client, &own_namespace, &options.service) => Arc::new(identity),
@@ -46,7 +47,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     });
     let namespace = settings.namespace.as_deref().unwrap_or("all");
     tracing::info!(version = settings.version, namespace, "operator started");
-    let controllers = controllers::run(&client, &identity, &settings, readiness.clone());
+    let controllers = controllers::run(&client, &identity, &settings, readiness.clone(), &metrics);
     tokio::select! {
         result = while_active(election, &readiness, &mut stop, controllers) => result,
         served = endpoint => match served.context("run the Service")?? {},

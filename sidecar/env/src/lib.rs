@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 pub mod clock;
 pub mod disk;
+pub mod latency;
 pub mod mem;
 pub mod memory;
 pub mod network;
@@ -19,6 +20,7 @@ pub mod spawn;
 
 pub use clock::Clock;
 pub use disk::{Disk, File, Lock};
+pub use latency::{Latencies, LatencyHistogram};
 pub use memory::{FixedMemory, Memory};
 pub use network::{Listener, Network, Stream};
 pub use random::Random;
@@ -40,4 +42,6 @@ pub struct Env {
     pub network: Arc<dyn Network>,
     /// Tasks and threads.
     pub spawn: Arc<dyn Spawn>,
+    /// The latencies that the process reports.
+    pub latencies: Arc<Latencies>,
 }

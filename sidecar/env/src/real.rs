@@ -22,6 +22,7 @@ pub fn real() -> Env {
         memory: Arc::new(memory::SystemMemory::default()),
         network: Arc::new(network::SystemNetwork),
         spawn: Arc::new(spawn::SystemSpawn),
+        latencies: Arc::default(),
     }
 }
 

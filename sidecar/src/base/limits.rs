@@ -178,4 +178,7 @@ pub const MESSAGES_QUEUED_MAX: usize = 512;
 /// Bytes of all messages that no receiver has taken yet.
 pub const MESSAGES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// Groups that one member reports in its metrics. Applications choose the names, and each costs Prometheus four series.
+pub const METRICS_GROUPS_MAX: usize = 500;
+
 const _: () = assert!(2 * MESSAGES_SENT_MAX <= REQUESTS_MAX && 2 * MESSAGES_RECEIVED_MAX <= LINK_CALLS_MAX);

@@ -274,11 +274,13 @@ impl PeerMonitor {
         let limit = Duration::from_millis(limits::HELLO_TIMEOUT_MS);
         let hello = self.hello();
         let was_empty = hello.from.as_ref().is_some_and(identity_check::is_empty_directory);
+        let sent = tokio::time::Instant::now();
         let response = match tokio::time::timeout(limit, peers.hello(&member, hello)).await {
             Ok(Ok(response)) => response,
             Ok(Err(status)) => return tracing::debug!(%member, %status, "hello failed"),
             Err(_) => return,
         };
+        self.0.env.latencies.peer_round_trip.observe(sent.elapsed());
         let peer::HelloResponse { from, known, refused, wire_version, newest_wire_version } = response;
         // A peer that reports no version has accepted this member's oldest, or it would have refused the hello.
         let wire_version = if wire_version == 0 { self.0.own.versions.wire.oldest } else { wire_version };

@@ -9,8 +9,6 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use coterie_core::command::QueueStatus;
-use coterie_core::{PartitionGroupName, QueueId};
 use coterie_env::Listener;
 
 use crate::applications::presence::Presences;
@@ -23,7 +21,10 @@ use crate::services::api::counters::RequestCounters;
 use crate::services::api::serve::tcp;
 
 mod catalog;
+mod led_partitions;
 mod metrics;
+
+use led_partitions::LedPartitions;
 
 /// The media type of the Prometheus text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -64,13 +65,13 @@ fn answer(result: Result<(), String>) -> Response {
 async fn scrape(State(sources): State<Sources>) -> Response {
     let mut status = status::collect(&sources.context);
     let unreachable_members = status::verify_quorums(&sources.context, &mut status.partition_groups).len();
-    let queues = led_queues(&sources.context);
     let scrape = metrics::Scrape {
         status: &status,
         machine_version: sources.context.cluster_view().view().ok().map(|view| view.machine_version),
         supported_machine_version: sources.context.versions().machine,
-        queues: &queues,
-        requests: sources.counters.snapshot(),
+        led: LedPartitions::collect(sources.context.partitions(), sources.context.name()),
+        requests: &sources.counters,
+        latencies: &sources.context.env().latencies,
         unreachable_members,
         relayed_peers: sources.context.peers().relayed().len(),
         sessions: sources.sessions.count(),
@@ -80,16 +81,6 @@ async fn scrape(State(sources): State<Sources>) -> Response {
         volume: sources.context.capacity().volume(),
     };
     ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics::render(&scrape)).into_response()
-}
-
-/// Returns the task queues of the partitions that this member leads, so that exactly one member reports each queue.
-fn led_queues(context: &ClusterContext) -> Vec<(PartitionGroupName, QueueId, QueueStatus)> {
-    let led = context.partitions().all().into_iter().filter(|(_, partition)| partition.is_leading());
-    let queues = led.flat_map(|(id, partition)| {
-        let of = |(queue, status): (&QueueId, QueueStatus)| (id.group.clone(), queue.clone(), status);
-        partition.with_machine(|machine| machine.queue_statuses().map(of).collect::<Vec<_>>())
-    });
-    queues.collect()
 }
 
 #[cfg(test)]

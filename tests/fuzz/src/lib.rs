@@ -96,6 +96,7 @@ pub fn inert_env(disk: &MemDisk) -> Env {
         memory: Arc::new(coterie_env::FixedMemory(None)),
         network: Arc::new(Inert),
         spawn: Arc::new(Inert),
+        latencies: Arc::default(),
     }
 }
 

@@ -28,6 +28,7 @@ pub fn env(disk: impl Disk, random: &Arc<SeededRandom>, skew: &ClockSkew, proces
         memory: Arc::new(coterie_env::FixedMemory(None)),
         network: Arc::new(SimNetwork(process.clone())),
         spawn: Arc::new(SimSpawn(process.clone())),
+        latencies: Arc::default(),
     }
 }
 

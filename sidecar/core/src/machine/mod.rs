@@ -60,6 +60,7 @@ mod dedup;
 mod election;
 mod footprint;
 mod group;
+pub mod group_leadership;
 pub mod lock;
 mod map;
 mod query;

@@ -111,7 +111,7 @@ impl Partition {
         bodies: Vec<Bytes>,
         timeout: Duration,
     ) -> Vec<CommandResult> {
-        let count = bodies.len();
+        let (count, started) = (bodies.len(), Instant::now());
         let queued = match self.queue(demand, term, bodies) {
             Ok(queued) => vec![(count, Ok(queued))],
             Err((error, bodies)) if bodies.len() <= 1 || is_overloaded(&error) => return vec![Err(error); count],
@@ -131,6 +131,7 @@ impl Partition {
                         result = &mut queued.result => Some(result),
                         () = &mut timer => None,
                     };
+                    self.inner.replica.env.latencies.proposal.observe(started.elapsed());
                     resolve(&queued, result, count)
                 }
                 Err(error) => Err(error),

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use coterie_core::limits::{PAGE_ENTRIES_DEFAULT, WATCHES_MAX};
 use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, RequestId, validate};
@@ -14,6 +15,7 @@ use coterie_proto::v1;
 use coterie_replication::ReadKind;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use super::call::{ParsedMetadata, RequestMetadata};
 use super::counters::RequestCounters;
@@ -159,19 +161,22 @@ impl Ops {
 
     /// Counts a request that was rejected before it became an operation.
     pub fn count_rejection(&self, rejection: &Rejection) {
-        self.count::<()>("none", &Err(rejection.clone()));
+        self.count_unstarted("none", rejection.clone());
     }
 
     /// Returns the cluster as this sidecar sees it.
     pub fn status(&self) -> v1::StatusResponse {
-        self.count::<()>("status", &Ok(()));
+        let started = Instant::now();
         let backend = self.backend();
         let found = backend.cluster_view.view().map(|view| look_alikes::find(&view.registry, &backend.partitions));
-        v1::StatusResponse { look_alike_names: found.unwrap_or_default(), ..backend.lifecycle.status() }
+        let status = v1::StatusResponse { look_alike_names: found.unwrap_or_default(), ..backend.lifecycle.status() };
+        self.count("status", started.elapsed(), &Ok(()));
+        status
     }
 
     /// Drains this sidecar and returns when that is done. The drain continues if the caller is cancelled.
     pub async fn drain(&self) -> Result<()> {
+        let started = Instant::now();
         let draining = self.backend().lifecycle.drain();
         let (done, waiting) = tokio::sync::oneshot::channel();
         let task = async move {
@@ -181,7 +186,7 @@ impl Ops {
         };
         self.backend().env.spawn.spawn("api-drain", Box::pin(task));
         let result = waiting.await.map_err(|_| Rejection::new(ErrorCode::Internal, "the drain was aborted"));
-        self.count("drain", &result);
+        self.count("drain", started.elapsed(), &result);
         result
     }
 
@@ -213,8 +218,9 @@ impl Ops {
             self.check_state(class)?;
             serve(call, admitted.deadline).await
         };
+        let started = Instant::now();
         let result = served.await;
-        self.count(op, &result);
+        self.count(op, started.elapsed(), &result);
         result
     }
 
@@ -236,9 +242,14 @@ impl Ops {
         Err(Rejection::new(ErrorCode::Overloaded, message))
     }
 
-    /// Counts an operation.
-    pub(super) fn count<T>(&self, op: &'static str, result: &Result<T>) {
-        self.inner.counters.count(op, result);
+    /// Counts an operation that was rejected before it started.
+    pub(super) fn count_unstarted(&self, op: &'static str, rejection: Rejection) {
+        self.inner.counters.count::<()>(op, None, &Err(rejection));
+    }
+
+    /// Counts an operation and records its latency.
+    pub(super) fn count<T>(&self, op: &'static str, latency: Duration, result: &Result<T>) {
+        self.inner.counters.count(op, Some(latency), result);
     }
 
     /// Checks that the sidecar's current state accepts an operation of this class.

@@ -64,7 +64,7 @@ impl OriginPolicy {
 pub(super) async fn guard(State(policy): State<Arc<OriginPolicy>>, request: Request, next: Next) -> Response {
     if let Err(message) = policy.check(&request) {
         let rejection = Rejection::new(ErrorCode::Forbidden, message);
-        policy.counters.count::<()>("none", &Err(rejection.clone()));
+        policy.counters.count::<()>("none", None, &Err(rejection.clone()));
         return error::reject(request.headers(), rejection);
     }
     let is_configured = |origin: &&HeaderValue| origin.to_str().is_ok_and(|origin| is_listed(&policy.origins, origin));

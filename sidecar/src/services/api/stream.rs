@@ -22,6 +22,7 @@ use coterie_proto::v1::result::Response;
 use coterie_proto::{shared, v1};
 use futures_util::future::{AbortHandle, Abortable, BoxFuture, Pending, abortable, pending};
 use futures_util::stream::{BoxStream, FuturesUnordered, ReadyChunks, Stream, StreamExt as _};
+use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use super::call::RequestMetadata;
@@ -179,7 +180,7 @@ impl OperationStream {
     /// Completes an operation that could not start, and counts it under this label.
     fn reject(&mut self, id: u64, bytes: usize, operation: &'static str, rejection: Rejection) {
         self.complete(id, failure(&rejection), bytes);
-        self.ops.count::<()>(operation, &Err(rejection));
+        self.ops.count_unstarted(operation, rejection);
     }
 
     fn try_start(&mut self, operation: v1::Operation, bytes: usize) -> Result<(), Rejection> {
@@ -205,7 +206,7 @@ impl OperationStream {
             Request::Get(get) => return self.start_get(ticket(capacity), get),
             request => request,
         };
-        let ops = self.ops.clone();
+        let (ops, started) = (self.ops.clone(), Instant::now());
         let caller = self.ops.stream_caller(call);
         match request {
             Request::List(request) => {
@@ -233,7 +234,7 @@ impl OperationStream {
                 let location =
                     self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
                 let renewed = ops.renew_lock_at(&location, &request);
-                ops.count("renew_lock", &renewed);
+                ops.count("renew_lock", started.elapsed(), &renewed);
                 self.complete(id, response(renewed, Response::RenewLock), bytes);
             }
             Request::ReleaseLock(request) => {
@@ -242,7 +243,7 @@ impl OperationStream {
                 self.run_after_batches(async move {
                     let _capacity = capacity;
                     let released = ops.release_lock_at(&caller, &location, &request).await;
-                    ops.count("release_lock", &released);
+                    ops.count("release_lock", started.elapsed(), &released);
                     Progress::LockReleased { id, response: response(released, Response::ReleaseLock) }
                 });
             }
@@ -266,7 +267,7 @@ impl OperationStream {
                 self.watch(id, bytes, async move {
                     let _capacity = capacity;
                     let opened = ops.watch_map_at(&caller, &location, request, permit).await;
-                    ops.count("watch_map", &opened);
+                    ops.count("watch_map", started.elapsed(), &opened);
                     Ok(opened?.map(WatchMessage::Map).boxed())
                 })?;
             }
@@ -349,8 +350,9 @@ impl OperationStream {
         serve: impl Future<Output = (Result<T, Rejection>, Ops)> + Send + 'static,
     ) {
         self.run_after_batches(async move {
+            let started = Instant::now();
             let (result, ops) = serve.await;
-            ops.count(name, &result);
+            ops.count(name, started.elapsed(), &result);
             Progress::Completed { id, response: response(result, of), bytes }
         });
     }
@@ -541,13 +543,14 @@ async fn acquire(
     id: u64,
     request: v1::AcquireRequest,
 ) -> Progress {
+    let started = Instant::now();
     if request.ttl_ms > 0 {
         let acquired = ops.acquire_with_lease(&caller, &location, request).await;
-        ops.count("acquire", &acquired);
+        ops.count("acquire", started.elapsed(), &acquired);
         return Progress::Completed { id, response: response(acquired, Response::Acquire), bytes: 0 };
     }
     let acquired = ops.acquire_guard(&caller, &location, request.wait_ms).await;
-    ops.count("acquire", &acquired);
+    ops.count("acquire", started.elapsed(), &acquired);
     match acquired {
         Ok(guard) => Progress::LockAcquired { id, guard },
         Err(rejection) => Progress::Completed { id, response: failure(&rejection), bytes: 0 },

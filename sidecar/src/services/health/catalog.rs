@@ -1,17 +1,31 @@
 //! Every metric of the sidecar. `/metrics` and the table in docs/reference/metrics.md are both built from this list.
 
+use prometheus::proto::MetricType;
+
 /// A metric with `LABELS` labels.
 pub(super) struct Metric<const LABELS: usize> {
     pub(super) name: &'static str,
-    pub(super) kind: &'static str,
+    pub(super) kind: MetricType,
     pub(super) labels: [&'static str; LABELS],
     pub(super) help: &'static str,
+}
+
+macro_rules! kind {
+    (counter) => {
+        MetricType::COUNTER
+    };
+    (gauge) => {
+        MetricType::GAUGE
+    };
+    (histogram) => {
+        MetricType::HISTOGRAM
+    };
 }
 
 macro_rules! metrics {
     ($($id:ident = $kind:ident $name:literal $labels:tt $help:literal;)*) => {
         $(pub(super) const $id: Metric<{ <[&str]>::len(&$labels) }> =
-            Metric { name: $name, kind: stringify!($kind), labels: $labels, help: $help };)*
+            Metric { name: $name, kind: kind!($kind), labels: $labels, help: $help };)*
 
         /// Returns the name of each metric with its row in the reference.
         #[cfg(test)]
@@ -24,6 +38,8 @@ macro_rules! metrics {
 metrics! {
     STATE = gauge "coterie_state" ["state"]
         "1 for the sidecar's current state, 0 for the others.";
+    BUILD_INFO = gauge "coterie_build_info" ["version"]
+        "1, with the sidecar's release as a label.";
     MACHINE_VERSION = gauge "coterie_machine_version" []
         "The cluster's active machine version. Absent until this sidecar has found its cluster.";
     SUPPORTED_MACHINE_VERSION = gauge "coterie_supported_machine_version" []
@@ -38,6 +54,10 @@ metrics! {
         "Members that host replicas and that this sidecar cannot reach.";
     PARTITION_APPLIED = gauge "coterie_partition_applied" ["partition_group", "partition"]
         "The last log index that the local replica has applied.";
+    PARTITION_TERM = gauge "coterie_partition_term" ["partition_group", "partition"]
+        "The Raft term, or the epoch of a primary-backup partition. It rises with each election.";
+    REPLICA_LAG = gauge "coterie_replica_lag_entries" ["partition_group", "partition", "member"]
+        "Log entries that the leader has applied and `member` has not acknowledged; all of them until it answers this leader.";
     PARTITION_READ_ONLY = gauge "coterie_partition_read_only" ["partition_group", "partition"]
         "1 if the local replica rejects writes for lack of free space or in-sync replicas, or would as leader.";
     PARTITION_IN_SYNC = gauge "coterie_partition_in_sync" ["partition_group", "partition"]
@@ -46,6 +66,14 @@ metrics! {
         "How often the partition lost data: all in-sync replicas were gone, or it was recovered without a majority.";
     REQUESTS = counter "coterie_requests_total" ["op", "code"]
         "Application requests. The operation is `none` for a request that was rejected before it was identified.";
+    REQUEST_DURATION = histogram "coterie_request_duration_seconds" ["op"]
+        "The time from the start of an operation until its result, or until its stream opens.";
+    PROPOSAL_DURATION = histogram "coterie_proposal_duration_seconds" []
+        "The time from proposing a batch of commands on this leader until it is applied, fails or times out.";
+    LOG_FLUSH_DURATION = histogram "coterie_log_flush_duration_seconds" []
+        "The time to write one batch to the log and flush it. Absent without a volume.";
+    PEER_ROUND_TRIP = histogram "coterie_peer_round_trip_seconds" []
+        "The round trip of the answered hellos, which this sidecar sends to each member twice a second.";
     PEERS_RELAYED = gauge "coterie_peers_relayed" []
         "Peers that this sidecar reaches only through a relay. Above 0, a network link is broken.";
     SESSIONS = gauge "coterie_sessions" []
@@ -56,6 +84,8 @@ metrics! {
         "When the sidecar's certificate expires, in Unix seconds. Absent unless the operator issues it.";
     MEMORY_LIMIT = gauge "coterie_memory_limit_bytes" []
         "The memory limit of the sidecar's cgroup. Absent without a limit.";
+    MEMORY_RESIDENT = gauge "coterie_memory_resident_bytes" []
+        "The resident memory of the process, without its code and the page cache.";
     MEMORY_DATA = gauge "coterie_memory_data_bytes" []
         "The estimated memory of the data of all local replicas.";
     MEMORY_BUDGET = gauge "coterie_memory_budget_bytes" []
@@ -64,6 +94,16 @@ metrics! {
         "The free space of the volume. Absent without a volume.";
     VOLUME_RESERVED = gauge "coterie_volume_reserved_bytes" []
         "The free space below which growth is rejected. Absent without a volume.";
+    GROUP_MEMBERS = gauge "coterie_group_members" ["partition_group", "group"]
+        "Members of a group.";
+    GROUP_TERM = gauge "coterie_group_term" ["partition_group", "group"]
+        "The term of a group's latest leader; 0 before the first.";
+    GROUP_HAS_LEADER = gauge "coterie_group_has_leader" ["partition_group", "group"]
+        "1 if the group has a leader.";
+    GROUP_LEADER_INFO = gauge "coterie_group_leader_info" ["partition_group", "group", "leader"]
+        "1, with the name of the leader's sidecar as a label. Absent without a leader.";
+    GROUPS_OMITTED = gauge "coterie_groups_omitted" []
+        "Groups that this member does not report, because it has too many.";
     QUEUE_TASKS = gauge "coterie_queue_tasks" ["partition_group", "group", "queue", "state"]
         "Tasks of a queue that are `ready`, `delayed`, `held` or `dead`.";
     QUEUE_CONSUMERS = gauge "coterie_queue_consumers" ["partition_group", "group", "queue"]
@@ -80,6 +120,7 @@ mod tests {
     const TABLE_HEADER: &str = "| Metric | Type | Labels | Meaning |\n|---|---|---|---|\n";
 
     pub(super) fn row<const LABELS: usize>(Metric { name, kind, labels, help }: &Metric<LABELS>) -> String {
+        let kind = format!("{kind:?}").to_lowercase();
         format!("| `{name}` | {kind} | {} | {help} |\n", labels.map(|label| format!("`{label}`")).join(", "))
     }
 

@@ -1,22 +1,30 @@
 //! Renders metrics in the Prometheus text format.
-
-use std::fmt::Write as _;
+//!
+//! There is no registry. Each scrape reads the gauges from their sources, so a deleted group leaves no series behind, and
+//! labels keep the catalog's order, which scripts that match whole lines rely on.
 
 use coterie_core::capacity::{MemoryUsage, VolumeUsage};
 use coterie_core::command::{Presence, QueueStatus};
+use coterie_core::machine::group_leadership::GroupLeadership;
 use coterie_core::{PartitionGroupName, QueueId};
+use coterie_env::{Latencies, LatencyHistogram};
 use coterie_proto::v1::{PartitionStatus, StatusResponse};
+use prometheus::TextEncoder;
+use prometheus::proto::{self, MetricType};
 
 use super::catalog::{self, Metric};
+use super::led_partitions::LedPartitions;
 use crate::base::state::SidecarState;
+use crate::services::api::counters::RequestCounters;
 
 /// The values of one scrape.
 pub(super) struct Scrape<'a> {
     pub(super) status: &'a StatusResponse,
     pub(super) machine_version: Option<u32>,
     pub(super) supported_machine_version: u32,
-    pub(super) queues: &'a [(PartitionGroupName, QueueId, QueueStatus)],
-    pub(super) requests: Vec<(&'static str, &'static str, u64)>,
+    pub(super) led: LedPartitions,
+    pub(super) requests: &'a RequestCounters,
+    pub(super) latencies: &'a Latencies,
     pub(super) unreachable_members: usize,
     pub(super) relayed_peers: usize,
     pub(super) sessions: usize,
@@ -33,6 +41,7 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
         &catalog::STATE,
         SidecarState::LABELS.iter().map(|label| ([*label], u64::from(*label == status.state))),
     );
+    text.family(&catalog::BUILD_INFO, [([status.version.as_str()], 1)]);
     text.single(&catalog::MACHINE_VERSION, scrape.machine_version.map(u64::from));
     text.single(&catalog::SUPPORTED_MACHINE_VERSION, Some(scrape.supported_machine_version.into()));
     text.partitions(&catalog::PARTITION_LEADER, status, |it| u64::from(it.leader == status.member && it.has_quorum));
@@ -41,21 +50,32 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
     text.partitions(&catalog::PARTITION_HAS_QUORUM, status, |it| u64::from(it.has_quorum));
     text.single(&catalog::MEMBERS_UNREACHABLE, Some(count(scrape.unreachable_members)));
     text.partitions(&catalog::PARTITION_APPLIED, status, |it| it.applied);
+    text.partitions(&catalog::PARTITION_TERM, status, |it| it.term);
+    let lags = scrape.led.lags.iter();
+    let lags = lags.map(|(id, member, lag)| ([id.group.0.clone(), id.index.to_string(), member.0.clone()], *lag));
+    text.family(&catalog::REPLICA_LAG, lags);
     text.partitions(&catalog::PARTITION_READ_ONLY, status, |it| u64::from(!it.read_only.is_empty()));
     text.partitions(&catalog::PARTITION_IN_SYNC, status, |it| count(it.in_sync.len()));
     text.partitions(&catalog::PARTITION_DATA_LOSSES, status, |it| it.data_losses);
-    text.family(&catalog::REQUESTS, scrape.requests.iter().map(|(op, code, count)| ([*op, *code], *count)));
+    text.family(&catalog::REQUESTS, scrape.requests.snapshot().iter().map(|(op, code, count)| ([*op, *code], *count)));
+    text.histograms(&catalog::REQUEST_DURATION, scrape.requests.latencies().iter().map(|(op, it)| ([*op], it)));
+    text.histograms(&catalog::PROPOSAL_DURATION, [([], &scrape.latencies.proposal)]);
+    text.histograms(&catalog::LOG_FLUSH_DURATION, scrape.volume.map(|_| ([], &scrape.latencies.log_flush)));
+    text.histograms(&catalog::PEER_ROUND_TRIP, [([], &scrape.latencies.peer_round_trip)]);
     text.single(&catalog::PEERS_RELAYED, Some(count(scrape.relayed_peers)));
     text.single(&catalog::SESSIONS, Some(count(scrape.sessions)));
     let memberships = scrape.memberships.map(|(presence, number)| ([presence_label(presence)], count(number)));
     text.family(&catalog::MEMBERSHIPS, memberships);
     text.single(&catalog::CERTIFICATE_EXPIRY, scrape.certificate_expires_s);
     text.single(&catalog::MEMORY_LIMIT, scrape.memory.limit_bytes);
+    text.single(&catalog::MEMORY_RESIDENT, Some(scrape.memory.resident_bytes));
     text.single(&catalog::MEMORY_DATA, Some(scrape.memory.state_bytes));
     text.single(&catalog::MEMORY_BUDGET, scrape.memory.budget_bytes());
     text.single(&catalog::VOLUME_FREE, scrape.volume.map(|volume| volume.free_bytes));
     text.single(&catalog::VOLUME_RESERVED, scrape.volume.map(|volume| volume.required_free_bytes()));
-    text.queues(scrape.queues);
+    text.groups(&scrape.led.groups);
+    text.single(&catalog::GROUPS_OMITTED, Some(count(scrape.led.groups_omitted)));
+    text.queues(&scrape.led.queues);
     text.0
 }
 
@@ -75,21 +95,39 @@ fn count(number: usize) -> u64 {
 struct Text(String);
 
 impl Text {
-    /// Writes a metric with its samples. Each sample has one value for each of the metric's labels.
+    /// Writes a metric, unless it has no samples. It is not generic, which keeps the binary small.
+    fn encode(&mut self, name: &str, kind: MetricType, help: &str, samples: Vec<proto::Metric>) {
+        if samples.is_empty() {
+            return;
+        }
+        let mut family = proto::MetricFamily::default();
+        family.set_name(name.to_owned());
+        family.set_field_type(kind);
+        family.set_help(help.to_owned());
+        family.set_metric(samples);
+        TextEncoder::new().encode_utf8(&[family], &mut self.0).expect("the family has a name and samples");
+    }
+
+    /// Writes a gauge or a counter. Each sample has one value for each of the metric's labels.
     fn family<const LABELS: usize, V: AsRef<str>>(
         &mut self,
-        metric: &Metric<LABELS>,
+        Metric { name, kind, labels, help }: &Metric<LABELS>,
         samples: impl IntoIterator<Item = ([V; LABELS], u64)>,
     ) {
-        let Metric { name, kind, labels, help } = metric;
-        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for (values, sample) in samples {
-            let pairs =
-                labels.iter().zip(values).map(|(label, value)| format!("{label}=\"{}\"", escaped(value.as_ref())));
-            let pairs =
-                if LABELS == 0 { String::new() } else { format!("{{{}}}", pairs.collect::<Vec<_>>().join(",")) };
-            let _ = writeln!(self.0, "{name}{pairs} {sample}");
+        let mut all = Vec::new();
+        for (values, value) in samples {
+            all.push(with_labels(number(*kind, value), labels, &values.each_ref().map(AsRef::as_ref)));
         }
+        self.encode(name, *kind, help, all);
+    }
+
+    fn histograms<'a, const LABELS: usize>(
+        &mut self,
+        Metric { name, kind, labels, help }: &Metric<LABELS>,
+        samples: impl IntoIterator<Item = ([&'a str; LABELS], &'a LatencyHistogram)>,
+    ) {
+        let samples = samples.into_iter().map(|(values, latency)| with_labels(latency.sample(), labels, &values));
+        self.encode(name, *kind, help, samples.collect());
     }
 
     /// Writes a metric without labels, unless it has no value on this sidecar.
@@ -108,6 +146,18 @@ impl Text {
         self.family(metric, samples);
     }
 
+    fn groups(&mut self, groups: &[(PartitionGroupName, GroupLeadership)]) {
+        let labelled = groups.iter().map(|(partition_group, it)| ([partition_group.as_str(), it.group.as_str()], it));
+        self.family(&catalog::GROUP_MEMBERS, labelled.clone().map(|(labels, it)| (labels, count(it.members))));
+        self.family(&catalog::GROUP_TERM, labelled.clone().map(|(labels, it)| (labels, it.term.0)));
+        let has_leader = labelled.clone().map(|(labels, it)| (labels, u64::from(it.leader.is_some())));
+        self.family(&catalog::GROUP_HAS_LEADER, has_leader);
+        let leaders = labelled.filter_map(|([partition_group, group], it)| {
+            Some(([partition_group, group, it.leader.as_ref()?.as_str()], 1))
+        });
+        self.family(&catalog::GROUP_LEADER_INFO, leaders);
+    }
+
     fn queues(&mut self, queues: &[(PartitionGroupName, QueueId, QueueStatus)]) {
         let labelled = queues.iter().map(|(partition_group, id, status)| {
             ([partition_group.as_str(), id.group.as_str(), id.queue.as_str()], status)
@@ -122,12 +172,36 @@ impl Text {
     }
 }
 
-fn escaped(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+fn number(kind: MetricType, value: u64) -> proto::Metric {
+    let mut sample = proto::Metric::default();
+    if kind == MetricType::COUNTER {
+        let mut counter = proto::Counter::default();
+        counter.set_value(value as f64);
+        sample.set_counter(counter);
+    } else {
+        let mut gauge = proto::Gauge::default();
+        gauge.set_value(value as f64);
+        sample.set_gauge(gauge);
+    }
+    sample
+}
+
+fn with_labels(mut sample: proto::Metric, names: &[&str], values: &[&str]) -> proto::Metric {
+    let pairs = names.iter().zip(values).map(|(name, value)| {
+        let mut pair = proto::LabelPair::default();
+        pair.set_name((*name).to_owned());
+        pair.set_value((*value).to_owned());
+        pair
+    });
+    sample.set_label(pairs.collect());
+    sample
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use coterie_core::{PartitionId, Term};
     use coterie_proto::v1::PartitionGroupStatus;
 
     use super::*;
@@ -159,12 +233,23 @@ mod tests {
             ..StatusResponse::default()
         };
         let queue = QueueStatus { ready: 4, delayed: 1, consumers: 2, oldest_ms: 17_999, ..QueueStatus::default() };
+        let crew = GroupLeadership { group: "crew".into(), term: Term(7), leader: Some("member-2".into()), members: 2 };
+        let requests = RequestCounters::default();
+        for latency_ms in [None, Some(250), Some(500)] {
+            requests.count("join", latency_ms.map(Duration::from_millis), &Ok(()));
+        }
         let text = render(&Scrape {
             status: &status,
             machine_version: Some(3),
             supported_machine_version: 4,
-            queues: &[("data".into(), QueueId { group: "g".into(), queue: "mail".into() }, queue)],
-            requests: vec![("join", "ok", 3)],
+            led: LedPartitions {
+                queues: vec![("data".into(), QueueId { group: "g".into(), queue: "mail".into() }, queue)],
+                groups: vec![("data".into(), crew)],
+                groups_omitted: 0,
+                lags: vec![(PartitionId::system(), "member-2".into(), 6)],
+            },
+            requests: &requests,
+            latencies: &Latencies::default(),
             unreachable_members: 0,
             relayed_peers: 1,
             sessions: 2,
@@ -182,6 +267,12 @@ mod tests {
             "coterie_partition_read_only{partition_group=\"system\",partition=\"1\"} 0",
             "coterie_partition_read_only{partition_group=\"a\\\"b\",partition=\"1\"} 1",
             "coterie_requests_total{op=\"join\",code=\"ok\"} 3",
+            "# TYPE coterie_requests_total counter",
+            "coterie_request_duration_seconds_bucket{op=\"join\",le=\"0.25\"} 1",
+            "coterie_request_duration_seconds_sum{op=\"join\"} 0.75",
+            "coterie_request_duration_seconds_count{op=\"join\"} 2",
+            "coterie_group_term{partition_group=\"data\",group=\"crew\"} 7",
+            "coterie_memory_resident_bytes 90",
             "coterie_machine_version 3",
             "coterie_supported_machine_version 4",
             "coterie_sessions 2",

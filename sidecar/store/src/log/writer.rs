@@ -6,8 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coterie_env::disk::{is_out_of_space, remove_temporary_files};
-use coterie_env::{Disk, Env, Random};
+use coterie_env::{Disk, Env, LatencyHistogram, Random};
 use coterie_mutants::{Mutant, Point, is_on, rarely};
+use tokio::time::Instant;
 
 use super::error::Error;
 use super::format::{self, BatchWriter, Change, SECTOR_BYTES};
@@ -32,6 +33,7 @@ const LARGE: &str = "large.tmp";
 struct Writer {
     shared: Arc<Shared>,
     random: Arc<dyn Random>,
+    flush_latency: LatencyHistogram,
     /// Records `extent`, if this is the log of a member.
     data_dir: Option<Arc<DataDir>>,
     extent: Extent,
@@ -91,6 +93,7 @@ pub(super) fn start(
     let writer = Writer {
         shared: shared.clone(),
         random: env.random.clone(),
+        flush_latency: env.latencies.log_flush.clone(),
         data_dir,
         extent,
         active,
@@ -297,10 +300,12 @@ impl Writer {
         }
         batch.finish(self.next_batch);
         assert_eq!(self.buffer.len(), format::batch_len(records), "a batch is as long as was computed");
+        let started = Instant::now();
         self.active.file.write_at(base, &self.buffer)?;
         if !is_on(Mutant::AcknowledgeBeforeFlush) {
             self.active.file.sync_data()?;
         }
+        self.flush_latency.observe(started.elapsed());
         self.offset += self.buffer.len() as u64;
         self.next_batch += 1;
         Ok((segment, locations))

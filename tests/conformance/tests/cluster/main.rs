@@ -8,6 +8,7 @@ mod failures;
 mod formats;
 mod lock_names;
 mod members;
+mod metrics;
 mod partition_groups;
 mod presence;
 mod primary_backup;

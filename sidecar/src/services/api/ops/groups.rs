@@ -8,6 +8,7 @@ use coterie_proto::v1::group_event::Kind as Change;
 use coterie_replication::ReadKind;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use super::{Caller, OperationClass, Ops, Result, is_unanswered, read_kind, unexpected_reply};
 use crate::applications::presence::state::position_of;
@@ -275,8 +276,9 @@ impl Ops {
 
     /// Returns whether a local application leads. Works in every state: without a cluster, no member leads.
     pub async fn self_state(&self, call: ParsedMetadata, request: v1::SelfRequest) -> Result<v1::SelfResponse> {
+        let started = Instant::now();
         let result = self.read_self_state(call, &request).await;
-        self.count("self", &result);
+        self.count("self", started.elapsed(), &result);
         result
     }
 

@@ -7,6 +7,7 @@ use coterie_core::{GroupName, MemberId, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::receive_response::Kind;
 use futures_util::stream::BoxStream;
+use tokio::time::Instant;
 
 use super::{OperationClass, Ops, Result};
 use crate::applications::messages::{Message, MessageStream, OutgoingMessage, ReceiverAddress, Recipient};
@@ -94,8 +95,9 @@ impl Ops {
 
     /// Replies to a message, as an operation of a stream. It never waits, so it needs no permit and no deadline.
     pub(in crate::services::api) fn reply_at_once(&self, request: v1::ReplyRequest) -> Result<v1::ReplyResponse> {
+        let started = Instant::now();
         let replied = self.check_state(OperationClass::Ordinary).and_then(|()| self.send_reply(request));
-        self.count(REPLY, &replied);
+        self.count(REPLY, started.elapsed(), &replied);
         replied
     }
 

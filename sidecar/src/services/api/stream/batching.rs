@@ -8,12 +8,15 @@
 //! A batch never waits to fill: it is sent as soon as the stream has nothing more to read. Each operation has its own
 //! result.
 
+use std::time::Duration;
+
 use coterie_core::command::{Command, Envelope, Query, Reply};
 use coterie_core::{PartitionId, Rejection, Revision};
 use coterie_proto::v1;
 use coterie_proto::v1::result::Response;
 use coterie_replication::ReadKind;
 use futures_util::future::{BoxFuture, FutureExt as _};
+use tokio::time::Instant;
 
 use super::encoding::{failure, response};
 use crate::base::deadline::Deadline;
@@ -58,33 +61,39 @@ pub(super) enum PendingWrite {
 }
 
 impl PendingWrite {
-    fn complete(self, ops: &Ops, written: Result<(Revision, Reply), Rejection>, deadline: Deadline) -> Completion {
+    fn complete(
+        self,
+        ops: &Ops,
+        written: Result<(Revision, Reply), Rejection>,
+        deadline: Deadline,
+        latency: Duration,
+    ) -> Completion {
         match (self, written) {
             (Self::Entry { operation, answer }, written) => {
                 let written = entries::revisions(written);
-                ops.count(operation, &written);
+                ops.count(operation, latency, &written);
                 Completion::Response(response(written, |(revision, previous)| answer(revision, previous)))
             }
             (Self::Settlement { operation, pending, answer }, written) => {
                 let settled = pending.finish(ops, written);
-                ops.count(operation, &settled);
+                ops.count(operation, latency, &settled);
                 Completion::Response(response(settled, answer))
             }
             (Self::Submission(pending), Ok((_, Reply::Task(task)))) => {
-                ops.count(PendingSubmission::OPERATION, &Ok(()));
+                ops.count(PendingSubmission::OPERATION, latency, &Ok(()));
                 Completion::Submitted(pending.accept(ops, task, deadline))
             }
             (Self::Submission(pending), Ok((_, reply))) => {
-                let ops = ops.clone();
+                let (ops, resumed) = (ops.clone(), Instant::now());
                 Completion::Duplicate(Box::pin(async move {
                     let submitted = pending.finish(&ops, reply, deadline).await;
-                    ops.count(PendingSubmission::OPERATION, &submitted);
+                    ops.count(PendingSubmission::OPERATION, latency + resumed.elapsed(), &submitted);
                     submitted
                 }))
             }
             (Self::Submission(_), Err(rejection)) => {
                 let response = failure(&rejection);
-                ops.count::<()>(PendingSubmission::OPERATION, &Err(rejection));
+                ops.count::<()>(PendingSubmission::OPERATION, latency, &Err(rejection));
                 Completion::Response(response)
             }
         }
@@ -198,9 +207,12 @@ async fn write(ops: Ops, batch: Batch<BatchedWrite>) -> Vec<CompletedOperation> 
         requests.push(Envelope { request: Some(request), command });
         writes.push((ticket, pending));
     }
+    let started = Instant::now();
     let answers = router.write_all(&batch.partition, requests, deadline).await;
+    // The operations of a batch share one reading of the clock.
+    let latency = started.elapsed();
     let done = writes.into_iter().zip(answers).map(|((OperationTicket { id, bytes, .. }, pending), written)| {
-        CompletedOperation { id, completion: pending.complete(&ops, written, deadline), bytes }
+        CompletedOperation { id, completion: pending.complete(&ops, written, deadline, latency), bytes }
     });
     done.collect()
 }
@@ -213,11 +225,13 @@ async fn read(ops: Ops, batch: Batch<BatchedRead>) -> Vec<CompletedOperation> {
         queries.push(query);
         pending.push((ticket, key));
     }
+    let started = Instant::now();
     let answers = ops.backend().router.read_all(&batch.partition, queries, batch.kind, deadline).await;
+    let latency = started.elapsed();
     let done = pending.into_iter().zip(answers).map(|((ticket, key), answer)| {
         let OperationTicket { id, bytes, .. } = ticket;
         let entry = entries::entry_response(key, answer);
-        ops.count("get_entry", &entry);
+        ops.count("get_entry", latency, &entry);
         CompletedOperation { id, completion: Completion::Response(response(entry, Response::Get)), bytes }
     });
     done.collect()
