@@ -45,6 +45,29 @@ rbac:
   # Whether the built-in roles view, edit and admin get access to Coterie's resources.
   aggregate: true
 
+# See docs/operations/monitoring.md. PodMonitors and rules need the Prometheus Operator.
+monitoring:
+  podMonitor:
+    enabled: false
+    # The labels by which your Prometheus selects PodMonitors.
+    labels: {}
+    interval: 10s
+  prometheusRule:
+    enabled: false
+    # The labels by which your Prometheus selects rules.
+    labels: {}
+    # Defaults to docs/alerts of this release on GitHub.
+    runbookUrl: ""
+    # For example: {CoterieClusterDegraded: {for: 15m, labels: {severity: info}}, CoterieDataLost: {enabled: false}}
+    alerts: {}
+  dashboard:
+    enabled: false
+    # Defaults to the release's namespace.
+    namespace: ""
+    labels:
+      grafana_dashboard: "1"
+    annotations: {}
+
 resources:
   requests:
     cpu: 20m

@@ -16,6 +16,7 @@ mod manifests;
 mod page;
 mod poll;
 mod process;
+mod prometheus;
 mod report;
 mod scenarios;
 mod tunnel;

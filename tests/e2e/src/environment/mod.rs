@@ -129,6 +129,11 @@ impl Environment {
         Kubectl::new(&self.kubectl, &self.kubeconfig)
     }
 
+    /// Returns the path of the cluster's kubeconfig.
+    pub(crate) fn kubeconfig(&self) -> &Path {
+        &self.kubeconfig
+    }
+
     /// Returns helm for the cluster.
     pub(crate) fn helm(&self) -> Command {
         let mut command = Command::new(&self.helm);

@@ -13,6 +13,7 @@ mod languages;
 mod leaders;
 mod manual;
 mod migration;
+mod monitoring;
 mod nodes;
 mod outages;
 mod release;
@@ -434,6 +435,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Operator,
         reporting::quorum_loss_is_reported,
         "two of three members are down: metrics, log and status report it",
+    ),
+    scenario(
+        "alerts_and_dashboard",
+        false,
+        280,
+        Needs::PodNetworks,
+        monitoring::alerts_and_dashboard,
+        "Prometheus scrapes by the chart's PodMonitors: every dashboard query has data, and every alert is caused and fires",
     ),
     scenario(
         "placement_warnings",

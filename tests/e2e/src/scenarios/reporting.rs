@@ -115,7 +115,7 @@ pub(super) fn one_bad_night(context: &Context<'_>) -> Result<()> {
     Ok(())
 }
 
-fn while_cordoned(context: &Context<'_>, nodes: &str, steps: impl FnOnce() -> Result<()>) -> Result<()> {
+pub(super) fn while_cordoned(context: &Context<'_>, nodes: &str, steps: impl FnOnce() -> Result<()>) -> Result<()> {
     context.kube.run(&["cordon", "--selector", nodes])?;
     let result = steps();
     context.kube.run(&["uncordon", "--selector", nodes]).and(result)

@@ -1,0 +1,209 @@
+# Input for `promtool test rules`; run.sh renders the rules. A series has one value every 10 s.
+rule_files: [rules.yaml]
+evaluation_interval: 5s
+tests:
+  - name: a lost quorum fires; an election, one isolated member, a forming Cluster and a lone client do not
+    interval: 10s
+    input_series:
+      - series: coterie_has_quorum{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0"}
+        values: 1 0 1 1 1 1 0 0 0 1
+      - series: coterie_state{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", state="running"}
+        values: 1+0x12
+      - series: coterie_has_quorum{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1"}
+        values: 1 0 1 1 1 1 stale
+      - series: coterie_state{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", state="running"}
+        values: 1+0x12
+      - series: coterie_has_quorum{job="ops/c-sidecars", namespace="shop", coterie_cluster="split", pod="split-0"}
+        values: 0+0x12
+      - series: coterie_state{job="ops/c-sidecars", namespace="shop", coterie_cluster="split", pod="split-0", state="running"}
+        values: 1+0x12
+      - series: coterie_has_quorum{job="ops/c-sidecars", namespace="shop", coterie_cluster="split", pod="split-1"}
+        values: 1+0x12
+      - series: coterie_state{job="ops/c-sidecars", namespace="shop", coterie_cluster="split", pod="split-1", state="running"}
+        values: 1+0x12
+      - series: coterie_has_quorum{job="ops/c-sidecars", namespace="shop", coterie_cluster="new", pod="new-0"}
+        values: 0+0x12
+      - series: coterie_state{job="ops/c-sidecars", namespace="shop", coterie_cluster="new", pod="new-0", state="running"}
+        values: 0+0x12
+      - series: coterie_has_quorum{job="ops/c-sidecars", namespace="shop", coterie_cluster="far", pod="far-0", coterie_role="client"}
+        values: 0+0x12
+      - series: coterie_state{job="ops/c-sidecars", namespace="shop", coterie_cluster="far", pod="far-0", coterie_role="client", state="running"}
+        values: 1+0x12
+    alert_rule_test:
+      - {eval_time: 15s, alertname: CoterieQuorumLost, exp_alerts: []}
+      - eval_time: 75s
+        alertname: CoterieQuorumLost
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, coterie_cluster: orders}
+            exp_annotations:
+              summary: Partitions of the Cluster shop/orders have no quorum.
+              runbook_url: pages/CoterieQuorumLost.md
+      - {eval_time: 90s, alertname: CoterieQuorumLost, exp_alerts: []}
+
+  - name: an unavailable Cluster fires, and a forming one does not
+    interval: 10s
+    input_series:
+      - series: coterie_operator_cluster_phase{job="ops/c", namespace="shop", coterie_cluster="orders", phase="Unavailable"}
+        values: 1+0x8 stale
+      - series: coterie_operator_cluster_phase{job="ops/c", namespace="shop", coterie_cluster="new", phase="Forming"}
+        values: 1+0x9
+    alert_rule_test:
+      - {eval_time: 55s, alertname: CoterieClusterUnavailable, exp_alerts: []}
+      - eval_time: 1m
+        alertname: CoterieClusterUnavailable
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, coterie_cluster: orders}
+            exp_annotations:
+              summary: The Cluster shop/orders has no quorum, or no member responds.
+              runbook_url: pages/CoterieClusterUnavailable.md
+      - {eval_time: 90s, alertname: CoterieClusterUnavailable, exp_alerts: []}
+
+  - name: a read-only leader fires, and a read-only follower does not
+    interval: 10s
+    input_series:
+      - series: coterie_partition_read_only{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data"}
+        values: 1+0x9
+      - series: coterie_partition_leader{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data"}
+        values: 1+0x8 0
+    alert_rule_test:
+      - {eval_time: 55s, alertname: CoterieWritesRejected, exp_alerts: []}
+      - eval_time: 1m
+        alertname: CoterieWritesRejected
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, coterie_cluster: orders, partition_group: data}
+            exp_annotations:
+              summary: The partition group data of shop/orders rejects writes.
+              runbook_url: pages/CoterieWritesRejected.md
+      - {eval_time: 90s, alertname: CoterieWritesRejected, exp_alerts: []}
+
+  - name: a loss that another leader reports fires for an hour, and a replica that replays an old loss does not
+    interval: 10s
+    input_series:
+      - series: coterie_partition_data_losses{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data"}
+        values: 1+0x5 stale
+      - series: coterie_partition_leader{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data"}
+        values: 1+0x5 stale
+      - series: coterie_partition_data_losses{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="data"}
+        values: 0 0 1+0x9 2+0x400
+      - series: coterie_partition_leader{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="data"}
+        values: 0+0x11 1+0x400
+    alert_rule_test:
+      - {eval_time: 50s, alertname: CoterieDataLost, exp_alerts: []}
+      - eval_time: 2m
+        alertname: CoterieDataLost
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, coterie_cluster: orders, partition_group: data}
+            exp_annotations:
+              summary: The partition group data of shop/orders has lost data.
+              runbook_url: pages/CoterieDataLost.md
+      - {eval_time: 62m, alertname: CoterieDataLost, exp_alerts: []}
+
+  - name: a degraded Cluster fires, also when another operator takes over
+    interval: 10s
+    input_series:
+      - series: coterie_operator_cluster_condition{job="ops/c", namespace="shop", coterie_cluster="orders", condition="Degraded", status="True", pod="a"}
+        values: 1+0x9 stale
+      - series: coterie_operator_cluster_condition{job="ops/c", namespace="shop", coterie_cluster="orders", condition="Degraded", status="True", pod="b"}
+        values: _x10 1+0x25 stale
+      - series: coterie_operator_cluster_condition{job="ops/c", namespace="shop", coterie_cluster="well", condition="Degraded", status="False"}
+        values: 1+0x36
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieClusterDegraded, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieClusterDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders}
+            exp_annotations:
+              summary: The Cluster shop/orders is degraded.
+              runbook_url: pages/CoterieClusterDegraded.md
+      - {eval_time: 6m, alertname: CoterieClusterDegraded, exp_alerts: []}
+
+  - name: a Cluster that cannot be parsed is degraded
+    interval: 10s
+    input_series:
+      - series: coterie_operator_cluster_phase{job="ops/c", namespace="shop", coterie_cluster="orders", phase="Invalid"}
+        values: 1+0x35 stale
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieClusterDegraded, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieClusterDegraded
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders}
+            exp_annotations:
+              summary: The Cluster shop/orders is degraded.
+              runbook_url: pages/CoterieClusterDegraded.md
+      - {eval_time: 6m, alertname: CoterieClusterDegraded, exp_alerts: []}
+
+  - name: data above 80% of the budget fires, and a member without a limit does not
+    interval: 10s
+    input_series:
+      - series: coterie_memory_data_bytes{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0"}
+        values: 81+0x35 80
+      - series: coterie_memory_budget_bytes{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0"}
+        values: 100+0x36
+      - series: coterie_memory_data_bytes{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1"}
+        values: 999+0x36
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieMemoryFillingUp, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieMemoryFillingUp
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders, pod: orders-0}
+            exp_annotations:
+              summary: The data of shop/orders-0 takes 81% of its memory budget.
+              runbook_url: pages/CoterieMemoryFillingUp.md
+      - {eval_time: 6m, alertname: CoterieMemoryFillingUp, exp_alerts: []}
+
+  - name: free space close to the reserve fires
+    interval: 10s
+    input_series:
+      - series: coterie_volume_free_bytes{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0"}
+        values: 2048+0x35 2100
+      - series: coterie_volume_reserved_bytes{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0"}
+        values: 1400+0x36
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieVolumeFillingUp, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieVolumeFillingUp
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders, pod: orders-0}
+            exp_annotations:
+              summary: The volume of shop/orders-0 has 2kiB left.
+              runbook_url: pages/CoterieVolumeFillingUp.md
+      - {eval_time: 6m, alertname: CoterieVolumeFillingUp, exp_alerts: []}
+
+  - name: expiring certificates fire
+    interval: 10s
+    input_series:
+      - series: coterie_operator_cluster_condition{job="ops/c", namespace="shop", coterie_cluster="orders", condition="CertificatesExpiring", status="True"}
+        values: 1+0x35 stale
+      - series: coterie_operator_cluster_condition{job="ops/c", namespace="shop", coterie_cluster="well", condition="CertificatesExpiring", status="False"}
+        values: 1+0x36
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieCertificatesExpiring, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieCertificatesExpiring
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders}
+            exp_annotations:
+              summary: Certificates of the Cluster shop/orders expire soon.
+              runbook_url: pages/CoterieCertificatesExpiring.md
+      - {eval_time: 6m, alertname: CoterieCertificatesExpiring, exp_alerts: []}
+
+  - name: neither a standby nor the operator of another release counts as active
+    interval: 10s
+    input_series:
+      - series: coterie_operator_active{job="ops/c"}
+        values: 0+0x35 1
+      - series: coterie_operator_active{job="other/c"}
+        values: 1+0x36
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieOperatorDown, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieOperatorDown
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: ops}
+            exp_annotations:
+              summary: Prometheus finds no active Coterie operator.
+              runbook_url: pages/CoterieOperatorDown.md
+      - {eval_time: 6m, alertname: CoterieOperatorDown, exp_alerts: []}
