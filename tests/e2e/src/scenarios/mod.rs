@@ -15,6 +15,7 @@ mod leaders;
 mod maintenance;
 mod manual;
 mod migration;
+mod monitoring;
 mod nodes;
 mod outages;
 mod plugin;
@@ -453,6 +454,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Operator,
         reporting::quorum_loss_is_reported,
         "two of three members are down: metrics, log and status report it",
+    ),
+    scenario(
+        "alerts_and_dashboard",
+        false,
+        280,
+        Needs::PodNetworks,
+        monitoring::alerts_and_dashboard,
+        "Prometheus scrapes by the chart's PodMonitors: every dashboard query has data, and every alert is caused and fires",
     ),
     scenario(
         "placement_warnings",
