@@ -32,7 +32,7 @@ UPGRADE := target/debug/coterie-processes --upgrade-from target/released/$(RELEA
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo pgo bench bench-scale bench-backup test test-s3 test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo pgo bench bench-scale bench-backup test test-s3 test-page test-monitoring test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-python needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -110,6 +110,13 @@ chaos: needs-cargo ## kill, pause and fill the disks of real processes, and chec
 test-s3: needs-cargo ## back up to an S3 server on loopback, and restore from it; needs `weed` of SeaweedFS
 	$(BUILD)
 	tests/s3/run.sh
+
+test-page: needs-cargo needs-python ## the sidecar's status page in Chromium
+	$(BUILD)
+	tests/page/test.sh
+
+test-monitoring: ## the chart's alert rules with promtool, and its monitoring values
+	tests/monitoring/run.sh
 
 test-upgrade: needs-cargo target/released/$(RELEASED)/coterie-sidecar ## upgrade the first release under load and go back: processes, the simulator, Kubernetes
 	$(BUILD)

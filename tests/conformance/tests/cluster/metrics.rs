@@ -17,7 +17,8 @@ async fn samples(cluster: &LocalCluster, members: &[usize], series: &str) -> Vec
     let (prefix, mut values) = (format!("coterie_{series}"), Vec::new());
     for index in members {
         let url = format!("http://127.0.0.1:{}/metrics", cluster.member(*index).health_port);
-        let text = reqwest::get(url).await.expect("metrics").text().await.expect("text");
+        let text =
+            coterie_workloads::http::client().get(url).send().await.expect("metrics").text().await.expect("text");
         let found = text.lines().filter(|line| line.starts_with(&prefix)).filter_map(|line| line.rsplit(' ').next());
         values.extend(found.map(|value| value.parse::<f64>().expect("a number")));
     }
