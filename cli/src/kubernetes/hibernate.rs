@@ -110,6 +110,8 @@ impl Transition {
 
 /// Returns what the transition waits for, or `None` once it is complete.
 fn obstacle(cluster: &Value, hibernated: bool) -> Option<String> {
+    // The operator does not update the condition Hibernated of an invalid spec.
+    let hibernated = hibernated && cluster["status"]["phase"] != "Invalid";
     let condition = object::condition(cluster, if hibernated { "Hibernated" } else { "Ready" });
     if condition["observedGeneration"] != cluster["metadata"]["generation"] {
         return Some("the operator has not seen the change".to_owned());

@@ -15,6 +15,7 @@ use coterie_crds::cluster::{Cluster, ClusterStatus};
 use coterie_crds::conditions::ConditionType;
 use coterie_crds::reason::Reason;
 use k8s_openapi::api::apps::v1 as apps;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::observed::{ObservedState, StatefulSet};
@@ -63,6 +64,16 @@ pub fn scale_patch(object: &apps::StatefulSet, is_hibernated: bool) -> Option<Va
         "metadata": {"resourceVersion": object.metadata.resource_version, "annotations": annotations},
         "spec": {"replicas": replicas},
     }))
+}
+
+/// Returns the merge patch that lets a claim outlive these StatefulSets, if one of them owns it. Kubernetes applies a
+/// changed retention only to the claims of existing pods.
+pub fn retention_patch(claim: &ObjectMeta, sets: &[apps::StatefulSet]) -> Option<Value> {
+    let owners = claim.owner_references.as_deref()?;
+    let is_set = |uid: &String| sets.iter().any(|set| set.metadata.uid.as_ref() == Some(uid));
+    let others: Vec<_> = owners.iter().filter(|owner| !is_set(&owner.uid)).collect();
+    (others.len() < owners.len())
+        .then(|| json!({"metadata": {"resourceVersion": claim.resource_version, "ownerReferences": others}}))
 }
 
 /// Returns the condition Hibernated of a Cluster that should have no pods.

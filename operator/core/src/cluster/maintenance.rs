@@ -11,11 +11,12 @@
 //! | `HASH/settled` | count as up to date | `HASH`, when a window is open |
 
 use coterie_crds::maintenance::MaintenanceStatus;
+use coterie_crds::reason::Reason;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
-use super::observed::ObservedState;
+use super::observed::{ObservedState, Pod};
 use super::validate::{Container, ValidatedCluster};
 use super::{configuration, rollout};
 
@@ -24,6 +25,15 @@ use super::{configuration, rollout};
 pub fn hold_rollout(cluster: &ValidatedCluster, observed: &mut ObservedState, now: Timestamp) {
     let outdated = rollout::outdated_count(observed);
     let Some(set) = observed.stateful_set.as_ref().filter(|_| outdated > 0) else { return };
+    // The new template may be the repair of a sidecar that cannot start.
+    let has_failed = |pod: &Pod| {
+        pod.revision != set.update_revision
+            && !pod.is_sidecar_ready
+            && pod.problem.as_ref().is_some_and(|problem| problem.reason == Reason::ContainerFailed)
+    };
+    if observed.pods.values().any(has_failed) {
+        return;
+    }
     if cluster.windows.closed_until(now).is_some() && set.spec_record == Some(settled(&spec_hash(cluster, observed))) {
         observed.pods.values_mut().for_each(|pod| pod.revision.clone_from(&set.update_revision));
         observed.held_pods = outdated;
@@ -79,6 +89,8 @@ fn spec_hash(cluster: &ValidatedCluster, observed: &ObservedState) -> String {
         cluster.founders,
         cluster.data_members,
         cluster.api_token_secret,
+        // Certificates could expire before the next window.
+        cluster.issuer.address,
         observed.stateful_set.as_ref().and_then(|set| set.restarted_at.as_ref()),
     ]);
     fields.sort_all_objects();

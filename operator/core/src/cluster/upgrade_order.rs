@@ -11,7 +11,7 @@
 //!
 //! So a Cluster starts only if all upgrading ones are in its batch. That keeps the limit even while batches shift,
 //! because Clusters are created or deleted. A Cluster that cannot start, such as a paused one or one outside its
-//! maintenance windows, delays no other. Neither does a hibernated one, even in the middle of its upgrade.
+//! maintenance windows, delays no other. Neither does a hibernated one, unless it has begun its upgrade, which may have failed.
 
 use std::collections::BTreeMap;
 
@@ -51,12 +51,16 @@ pub fn wait_reason<'a>(
     let current = status.sidecar.as_ref().map(|sidecar| &sidecar.image);
     let mut first_in_line = None;
     for (position, ((namespace, name), &(other, status))) in sorted.iter().enumerate() {
-        if hibernation::is_reported(status) {
+        let (is_hibernated, is_upgrading) =
+            (hibernation::is_reported(status), upgrade::has_reason(status, Reason::Upgrading));
+        if is_hibernated && !is_upgrading {
             continue;
         }
         let is_degraded = condition::is_true(&status.conditions, ConditionType::Degraded);
         let is_same_upgrade = |it: &SidecarStatus| it.image == target && it.previous_image.as_ref() == current;
-        let state = if upgrade::has_reason(status, Reason::Upgrading) {
+        let state = if is_hibernated {
+            Some("is hibernated in its upgrade")
+        } else if is_upgrading {
             Some(if is_degraded { "is Degraded in its upgrade" } else { "is upgrading" })
         } else {
             let has_failed = status.sidecar.as_ref().is_some_and(is_same_upgrade) && !is_ready(status);

@@ -1,6 +1,7 @@
 //! Maintenance windows, and the rollouts that wait for them. Upgrades are in `upgrade`.
 
-use coterie_crds::cluster::ClusterStatus;
+use coterie_crds::cluster::{ClusterStatus, PodProblem};
+use coterie_crds::reason::Reason;
 use coterie_operator_core::cluster::{ObservedState, maintenance, plan, validate};
 use coterie_operator_core::names;
 use serde_json::{Value, json};
@@ -74,6 +75,15 @@ fn a_change_of_the_spec_and_its_reversal_never_wait() {
 }
 
 #[test]
+fn a_sidecar_that_keeps_failing_gets_the_new_template_at_once() {
+    let mut observed = outdated();
+    let pod = observed.pods.values_mut().next().unwrap();
+    (pod.is_ready, pod.is_sidecar_ready) = (false, false);
+    pod.problem = Some(PodProblem::new(Reason::ContainerFailed, "exit code 1"));
+    assert!(evicts(json!({}), &mut observed, CLOSED));
+}
+
+#[test]
 fn a_restart_with_kubectl_never_waits() {
     let mut observed = outdated();
     observed.stateful_set.as_mut().unwrap().restarted_at = Some(time(CLOSED).to_string());
@@ -82,7 +92,7 @@ fn a_restart_with_kubectl_never_waits() {
 
 #[test]
 fn the_hash_of_a_spec_is_the_same_in_every_release() {
-    assert_eq!(outdated().stateful_set.unwrap().spec_record.unwrap(), "16cd7fd89824345a/settled");
+    assert_eq!(outdated().stateful_set.unwrap().spec_record.unwrap(), "469be96bbfc43db5/settled");
 }
 
 #[test]

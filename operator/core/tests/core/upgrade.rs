@@ -444,7 +444,7 @@ fn the_status_keeps_the_last_machine_version_that_was_reported() {
 }
 
 #[test]
-fn a_hibernated_cluster_delays_no_other_before_in_or_after_its_upgrade() {
+fn a_hibernated_cluster_delays_others_only_in_the_middle_of_its_upgrade() {
     for steps in [&[][..], &["old"], &["old", "new"]] {
         let mut fleet = Fleet::new(2, 1);
         for image in steps {
@@ -452,7 +452,10 @@ fn a_hibernated_cluster_delays_no_other_before_in_or_after_its_upgrade() {
         }
         fleet.clusters[0].spec.hibernated = true;
         fleet.reconcile(0, &nothing());
-        fleet.assert_starts(1);
+        match steps {
+            ["old"] => fleet.assert_waits(1, "is hibernated in its upgrade"),
+            _ => fleet.assert_starts(1),
+        }
     }
 }
 

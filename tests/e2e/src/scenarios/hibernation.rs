@@ -37,6 +37,16 @@ pub(super) fn hibernated_and_resumed(context: &Context<'_>) -> Result<()> {
     ensure!(lease["spec"]["holderIdentity"].is_null() && term_of(&lease) >= Some(term), "the Lease is {lease}");
     ensure!(slice["endpoints"][0].is_null(), "the EndpointSlice is {slice}");
 
+    let owned_claims = || -> Result<usize> {
+        let claims = context.kube.list("persistentvolumeclaims", "")?;
+        Ok(claims.iter().filter(|claim| claim["metadata"]["ownerReferences"][0].is_object()).count())
+    };
+    ensure!(owned_claims()? == claims.len(), "with the retention Delete, the StatefulSets own all claims");
+    patch_spec(context, json!({"storage": {"retention": "Retain"}}))?;
+    poll::until("the claims to outlive the Cluster", seconds(30), || {
+        ensure!(owned_claims()? == 0, "a claim has an owner");
+        Ok(())
+    })?;
     patch_spec(context, json!({"template": {"metadata": {"labels": {"changed": "asleep"}}}}))?;
     page.run(context, "Resume")?;
     ensure!(context.kube.pods("changed=asleep")?.len() == 3, "the pods lack the changed template");
