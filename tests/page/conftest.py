@@ -59,7 +59,12 @@ def start():
 @pytest.fixture(scope="session")
 def browser():
     # No name resolves, so the browser's own services reach nothing.
-    flags = ["--disable-gpu", "--disable-quic", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+    flags = [
+        "--disable-gpu",
+        "--disable-quic",
+        "--no-proxy-server",
+        "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    ]
     with sync_playwright() as playwright:
         yield playwright.chromium.launch(executable_path=os.environ["CHROMIUM"], args=flags)
 

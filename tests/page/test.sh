@@ -14,6 +14,7 @@ if ! cmp --silent requirements.txt "$cache/installed.txt"; then
   cp requirements.txt "$cache/installed.txt"
 fi
 export CHROMIUM PYTHONDONTWRITEBYTECODE=1
+"$cache/venv/bin/ruff" check --quiet --no-cache --config ../../client/python/pyproject.toml .
 "$cache/venv/bin/python" -m pytest -p no:cacheprovider "$@"
 if [ -n "${UPDATE:-}" ]; then
   for name in healthy quorum-lost; do pngquant --force --nofs --strip --output "../../docs/images/page-$name.png" 128 "$cache/$name.png"; done

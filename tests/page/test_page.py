@@ -18,13 +18,17 @@ def test_the_page_follows_a_cluster_through_a_failover_and_the_loss_of_its_quoru
     health = page.locator("#health h2")
     expect(page.locator("#groups")).to_contain_text("None.")
     a, b = first.join("workers", name="a"), second.join("workers", name="b")
-    expect(cells(page, "groups", "workers")).to_have_text(["workers", f"{a} on member-1 name=a", "1", "2", f"{b} on member-2 name=b"])
+    expect(cells(page, "groups", "workers")).to_have_text(
+        ["workers", f"{a} on member-1 name=a", "1", "2", f"{b} on member-2 name=b"]
+    )
 
     first.call("DELETE", f"groups/workers/members/{a}")
     c = third.join("workers", name="c")
     first.call("POST", "groups/workers/queues/mail/tasks", payload="aGk=")
     token = first.call("POST", "locks/nightly/acquire", ttl_ms=300_000)["token"]
-    expect(cells(page, "groups", "workers")).to_have_text(["workers", f"{b} on member-2 name=b", "2", "2", f"{c} on member-3 name=c"])
+    expect(cells(page, "groups", "workers")).to_have_text(
+        ["workers", f"{b} on member-2 name=b", "2", "2", f"{c} on member-3 name=c"]
+    )
     expect(cells(page, "queues", "mail")).to_have_text(["workers/mail", "1", "0", "0", "0", "0"])
     expect(cells(page, "locks", "nightly")).to_have_text(["nightly", "member-1", token, "0"])
     expect(cells(page, "partitions", "data/1")).to_contain_text(["serving", "member-", "3 of 3 up"])
@@ -37,7 +41,7 @@ def test_the_page_follows_a_cluster_through_a_failover_and_the_loss_of_its_quoru
     try:
         expect(page.get_by_role("status")).to_contain_text("Members down: member-2, member-3.")
         expect(page).to_have_title("Quorum lost · Coterie")
-        expect(cells(page, "partitions", "data/1")).to_contain_text(["no quorum", "–", "1 of 3 up"])
+        expect(cells(page, "partitions", "data/1")).to_contain_text(["no quorum", "\N{EN DASH}", "1 of 3 up"])
         expect(page.get_by_text("Not updated since")).to_have_count(3)
         page.emulate_media(color_scheme="dark")
         picture("quorum-lost")
@@ -67,7 +71,7 @@ def test_names_stay_text_and_the_policy_allows_no_other_markup_or_script(start, 
     expect(page.locator("#groups td:first-child")).to_have_text([name])
     with pytest.raises(Error, match="TrustedHTML"):
         page.evaluate("document.body.innerHTML = '<b>bold</b>'")
-    with pytest.raises(Error, match="TrustedScript|Content Security Policy"):
+    with pytest.raises(Error, match=r"TrustedScript|Content Security Policy"):
         page.add_script_tag(content="document.title = 'ran'")
 
 

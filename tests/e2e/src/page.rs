@@ -71,9 +71,10 @@ mod tests {
 
     use super::*;
 
-    const PAGES: [&str; 14] = [
+    const PAGES: [&str; 15] = [
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
+        "docs/operations/backups.md",
         "docs/operations/capacity.md",
         "docs/operations/hibernation.md",
         "docs/operations/kubectl-plugin.md",
