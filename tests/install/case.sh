@@ -10,7 +10,8 @@ apps=$root/tests/install/apps
 # What is costly to make, and stays for the next run.
 cache=$target/install
 home=${SCRATCH:?run the case through tests/install/run.sh}/$case_name
-unset "${!COTERIE_@}"
+# The settings of tests/kube say where its Helm and its Kubernetes are.
+for variable in "${!COTERIE_@}"; do [[ $variable = COTERIE_KUBE_* ]] || unset "$variable"; done
 PATH=$PATH:$(tests/kube/kube.sh bin)
 cd "$home" || exit
 
