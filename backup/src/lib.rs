@@ -16,6 +16,6 @@ mod take;
 
 pub use archive::{Contents, Manifest, PartitionEntry, verify};
 pub use frames::{Error, Passphrase, Sink};
-pub use members::Members;
+pub use members::{Members, member_error};
 pub use restore::Restore;
 pub use take::take;

@@ -37,7 +37,7 @@ impl Members {
     pub async fn status(&self) -> Result<StatusResponse> {
         let response = AdminClient::new((self.connect)(&self.first)?).status(StatusRequest {}).await;
         let status =
-            response.map_err(describe).with_context(|| format!("ask the member at {}", self.first))?.into_inner();
+            response.map_err(member_error).with_context(|| format!("ask the member at {}", self.first))?.into_inner();
         let StatusResponse { member, state, reason, .. } = &status;
         anyhow::ensure!(state == "running", "{member} is {state}: {reason}");
         Ok(status)
@@ -59,18 +59,18 @@ impl Members {
                 Err(status) if status.code() == Code::Unavailable && Instant::now() < deadline => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                result => return result.map_err(describe),
+                result => return result.map_err(member_error),
             }
         }
     }
 }
 
 /// Converts a member's error, without the details that tonic adds.
-pub(crate) fn describe(status: Status) -> anyhow::Error {
+pub fn member_error(status: Status) -> anyhow::Error {
     match std::iter::successors(std::error::Error::source(&status), |cause| cause.source()).last() {
         Some(cause) => anyhow!("the connection failed: {cause}"),
         None if status.code() == Code::Unimplemented && status.message().is_empty() => {
-            anyhow!("the member does not support backups; upgrade it")
+            anyhow!("the member does not support this command; upgrade it")
         }
         None => anyhow!(status.message().to_owned()),
     }

@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::archive::{ArchiveReader, Contents, VerifiedBackup};
 use crate::frames::Passphrase;
-use crate::members::{Members, describe};
+use crate::members::{Members, member_error};
 
 /// A restore that is checked, and has changed nothing yet.
 pub struct Restore<'a> {
@@ -75,7 +75,7 @@ impl<'a> Restore<'a> {
         let mut reader = ArchiveReader::open(source, self.passphrase).await?;
         ensure!(reader.frames.header == backup.header, "another backup has replaced it meanwhile");
         let settings = BeginRestoreRequest { timeline: timeline.0, ..Default::default() };
-        let plan = begin(members, backup, settings).await.map_err(describe)?;
+        let plan = begin(members, backup, settings).await.map_err(member_error)?;
         let count = plan.partitions.len();
         self.send(&mut reader, plan)
             .await
@@ -104,7 +104,7 @@ impl<'a> Restore<'a> {
         }
         ensure!(unsent.is_empty(), "it lacks {} partitions of its registry", unsent.len());
         let mut client = self.members.backups(&self.members.first)?;
-        client.finish_restore(FinishRestoreRequest { plan }).await.map(drop).map_err(describe)
+        client.finish_restore(FinishRestoreRequest { plan }).await.map(drop).map_err(member_error)
     }
 }
 
@@ -131,9 +131,9 @@ async fn import(
         let messages = stream::iter([settings.clone()]).chain(ReceiverStream::new(chunks));
         let mut client = members.backups(&replica.address)?;
         senders.push(sender);
-        calls.push(
-            async move { client.import_partition(messages).await.map_err(describe).context(replica.member.clone()) },
-        );
+        calls.push(async move {
+            client.import_partition(messages).await.map_err(member_error).context(replica.member.clone())
+        });
     }
     let feed = async move {
         while let Some(chunk) = reader.chunk().await? {

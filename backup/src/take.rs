@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 
 use crate::archive::{CHUNK, Contents, MANIFEST, Manifest, PARTITION, PartitionEntry};
 use crate::frames::{FrameWriter, Passphrase, Sink};
-use crate::members::{Members, describe};
+use crate::members::{Members, member_error};
 
 /// Writes a backup that has every write that was acknowledged before the call.
 ///
@@ -47,13 +47,13 @@ async fn copy(
     mut restorer: Option<&mut Restorer>,
 ) -> Result<PartitionEntry> {
     let mut messages = members.until_available(async |status| export(members, &status, id).await).await?;
-    let state = messages.message().await.map_err(describe)?.and_then(|first| first.state);
+    let state = messages.message().await.map_err(member_error)?.and_then(|first| first.state);
     let ExportedState { generation, revision, machine_version, memory_bytes } =
         state.context("the leader sent no state")?;
     let entry = PartitionEntry { id: id.clone(), generation, revision, machine_version, memory_bytes };
     writer.write(PARTITION, &serde_json::to_vec(&entry)?).await?;
     loop {
-        let message = messages.message().await.map_err(describe)?.context("the leader ended the transfer early")?;
+        let message = messages.message().await.map_err(member_error)?.context("the leader ended the transfer early")?;
         if message.complete {
             return Ok(entry);
         }

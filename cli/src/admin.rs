@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use coterie_backup::Members;
+use coterie_backup::{Members, member_error};
 use coterie_proto::admin::admin_client::AdminClient;
 use coterie_proto::admin::{
     DeletePartitionGroupRequest, PartitionGroupSpec, PartitionGroupState, PartitionState, RetireMemberRequest,
@@ -59,7 +59,7 @@ pub struct Drain {
 /// Members balance leadership among themselves, so it may move again later.
 #[derive(clap::Args, Debug)]
 pub struct Transfer {
-    /// The partition as `coterie status` shows it, for example `data/2`.
+    /// The partition as `coterie status` shows it, for example `data/1`.
     partition: String,
     /// The new leader. Default: the most up-to-date replica.
     #[arg(long)]
@@ -216,7 +216,7 @@ pub async fn transfer(args: Transfer, format: Format) -> anyhow::Result<()> {
     let (group, index) = partition
         .rsplit_once('/')
         .and_then(|(group, index)| Some((group.to_owned(), index.parse().ok()?)))
-        .with_context(|| format!("`{partition}` is not a partition; use the form `data/2`"))?;
+        .with_context(|| format!("`{partition}` is not a partition; use the form `data/1`"))?;
     let request = TransferPartitionRequest { partition_group: group, partition: index, to: to.unwrap_or_default() };
     let mut client = access.connect().await?;
     let status = read_status(&mut client).await?;
@@ -283,14 +283,4 @@ pub async fn delete_partition_group(args: DeletePartitionGroup, format: Format) 
     let deleted = access.connect().await?.delete_partition_group(request).await.map_err(member_error)?.into_inner();
     anyhow::ensure!(deleted.existed, "there is no partition group `{name}`");
     Ok(format.result(format_args!("{name} is deleted"), &json!({"partition_group": name, "deleted": true}))?)
-}
-
-/// Converts a member's error, without the details that tonic adds.
-fn member_error(status: tonic::Status) -> anyhow::Error {
-    match status.code() {
-        tonic::Code::Unimplemented if status.message().is_empty() => {
-            anyhow::anyhow!("the member does not support this command; upgrade it")
-        }
-        _ => anyhow::anyhow!(status.message().to_owned()),
-    }
 }

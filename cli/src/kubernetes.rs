@@ -2,7 +2,7 @@
 //!
 //! | job | modules |
 //! |---|---|
-//! | commands | `status`, `check`, `report`, `leader`, `logs`, `hibernate` |
+//! | commands | `status`, `check`, `report`, `leader`, `logs`, `hibernate`, `backup`, `restore` |
 //! | fetch | `kubectl`, `forward` (to the ports of a pod), `fetch` |
 //! | judge, without I/O | `object`, `observed`, `quorum`, and the children of `check`, `logs` and `report` |
 
@@ -11,11 +11,13 @@ use crate::signals::{self, Signals};
 
 pub use kubectl::Options;
 
+pub mod backup;
 pub mod check;
 pub mod hibernate;
 pub mod leader;
 pub mod logs;
 pub mod report;
+pub mod restore;
 
 mod fetch;
 #[cfg(test)]
@@ -51,6 +53,12 @@ pub enum Command {
     /// Parsed as [`crate::args::Command::Status`], which also serves a local sidecar.
     #[command(skip)]
     Status(Target),
+    /// Parsed as [`crate::args::Command::Backup`]. Holds the Cluster's name.
+    #[command(skip)]
+    Backup(Option<String>, backup::BackupOptions),
+    /// Parsed as [`crate::args::Command::Restore`].
+    #[command(skip)]
+    Restore(restore::Source, restore::RestoreOptions),
     Check(check::Args),
     Report(report::Args),
     Leader(leader::Args),
@@ -67,6 +75,8 @@ pub async fn run(command: Command, outer: &Options, format: Format) -> anyhow::R
     let work = Box::pin(async {
         match command {
             Command::Status(target) => status::run(target, outer, format).await?,
+            Command::Backup(cluster, options) => backup::run(cluster, options, outer, format).await?,
+            Command::Restore(source, options) => restore::run(source, options, outer, format).await?,
             Command::Check(args) => return check::run(args, outer, format).await,
             Command::Report(args) => report::run(args, outer, format).await?,
             Command::Leader(args) => leader::run(args, outer, format).await?,

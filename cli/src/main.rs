@@ -41,6 +41,13 @@ fn parse_arguments() -> Cli {
         }
         other => other,
     };
+    let on_kubernetes = match &cli.command {
+        Command::Backup(args) => args.on_kubernetes(&cli.kubernetes),
+        Command::Restore(args) => args.on_kubernetes(&cli.kubernetes),
+        _ => Ok(None),
+    };
+    let on_kubernetes = on_kubernetes.unwrap_or_else(|cause| command.error(ErrorKind::ArgumentConflict, cause).exit());
+    cli.command = on_kubernetes.map_or(cli.command, Command::Kubernetes);
     let conflict = match matches!(cli.command, Command::Kubernetes(_)) {
         true if cli.endpoint.is_some() => "--endpoint names one sidecar, but this is a command for Kubernetes; omit it",
         false if cli.kubernetes.is_given() => {

@@ -50,14 +50,15 @@ named_enum! {
         DataAtRisk => "A partition's acknowledged writes are in the memory of at most one member.",
         NameConflict => "An older PartitionGroup or a profile has this group's name.",
         DeletionBlocked => "The object is being deleted, but the group cannot be deleted yet.",
-        Complete => "The recovery has finished, or none is needed.",
+        Complete => "The backup is written, the recovery has finished, or no recovery is needed.",
+        Restored => "A Cluster with `spec.bootstrap` has its data. Other Clusters lack this condition.",
     }
 }
 
 impl ConditionType {
     /// Returns the status that this condition has when all is well.
     pub fn healthy_status(self) -> ConditionStatus {
-        matches!(self, Self::Ready | Self::Available | Self::Upgraded | Self::Complete).into()
+        matches!(self, Self::Ready | Self::Available | Self::Upgraded | Self::Complete | Self::Restored).into()
     }
 }
 
@@ -97,6 +98,7 @@ const CLUSTER_FAILURES: &[Reason] = &[
     DefaultPartitionGroupRefused,
     MembersRefused,
     MixedVolumes,
+    RestoreFailed,
     PodsNotCreated,
     NoDefaultStorageClass,
     VolumePending,
@@ -146,11 +148,11 @@ macro_rules! conditions {
 pub const CONDITIONS: &[ConditionReasons] = conditions! {
     Cluster Ready:
         true [&[Ready]]
-        false [&[Forming, Hibernated], PLANNED_CHANGES, CLUSTER_FAILURES, APPLY_FAILURES, PARTITION_FAILURES]
+        false [&[Forming, Restoring, Hibernated], PLANNED_CHANGES, CLUSTER_FAILURES, APPLY_FAILURES, PARTITION_FAILURES]
         unknown [&[ReconcileFailed]];
     Cluster Available:
         true [&[PartitionsServe]]
-        false [&[Forming, PartitionsWithoutQuorum, Hibernating, Hibernated]]
+        false [&[Forming, Restoring, PartitionsWithoutQuorum, Hibernating, Hibernated]]
         unknown [&[NoMemberAnswers, ReconcileFailed]];
     Cluster Progressing:
         true [&[Creating], PLANNED_CHANGES, &[AuthorityReplaced, Starting, Moving]]
@@ -163,6 +165,7 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     Cluster PodsNotInjected: true [&[PodsNotInjected]] false [&[AllInjected]];
     Cluster Upgraded: true [&[UpToDate, ImagePinned]] false [&[UpgradePending, Upgrading]];
     Cluster Hibernated: true [&[Hibernated]] false [&[NotHibernated, Hibernating, Resuming]];
+    Cluster Restored: true [&[Restored, DataPresent]] false [&[Restoring, RestoreFailed]];
 
     PartitionGroup Ready:
         true [&[Ready]]
@@ -176,6 +179,14 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     PartitionGroup DataAtRisk: true [&[OneCopyLeft, NoCopyLeft]] false [&[EnoughCopies, OnDisks]] unknown [&[Unknown]];
     PartitionGroup NameConflict: true [&[NameConflict]] false [&[NoConflict]];
     PartitionGroup DeletionBlocked: true [&[HoldsData, ClusterNotReady]] false [&[NotAsked]];
+
+    Backup Complete: true [&[BackupCompleted]] false [&[BackupPending, BackupRunning, BackupFailed, Hibernated]];
+    Backup Ready: true [] false [&[InvalidSpec]] unknown [&[ReconcileFailed]];
+
+    ScheduledBackup Ready:
+        true [&[Scheduled]]
+        false [&[BackupFailed, Suspended, Hibernated, ClusterNotFound, InvalidSpec]]
+        unknown [&[ReconcileFailed]];
 
     Recovery Complete: true [&[NotNeeded, Recovered]] false [&[Waiting, Planned, Recovering]];
     Recovery Ready: true [] false [&[InvalidSpec]] unknown [&[ReconcileFailed]];
@@ -200,5 +211,6 @@ pub const EVENTS: &[(&str, &[Reason])] = &[
             Recovered,
         ],
     ),
+    ("ScheduledBackup", &[BackupCreated]),
     ("PartitionGroup", &[LeaderChanged, DataLost]),
 ];

@@ -1,4 +1,5 @@
-//! The Kubernetes API of Coterie: `coterie.dev/v1alpha1`, kinds [`Cluster`], [`PartitionGroup`] and [`Recovery`].
+//! The Kubernetes API of Coterie: `coterie.dev/v1alpha1`, kinds [`Cluster`], [`PartitionGroup`], [`Recovery`],
+//! [`Backup`] and [`ScheduledBackup`].
 //!
 //! This crate defines types, defaults, CEL rules, columns, conditions and reasons, and has no Kubernetes client.
 //! `crds/*.yaml`, the chart's copy in `charts/coterie/files` and `docs/reference/resources.md` are generated from it,
@@ -13,6 +14,8 @@
 #[macro_use]
 mod named_enum;
 
+pub mod backup;
+pub mod bootstrap;
 pub mod cluster;
 pub mod conditions;
 pub mod maintenance;
@@ -20,11 +23,14 @@ pub mod opaque;
 pub mod partition_group;
 pub mod reason;
 pub mod recovery;
+pub mod scheduled_backup;
 pub mod upgrade;
 
+pub use backup::{Backup, BackupSpec, BackupStatus};
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use partition_group::{PartitionGroup, PartitionGroupSpec, PartitionGroupStatus};
 pub use recovery::{Recovery, RecoverySpec, RecoveryStatus};
+pub use scheduled_backup::{ScheduledBackup, ScheduledBackupSpec, ScheduledBackupStatus};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt as _;
@@ -52,6 +58,8 @@ pub fn definitions() -> Vec<Definition> {
         Definition { file: "cluster.yaml", crd: Cluster::crd() },
         Definition { file: "partitiongroup.yaml", crd: PartitionGroup::crd() },
         Definition { file: "recovery.yaml", crd: Recovery::crd() },
+        Definition { file: "backup.yaml", crd: Backup::crd() },
+        Definition { file: "scheduledbackup.yaml", crd: ScheduledBackup::crd() },
     ]
 }
 

@@ -157,8 +157,8 @@ reasons! {
 
     // PartitionGroups.
     ClusterNotFound => "The Cluster in `spec.clusterRef` does not exist.",
-        "Create it, or recreate the PartitionGroup with another `spec.clusterRef`.";
-    ClusterNotReady => "The Cluster has no management quorum, is being deleted, or is invalid.",
+        "Create it, or recreate this object with another `spec.clusterRef`.";
+    ClusterNotReady => "The Cluster has no management quorum, awaits its restore, is being deleted, or is invalid.",
         "See the Cluster's conditions. To unblock a deletion when the Cluster never comes back, delete the Cluster too.";
     NameConflict => "An older PartitionGroup or a profile of the Cluster has this name.",
         "Delete one of the two, or recreate this one with another `spec.name`.";
@@ -180,6 +180,22 @@ reasons! {
         "Wait, unless the message names a further step.";
     Recovered => "The Cluster has resumed without the lost members.",
         "Check the application's data: writes that only the lost members held are gone.";
+
+    // Backups and restores.
+    BackupPending => "The Backup waits for its Cluster.", "Wait. If it lasts, check the Cluster that the message names.";
+    BackupRunning => "A Job takes the backup.", "Wait. If its pod does not start, correct what the message quotes.";
+    BackupCompleted => "The backup's file is complete.", NOTHING;
+    BackupFailed => "A Backup has failed, and is not repeated. A schedule reports this until a later Backup completes.",
+        "Correct what the message quotes, and [take another backup](../operations/backups-on-kubernetes.md).";
+    BackupCreated => "A schedule has created a Backup.", NOTHING;
+    Scheduled => "Backups start on schedule, and the last one has not failed.", NOTHING;
+    Suspended => "`spec.suspend` is true, so no backup starts.", "Set the ScheduledBackup's `spec.suspend` to false.";
+    Restoring => "The Cluster serves nothing until `spec.bootstrap.backup` is restored.", "Wait. The message says for what.";
+    RestoreFailed => "The backup cannot be restored, and the Cluster serves nothing. A failed Job is repeated after five minutes.",
+        "Correct what the message quotes. To choose another backup, delete the Cluster and create it again.";
+    Restored => "The Cluster has started from its backup.", NOTHING;
+    DataPresent => "The Cluster's volumes already hold data, so the operator restores nothing over it.",
+        "Nothing, unless you want the backup's data instead. In that case delete the Cluster and its claims, and create it again.";
 
     // Events only.
     LeaderChanged => "The management group or a partition has a new leader or term.", NOTHING;

@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 const CLUSTER: &str = "cluster.yaml";
 const GROUP: &str = "partitiongroup.yaml";
+const BACKUP: &str = "backup.yaml";
+const SCHEDULE: &str = "scheduledbackup.yaml";
 const RECOVERY: &str = "recovery.yaml";
 
 fn schema(file: &str) -> Value {
@@ -22,6 +24,7 @@ fn schema(file: &str) -> Value {
 fn valid(file: &str) -> Value {
     match file {
         CLUSTER => json!({"metadata": {"name": "orders"}, "spec": {}}),
+        BACKUP | SCHEDULE => json!({"metadata": {"name": "nightly"}, "spec": {"clusterRef": {"name": "orders"}}}),
         RECOVERY => json!({"metadata": {"name": "again"}, "spec": {"clusterRef": {"name": "orders"}}}),
         _ => json!({"metadata": {"name": "data"}, "spec": {"clusterRef": {"name": "orders"}, "type": "Raft"}}),
     }
@@ -56,7 +59,22 @@ fn rejected_cases() -> Vec<(&'static str, Option<Value>, Value, &'static str)> {
     let long = "a".repeat(49);
     let claims = |name: &str| json!({"spec": {"volumeClaimTemplates": [{"metadata": {"name": name}, "spec": {}}]}});
     let leader = |service: &str| json!({"service": service, "group": "workers", "ports": [{"port": 80}]});
+    let storage = |storage: Value| json!({"spec": {"storage": storage}});
+    let source = |backup: Value| json!({"spec": {"bootstrap": {"backup": backup}}});
     vec![
+        (BACKUP, None, storage(json!({})), "must name one location"),
+        (BACKUP, None, storage(json!({"claimName": "a", "url": "s3://b"})), "must name one location"),
+        (BACKUP, None, storage(json!({"url": "s3://b", "path": "a"})), "path is for a volume claim"),
+        (BACKUP, None, storage(json!({"claimName": "a", "credentialsSecret": "b"})), "is for object storage"),
+        (BACKUP, None, storage(json!({"claimName": "coterie-data-orders-0"})), "names a member's volume"),
+        (BACKUP, None, storage(json!({"claimName": "a", "path": "b/../.."})), "must stay within the claim"),
+        (BACKUP, None, storage(json!({"url": "https://example.com/b"})), "must name a bucket"),
+        (BACKUP, Some(json!({})), json!({"spec": {"timeoutSeconds": 5}}), "a Backup runs once"),
+        (SCHEDULE, None, json!({"metadata": {"name": "a".repeat(64)}}), "becomes a label"),
+        (SCHEDULE, Some(json!({})), json!({"spec": {"clusterRef": {"name": "b"}}}), "retention counts the backups"),
+        (CLUSTER, Some(json!({})), source(json!({"name": "a"})), "spec.bootstrap is immutable"),
+        (CLUSTER, None, source(json!({"name": "a", "file": "a.backup"})), "must name one backup"),
+        (CLUSTER, None, source(json!({"storage": {"url": "s3://b"}, "file": "latest"})), "ends in .backup"),
         (CLUSTER, None, json!({"metadata": {"name": long}}), "metadata.name becomes part of host names"),
         (CLUSTER, None, json!({"metadata": {"name": "1st"}}), "metadata.name becomes part of host names"),
         (CLUSTER, None, json!({"metadata": {"name": "a.b"}}), "metadata.name becomes part of host names"),
@@ -219,7 +237,7 @@ fn every_rule_has_a_case_that_it_rejects() {
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
         }
     }
-    for (file, least) in [(CLUSTER, 10), (GROUP, 10), (RECOVERY, 1)] {
+    for (file, least) in [(CLUSTER, 10), (GROUP, 10), (RECOVERY, 1), (BACKUP, 7), (SCHEDULE, 8)] {
         let mut messages = Vec::new();
         walk(&schema(file), &mut messages);
         assert!(messages.len() >= least, "{file} has its rules");
@@ -235,6 +253,8 @@ fn every_rule_has_a_case_that_it_rejects() {
 #[test]
 fn valid_objects_and_safe_changes_are_accepted() {
     let cases = [
+        (BACKUP, None, json!({"spec": {"storage": {"url": "S3://backups/a b/", "credentialsSecret": "s3"}}})),
+        (CLUSTER, None, json!({"spec": {"bootstrap": {"backup": {"storage": {"claimName": "a", "path": "/b..c"}}}}})),
         (CLUSTER, None, json!({})),
         (CLUSTER, Some(json!({"spec": {"storage": {"size": "9Ti"}}})), json!({"spec": {"storage": {"size": "1Gi"}}})),
         (CLUSTER, None, json!({"spec": {"sidecar": {"logLevel": "WARN,openraft=debug"}}})),

@@ -1,10 +1,10 @@
-//! Connects the three reconcilers to their watches.
+//! Connects the reconcilers to their watches.
 
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_crds::{Cluster, PartitionGroup, Recovery};
+use coterie_crds::{Backup, Cluster, PartitionGroup, Recovery, ScheduledBackup};
 use coterie_operator_core::cluster::OperatorSettings;
 use coterie_operator_core::names;
 use futures_util::StreamExt as _;
@@ -12,6 +12,7 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::reflector::ObjectRef;
@@ -25,13 +26,16 @@ use crate::identity::OperatorIdentity;
 use crate::leaders::LeaderTasks;
 use crate::metrics::Metrics;
 use crate::reconcile_error::Error;
-use crate::{cluster, group, recovery, status};
+use crate::{backup, cluster, group, recovery, scheduled_backup, status};
 
 /// The concurrent reconciliations of one kind. One that waits for dead members must not block the others.
 const CONCURRENCY: u16 = 16;
 
 /// The backoff after a failed reconciliation.
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
+
+/// The interval between two looks for the definitions of backups.
+const DEFINITIONS_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Runs the controllers until the process receives a termination signal.
 pub(crate) async fn run(
@@ -41,11 +45,22 @@ pub(crate) async fn run(
     readiness: Readiness,
     metrics: &Metrics,
 ) {
-    tokio::join!(
-        clusters(client, identity, settings, readiness, metrics),
-        groups(client, identity, settings, metrics),
-        recoveries(client, identity, settings.namespace.as_deref(), metrics),
-    );
+    let required = async {
+        tokio::join!(
+            clusters(client, identity, settings, readiness, metrics),
+            groups(client, identity, settings, metrics),
+            recoveries(client, identity, settings.namespace.as_deref(), metrics),
+        )
+    };
+    // The backups may still wait for their definitions when the signal arrives.
+    let optional = async {
+        Box::pin(backups(client, identity, settings, metrics)).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        _ = Box::pin(required) => {}
+        () = optional => {}
+    }
 }
 
 /// Returns the API of one kind in the watched namespace, or in all namespaces.
@@ -110,6 +125,29 @@ async fn recoveries(client: &Client, identity: &Arc<OperatorIdentity>, namespace
     let controller = Controller::new(api::<DeserializeGuard<Recovery>>(client, namespace), watcher::Config::default());
     let dependencies = recovery::Dependencies { client: client.clone(), identity: Arc::clone(identity) };
     drive(client, metrics, controller, recovery::reconcile, dependencies).await;
+}
+
+/// Runs the controllers of Backups and ScheduledBackups, once their definitions are installed.
+async fn backups(client: &Client, identity: &Arc<OperatorIdentity>, settings: &OperatorSettings, metrics: &Metrics) {
+    let (namespace, all) = (settings.namespace.as_deref(), watcher::Config::default);
+    let backups = api::<DeserializeGuard<Backup>>(client, namespace);
+    let schedules = api::<DeserializeGuard<ScheduledBackup>>(client, namespace);
+    let (one, mut is_logged) = (ListParams::default().limit(1), false);
+    while let Err(error) = tokio::try_join!(backups.list_metadata(&one), schedules.list_metadata(&one)) {
+        if !std::mem::replace(&mut is_logged, true) {
+            tracing::warn!(%error, "backups are off until their custom resource definitions can be read");
+        }
+        tokio::time::sleep(DEFINITIONS_INTERVAL).await;
+    }
+    let schedules = Controller::new(schedules, all()).owns(backups.clone(), all());
+    let backups = Controller::new(backups, all());
+    metrics.activate_backups(backups.store(), schedules.store());
+    let dependencies =
+        backup::Dependencies { client: client.clone(), identity: Arc::clone(identity), settings: settings.clone() };
+    tokio::join!(
+        drive(client, metrics, backups, backup::reconcile, dependencies),
+        drive(client, metrics, schedules, scheduled_backup::reconcile, client.clone()),
+    );
 }
 
 /// Runs one controller until the process receives a termination signal. A failed reconciliation is reported in the

@@ -1,4 +1,4 @@
-//! `coterie-operator`: runs Clusters, PartitionGroups and Recoveries on Kubernetes.
+//! `coterie-operator`: runs Clusters, PartitionGroups, Recoveries and backups on Kubernetes.
 //!
 //! This crate is the shell. It reads state, calls the pure functions of `coterie-operator-core`, and writes the
 //! results. Modules import only from the rows below them:
@@ -7,9 +7,9 @@
 //! |---|---|
 //! | `run` | startup and shutdown |
 //! | `controllers`, `endpoint`, `election`, `options` | watches, the TLS endpoint, the active replica's Lease, flags |
-//! | `cluster`, `group`, `recovery`, `issuer`, `webhook`, `health` | reconcilers and request handlers |
+//! | `cluster`, `group`, `recovery`, `backup`, `scheduled_backup`, `issuer`, `webhook`, `health` | reconcilers and request handlers |
 //! | `leaders`, `pod_set`, `reconcile_error` | publishing leaders, applying a StatefulSet, the reconcilers' error |
-//! | `observe` | reading a Cluster's state |
+//! | `observe`, `job` | reading a Cluster's state, running a backup's Job |
 //! | `admin`, `certificates`, `status` | the members' client, a Cluster's CA objects, status writes |
 //! | `identity`, `write`, `events` | the operator's CA, writes of owned objects, events |
 //! | `authority`, `kube_api`, `metrics` | signing, client helpers, metrics |
@@ -21,6 +21,7 @@
 
 mod admin;
 mod authority;
+mod backup;
 mod certificates;
 mod cluster;
 mod controllers;
@@ -33,6 +34,7 @@ mod group;
 mod health;
 mod identity;
 mod issuer;
+mod job;
 mod kube_api;
 mod leaders;
 mod metrics;
@@ -42,6 +44,7 @@ mod pod_set;
 mod reconcile_error;
 mod recovery;
 mod run;
+mod scheduled_backup;
 mod status;
 mod webhook;
 mod write;

@@ -1,9 +1,10 @@
 //! The operator's metrics. A test compares them with docs/reference/operator-metrics.md.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use coterie_crds::Cluster;
+use coterie_crds::{Backup, Cluster, ScheduledBackup};
 use kube::ResourceExt as _;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::Store;
@@ -22,6 +23,8 @@ pub(crate) struct Metrics {
     durations: HistogramVec,
     /// Set once this replica is active. A replica that loses the Lease exits.
     clusters: Arc<OnceLock<Store<DeserializeGuard<Cluster>>>>,
+    backups: Arc<OnceLock<Store<DeserializeGuard<Backup>>>>,
+    schedules: Arc<OnceLock<Store<DeserializeGuard<ScheduledBackup>>>>,
 }
 
 /// The metrics of one controller. Cheap to clone.
@@ -43,12 +46,24 @@ impl Metrics {
             failures: counter("coterie_operator_reconcile_failures_total", "Reconciliations that failed."),
             durations: HistogramVec::new(durations, &["kind"]).expect(VALID),
             clusters: Arc::default(),
+            backups: Arc::default(),
+            schedules: Arc::default(),
         }
     }
 
     /// Reports this replica as active, and the Clusters of this cache.
     pub(crate) fn activate(&self, clusters: Store<DeserializeGuard<Cluster>>) {
         self.clusters.get_or_init(|| clusters);
+    }
+
+    /// Reports the Backups and ScheduledBackups of these caches.
+    pub(crate) fn activate_backups(
+        &self,
+        backups: Store<DeserializeGuard<Backup>>,
+        schedules: Store<DeserializeGuard<ScheduledBackup>>,
+    ) {
+        self.backups.get_or_init(|| backups);
+        self.schedules.get_or_init(|| schedules);
     }
 
     /// Starts the series of one kind at zero, so that its first failure shows as an increase.
@@ -77,6 +92,10 @@ impl Metrics {
         gauge(&registry, "coterie_operator_active", [], help)([], self.clusters.get().is_some().into());
         if let Some(clusters) = self.clusters.get() {
             report_clusters(&registry, clusters);
+        }
+        if let Some((backups, schedules)) = self.backups.get().zip(self.schedules.get()) {
+            report_backups(&registry, backups);
+            report_schedules(&registry, schedules);
         }
         registry.gather()
     }
@@ -130,6 +149,50 @@ fn report_clusters(registry: &Registry, clusters: &Store<DeserializeGuard<Cluste
     }
 }
 
+fn report_backups(registry: &Registry, backups: &Store<DeserializeGuard<Backup>>) {
+    let labels = ["namespace", "coterie_cluster"];
+    let help = "When the newest completed Backup of a Cluster ended, in Unix seconds.";
+    let set_time = gauge(registry, "coterie_operator_backup_last_success_timestamp_seconds", labels, help);
+    let help = "The size of the newest completed Backup of a Cluster.";
+    let set_size = gauge(registry, "coterie_operator_backup_last_size_bytes", labels, help);
+    let help = "The Backups of a Cluster in each phase.";
+    let set_count = gauge(registry, "coterie_operator_backups", ["namespace", "coterie_cluster", "phase"], help);
+    let (objects, mut counts) = (backups.state(), BTreeMap::new());
+    let readable = objects.iter().flat_map(|object| &object.0);
+    let mut oldest_first: Vec<_> = readable.filter_map(|backup| Some((backup, backup.status.as_ref()?))).collect();
+    oldest_first.sort_by_key(|(_, status)| status.completion_time.clone());
+    for (backup, status) in oldest_first {
+        let (namespace, cluster) =
+            (backup.metadata.namespace.as_deref().unwrap_or_default(), backup.spec.cluster_ref.name.as_str());
+        *counts.entry([namespace, cluster, status.phase.as_str()]).or_default() += 1;
+        if let Some((time, bytes)) = status.completion_time.as_ref().zip(status.size_bytes) {
+            set_time([namespace, cluster], time.0.as_second());
+            set_size([namespace, cluster], bytes);
+        }
+    }
+    counts.into_iter().for_each(|(labels, count)| set_count(labels, count));
+}
+
+fn report_schedules(registry: &Registry, schedules: &Store<DeserializeGuard<ScheduledBackup>>) {
+    let labels = ["namespace", "coterie_cluster", "scheduled_backup", "phase"];
+    let set_phase = gauge(
+        registry,
+        "coterie_operator_scheduled_backup_phase",
+        labels,
+        "1 for the current phase of a ScheduledBackup.",
+    );
+    for object in schedules.state() {
+        let (cluster, phase) = match &object.0 {
+            Ok(ScheduledBackup { spec, status: Some(status), .. }) => {
+                (spec.cluster_ref.name.as_str(), status.phase.as_str())
+            }
+            Ok(_) => continue,
+            Err(_) => ("", "Invalid"),
+        };
+        set_phase([&object.namespace().unwrap_or_default(), cluster, &object.name_any(), phase], 1);
+    }
+}
+
 /// Registers a gauge, and returns the function that sets one of its samples.
 fn gauge<const LABELS: usize>(
     registry: &Registry,
@@ -164,6 +227,41 @@ mod tests {
         cache.apply_watcher_event(&Event::Apply(cluster()));
         metrics.activate(cache.as_reader());
         cache
+    }
+
+    fn activate_backups(metrics: &Metrics) {
+        let object = |name: &str, status| {
+            let spec = json!({"clusterRef": {"name": "orders"}, "storage": {}, "schedule": "@daily"});
+            json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec, "status": status})
+        };
+        let (mut backups, mut schedules) = (Writer::default(), Writer::default());
+        for (year, phase, bytes) in
+            [("2030", "Completed", Some(7)), ("2029", "Completed", Some(9)), ("2031", "Failed", None)]
+        {
+            let status =
+                json!({"phase": phase, "sizeBytes": bytes, "completionTime": format!("{year}-01-01T00:00:00Z")});
+            backups.apply_watcher_event(&Event::Apply(DeserializeGuard(Ok(serde_json::from_value::<Backup>(object(
+                year, status,
+            ))
+            .unwrap()))));
+        }
+        let schedule: ScheduledBackup = serde_json::from_value(object("nightly", json!({"phase": "Failing"}))).unwrap();
+        schedules.apply_watcher_event(&Event::Apply(DeserializeGuard(Ok(schedule))));
+        metrics.activate_backups(backups.as_reader(), schedules.as_reader());
+    }
+
+    #[test]
+    fn the_newest_completed_backup_and_a_failing_schedule_are_reported() {
+        let metrics = Metrics::new();
+        activate_backups(&metrics);
+        for line in [
+            r#"backup_last_size_bytes{coterie_cluster="orders",namespace="shop"} 7"#,
+            r#"backup_last_success_timestamp_seconds{coterie_cluster="orders",namespace="shop"} 1893456000"#,
+            r#"backups{coterie_cluster="orders",namespace="shop",phase="Completed"} 2"#,
+            r#"scheduled_backup_phase{coterie_cluster="orders",namespace="shop",phase="Failing",scheduled_backup="nightly"} 1"#,
+        ] {
+            assert_shows(&metrics, line);
+        }
     }
 
     fn assert_shows(metrics: &Metrics, line: &str) {
@@ -204,6 +302,7 @@ mod tests {
     fn the_reference_lists_every_metric() {
         let metrics = Metrics::new();
         activate(&metrics);
+        activate_backups(&metrics);
         metrics.controller("Cluster");
         let row = |family: &MetricFamily| {
             let kind = format!("{:?}", family.get_field_type()).to_lowercase();

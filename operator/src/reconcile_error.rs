@@ -1,7 +1,7 @@
 //! The error of a reconciliation, for all controllers.
 
-use crate::observe;
 use crate::write::WriteFailure;
+use crate::{job, observe};
 
 /// The step that failed. All of these are retried; a problem that a person must fix is a condition instead.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +27,15 @@ pub(crate) enum Error {
     /// Deleting a lost member's pod or claim failed.
     #[error("discard {member}")]
     Discard { member: String, source: kube::Error },
+    /// A step for the Job of a backup or a restore failed.
+    #[error(transparent)]
+    Job(#[from] job::Error),
+    /// Reading, creating or deleting Backups failed.
+    #[error("{0} Backups")]
+    Backups(&'static str, #[source] kube::Error),
+    /// Reading a Backup's schedule failed.
+    #[error("read the ScheduledBackup")]
+    Schedule(#[source] kube::Error),
     /// Writing the status failed.
     #[error("write the status")]
     WriteStatus(#[source] kube::Error),

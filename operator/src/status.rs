@@ -108,11 +108,11 @@ where
     let generation = object.meta().generation;
     let failed = |kind, status| ConditionUpdate::new(kind, status, Reason::ReconcileFailed, &message);
     set_condition(&mut next, failed(ConditionType::Ready, ConditionStatus::Unknown), generation);
-    // A Recovery continues from its phase and its own condition, so those stay.
-    if K::kind(&()) != "Recovery" {
+    // A Recovery or a Backup continues from its phase and its own condition, so those stay.
+    if !["Recovery", "Backup"].contains(&K::kind(&()).as_ref()) {
         next["phase"] = json!("Unknown");
         // Alerts watch these two, and a single failure is no reason for one.
-        if has_failed_before {
+        if has_failed_before && K::kind(&()) != "ScheduledBackup" {
             set_condition(&mut next, failed(ConditionType::Available, ConditionStatus::Unknown), generation);
             set_condition(&mut next, failed(ConditionType::Degraded, ConditionStatus::True), generation);
         }

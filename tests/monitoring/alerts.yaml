@@ -190,6 +190,24 @@ tests:
               runbook_url: pages/CoterieCertificatesExpiring.md
       - {eval_time: 6m, alertname: CoterieCertificatesExpiring, exp_alerts: []}
 
+  - name: a failing schedule of backups fires, and that of a hibernated Cluster does not
+    interval: 10s
+    input_series:
+      - series: coterie_operator_scheduled_backup_phase{job="ops/c", namespace="shop", coterie_cluster="orders", scheduled_backup="nightly", phase="Failing"}
+        values: 1+0x35 stale
+      - series: coterie_operator_scheduled_backup_phase{job="ops/c", namespace="shop", coterie_cluster="asleep", scheduled_backup="hourly", phase="Hibernated"}
+        values: 1+0x36
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieBackupFailing, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieBackupFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders, scheduled_backup: nightly}
+            exp_annotations:
+              summary: The ScheduledBackup shop/nightly fails.
+              runbook_url: pages/CoterieBackupFailing.md
+      - {eval_time: 6m, alertname: CoterieBackupFailing, exp_alerts: []}
+
   - name: neither a standby nor the operator of another release counts as active
     interval: 10s
     input_series:

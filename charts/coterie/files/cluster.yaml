@@ -54,6 +54,119 @@ spec:
           spec:
             description: "The desired state of a Cluster: a set of sidecars, their management group, and the pods that they run in."
             properties:
+              bootstrap:
+                description: The data that a new Cluster starts with. By default it starts empty. Immutable.
+                nullable: true
+                properties:
+                  backup:
+                    description: >-
+                      The backup to restore. The Cluster serves nothing before that. If its volumes
+                      already hold data, it keeps that data.
+                    properties:
+                      file:
+                        description: >-
+                          The name of the file in `storage`. Defaults to the latest backup, if all
+                          backups there are of one cluster.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: "spec.bootstrap.backup.file must be a name that ends in .backup: put its directory into storage, or remove the field for the latest backup"
+                          rule: self.matches('^(?i)[^/]*[.]backup *$')
+                      name:
+                        description: A Backup in the same namespace. Set either this or `storage`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      storage:
+                        description: >-
+                          Where the backup is. This needs no Backup, so it works in another namespace or
+                          Kubernetes cluster.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: The PersistentVolumeClaim that holds the backups. Set either this or `url`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "storage.claimName names a member's volume: backups must outlive that; use a claim of their own"
+                              rule: "!self.startsWith('coterie-data-')"
+                          credentialsSecret:
+                            description: >-
+                              A Secret whose keys are the variables of the object storage, such as
+                              `AWS_ACCESS_KEY_ID` and `AWS_REGION`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          passphraseSecret:
+                            description: >-
+                              A Secret whose key `passphrase`, of at least 16 characters, encrypts the
+                              backups. By default they are not encrypted.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          path:
+                            description: The directory within the claim. Defaults to its root.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "storage.path must stay within the claim: remove `..`"
+                              rule: "!self.matches('(^|/)[.][.](/|$)')"
+                          serviceAccountName:
+                            description: >-
+                              The ServiceAccount of the Job, for workload identity. Defaults to
+                              `CLUSTER-member`, which has no permissions.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          url:
+                            description: "A directory in object storage: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`."
+                            maxLength: 512
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "storage.url must name a bucket: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, and put a server's address into the credentialsSecret as AWS_ENDPOINT_URL"
+                              rule: self.matches('^(?i) *(s3|gs|gcs|az|azure)://[a-z0-9._-]+(/.*)? *$')
+                        type: object
+                        x-kubernetes-validations:
+                        - message: "storage must name one location: set either claimName or url"
+                          rule: has(self.claimName) != has(self.url)
+                        - message: "storage.path is for a volume claim: append the prefix to storage.url instead"
+                          rule: "!has(self.url) || !has(self.path)"
+                        - message: "storage.credentialsSecret is for object storage: remove it, or set storage.url"
+                          rule: has(self.url) || !has(self.credentialsSecret)
+                      timeline:
+                        description: |-
+                          The Cluster's timeline, from 1 to 1023 and above that of every earlier restore. With it, the storage is only read.
+                          Defaults to the next timeline, which a file beside the backup records.
+                        format: int32
+                        maximum: 1023.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      timeoutSeconds:
+                        description: How many seconds one attempt may run; at most 86400. Defaults to 3600.
+                        format: int32
+                        maximum: 86400.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "spec.bootstrap.backup must name one backup: set either name, or storage with an optional file"
+                      rule: "has(self.name) ? !has(self.storage) && !has(self.file) : has(self.storage)"
+                required:
+                - backup
+                type: object
               clients:
                 default: {}
                 description: >-
@@ -564,6 +677,10 @@ spec:
                 has(self.volumeClaimTemplates) == has(oldSelf.volumeClaimTemplates) &&
                 (!has(self.volumeClaimTemplates) || self.volumeClaimTemplates ==
                 oldSelf.volumeClaimTemplates)
+            - message: "spec.bootstrap is immutable: only a new Cluster starts from a backup; delete the Cluster and create it again"
+              rule: >-
+                has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) ||
+                self.bootstrap == oldSelf.bootstrap)
           status:
             description: The observed state of a Cluster.
             nullable: true
@@ -587,7 +704,7 @@ spec:
               conditions:
                 description: |-
                   The conditions Ready, Available, Progressing, Degraded, ScaleDownBlocked, ReconciliationPaused,
-                  CertificatesExpiring, Warning, PodsNotInjected, Upgraded and Hibernated.
+                  CertificatesExpiring, Warning, PodsNotInjected, Upgraded and Hibernated. With `spec.bootstrap`, also Restored.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -784,7 +901,7 @@ spec:
               phase:
                 description: |-
                   The state in one word: Pending, Forming, Running, Updating, Degraded, Unavailable, Hibernating, Hibernated,
-                  Resuming, Paused, Invalid or Unknown.
+                  Resuming, Restoring, Paused, Invalid or Unknown.
                 type: string
               ready:
                 description: Ready pods out of desired pods, for example `3/3`.
@@ -794,6 +911,32 @@ spec:
                 description: The number of pods that exist. Read by the scale subresource.
                 format: int32
                 type: integer
+              restore:
+                description: >-
+                  The outcome of `spec.bootstrap.backup`. Once it is present, the operator never
+                  restores again.
+                nullable: true
+                properties:
+                  clusterId:
+                    description: The ID of the cluster that has the data.
+                    type: string
+                  file:
+                    description: The file that was restored. It is absent if no Job has reported one.
+                    nullable: true
+                    type: string
+                  timeline:
+                    description: The timeline that the restore started.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  warnings:
+                    description: What the restore has warned of.
+                    items:
+                      type: string
+                    type: array
+                required:
+                - clusterId
+                type: object
               selector:
                 description: The pods' label selector. Read by the scale subresource.
                 type: string

@@ -93,6 +93,17 @@ groups:
         annotations:
           summary: Certificates of the Cluster {{ $labels.namespace }}/{{ $labels.coterie_cluster }} expire soon.
 
+      # A backup that hangs fails at its timeout, so this needs no knowledge of the schedule's period.
+      - alert: CoterieBackupFailing
+        expr: |
+          max by (namespace, coterie_cluster, scheduled_backup) (
+            coterie_operator_scheduled_backup_phase{job="coterie-operator", phase=~"Failing|Invalid|Unknown"}
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The ScheduledBackup {{ $labels.namespace }}/{{ $labels.scheduled_backup }} fails.
+
       - alert: CoterieOperatorDown
         expr: absent(coterie_operator_active{job="coterie-operator"} == 1)
         for: 5m

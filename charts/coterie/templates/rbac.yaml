@@ -17,11 +17,19 @@ rules:
     resources: [partitiongroups]
     verbs: [list, watch, patch]
   - apiGroups: [coterie.dev]
-    resources: [recoveries]
+    resources: [recoveries, scheduledbackups]
     verbs: [list, watch]
+  # create and delete: the Backups of a ScheduledBackup.
+  - apiGroups: [coterie.dev]
+    resources: [backups]
+    verbs: [list, watch, create, delete]
+  # Takes and restores backups.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get, create, delete]
   # Writes their status.
   - apiGroups: [coterie.dev]
-    resources: [clusters/status, partitiongroups/status, recoveries/status]
+    resources: [clusters/status, partitiongroups/status, recoveries/status, backups/status, scheduledbackups/status]
     verbs: [patch]
   # Sets a Cluster as the owner of its objects, where Kubernetes checks that (OwnerReferencesPermissionEnforcement).
   - apiGroups: [coterie.dev]
@@ -53,7 +61,7 @@ rules:
     verbs: [get, list, create, patch, delete]
   # A Cluster's certificate authority, with its key. The Secret's name depends on the Cluster's, so the rule covers every Secret of
   # the watched namespaces. There is no list or watch: the operator reads only the Secrets of Clusters.
-  # Anyone who may read Secrets in a Cluster's namespace can become a member of it.
+  # Anyone who may read Secrets in a Cluster's namespace can become a member of it. create: also the certificate of a Job.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create]
@@ -196,6 +204,9 @@ rules:
   - apiGroups: [coterie.dev]
     resources: [clusters, clusters/scale, clusters/status, partitiongroups, partitiongroups/status, recoveries, recoveries/status]
     verbs: [get, list, watch]
+  - apiGroups: [coterie.dev]
+    resources: [backups, backups/status, scheduledbackups, scheduledbackups/status]
+    verbs: [get, list, watch]
 ---
 # For people: added to the built-in roles edit and admin.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -208,6 +219,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [coterie.dev]
-    resources: [clusters, clusters/scale, partitiongroups, recoveries]
+    resources: [clusters, clusters/scale, partitiongroups, recoveries, backups, scheduledbackups]
     verbs: [create, update, patch, delete]
 {{- end }}

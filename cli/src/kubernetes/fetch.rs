@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::forward::PortForward;
 use super::kubectl::{IN_FLIGHT_MAX, Kubectl};
-use super::object::{self, CLUSTERS, SIDECAR, text};
+use super::object::{self, BACKUPS, CLUSTERS, SCHEDULES, SIDECAR, text};
 use super::observed::{Fetched, ObservedCluster, ObservedMember, fetched};
 use crate::http;
 use crate::output::log;
@@ -57,6 +57,16 @@ pub(super) async fn partition_groups(kubectl: &Kubectl, cluster: &Value) -> Resu
     referring(kubectl, cluster, "partitiongroups.coterie.dev").await
 }
 
+/// Lists the Cluster's Backups and ScheduledBackups, oldest first. An older installation has none.
+pub(super) async fn backups(kubectl: &Kubectl, cluster: &Value) -> Result<Vec<Value>> {
+    let mut all = match referring(kubectl, cluster, &format!("{BACKUPS},{SCHEDULES}")).await {
+        Err(error) if error.to_string().contains("doesn't have a resource type") => Vec::new(),
+        all => all?,
+    };
+    all.sort_by_cached_key(|object| text(&object["metadata"]["creationTimestamp"]).to_owned());
+    Ok(all)
+}
+
 /// Returns the flag that selects what belongs to the Cluster.
 pub(super) fn selector(cluster: &Value) -> String {
     format!("--selector=coterie.dev/cluster={}", object::name(cluster))
@@ -95,11 +105,15 @@ pub(super) async fn operator(kubectl: &Kubectl, resource: &str) -> Result<Vec<Va
 /// Reads the parts of a Cluster, and asks each member for its status and metrics.
 pub(super) async fn observe(kubectl: &Kubectl, cluster: Value) -> Result<ObservedCluster> {
     warn_of_omitted_pods(&cluster);
-    let (pods, partition_groups) = tokio::join!(member_pods(kubectl, &cluster), partition_groups(kubectl, &cluster));
+    let (pods, partition_groups, backups) = tokio::join!(
+        member_pods(kubectl, &cluster),
+        partition_groups(kubectl, &cluster),
+        Box::pin(backups(kubectl, &cluster))
+    );
     let (pods, kubectl) = (pods?, kubectl.beside(&cluster));
     let sidecars = Sidecars::new(&kubectl, &pods).await;
     let members = stream::iter(pods).map(|pod| sidecars.observe(pod)).buffered(IN_FLIGHT_MAX).collect().await;
-    Ok(ObservedCluster { cluster, partition_groups: fetched(partition_groups), members })
+    Ok(ObservedCluster { cluster, partition_groups: fetched(partition_groups), backups: fetched(backups), members })
 }
 
 /// Connects to the sidecars of one namespace.

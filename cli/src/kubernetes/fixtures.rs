@@ -42,7 +42,12 @@ pub(super) fn cluster(up: &[usize]) -> ObservedCluster {
     });
     set_condition(&mut cluster, "Ready", "True", "Ready");
     set_condition(&mut cluster, "Available", "True", "PartitionsServe");
-    ObservedCluster { cluster, partition_groups: Ok(Vec::new()), members: up.iter().map(member).collect() }
+    ObservedCluster {
+        cluster,
+        partition_groups: Ok(Vec::new()),
+        backups: Ok(Vec::new()),
+        members: up.iter().map(member).collect(),
+    }
 }
 
 /// Returns the metrics of a member whose memory budget and volume reserve are 100 bytes.

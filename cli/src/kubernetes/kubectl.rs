@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 
 use super::object::{self, text};
@@ -104,6 +105,17 @@ impl Kubectl {
     pub(super) async fn json(&self, args: &[&str]) -> Result<Value> {
         let output = self.run(&[args, &["--output=json"]].concat()).await?;
         serde_json::from_str(&output).with_context(|| format!("read the output of `kubectl {}`", args.join(" ")))
+    }
+
+    /// Passes an object to `kubectl create` or `kubectl apply`, and returns it as it was stored.
+    pub(super) async fn send(&self, verb: &str, object: &Value) -> Result<Value> {
+        let mut child =
+            start(self.command(&[verb, "--filename=-", "--output=json", "--validate=strict"]).stdin(Stdio::piped()))?;
+        let mut input = child.stdin.take().expect("the input is piped");
+        // A kubectl that stops reading reports its own error.
+        let (_, output) =
+            tokio::join!(async move { input.write_all(object.to_string().as_bytes()).await }, stdout(child));
+        serde_json::from_str(&output?).with_context(|| format!("read the output of `kubectl {verb}`"))
     }
 
     /// Lists the objects of a resource.

@@ -4,6 +4,10 @@ use serde_json::Value;
 
 /// The resource of Clusters. Other operators define `clusters` too.
 pub(super) const CLUSTERS: &str = "clusters.coterie.dev";
+/// The resource of Backups.
+pub(super) const BACKUPS: &str = "backups.coterie.dev";
+/// The resource of ScheduledBackups.
+pub(super) const SCHEDULES: &str = "scheduledbackups.coterie.dev";
 /// The sidecar's container.
 pub(super) const SIDECAR: &str = "coterie";
 /// The operator's container.

@@ -17,6 +17,8 @@ pub(super) fn fetched<T>(result: anyhow::Result<T>) -> Fetched<T> {
 pub(super) struct ObservedCluster {
     pub(super) cluster: Value,
     pub(super) partition_groups: Fetched<Vec<Value>>,
+    /// Its Backups and ScheduledBackups, oldest first.
+    pub(super) backups: Fetched<Vec<Value>>,
     pub(super) members: Vec<ObservedMember>,
 }
 
@@ -37,6 +39,11 @@ impl ObservedCluster {
     pub(super) fn missing_pods(&self) -> impl Iterator<Item = &str> {
         let listed = object::items(&self.cluster["status"]["members"]).iter().filter(|it| it["role"] != "Client");
         listed.map(|it| object::text(&it["name"])).filter(|name| self.members.iter().all(|it| it.name() != *name))
+    }
+
+    /// Returns the Backups or the ScheduledBackups, newest first.
+    pub(super) fn backups_of_kind(&self, kind: &str) -> impl Iterator<Item = &Value> {
+        self.backups.iter().flatten().rev().filter(move |object| object["kind"] == kind)
     }
 
     /// Returns whether pods are missing on purpose. A paused Cluster does not follow its spec.

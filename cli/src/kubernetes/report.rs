@@ -24,8 +24,9 @@ mod select;
 /// The port of the operator's probes and metrics.
 const OPERATOR_HEALTH_PORT: u16 = 8080;
 /// The resources that are collected by the Cluster's label.
-const LABELED: [&str; 7] = [
+const LABELED: [&str; 8] = [
     "pods",
+    "jobs",
     "statefulsets",
     "persistentvolumeclaims",
     "services",

@@ -7,9 +7,12 @@ use serde_json::{Value, json};
 use super::kubectl::{Kubectl, Options};
 use super::object::{self, SIDECAR, items, printable, text};
 use super::observed::ObservedCluster;
-use super::{Target, fetch, quorum};
+use super::{Target, backup, fetch, quorum};
 use crate::output::Format;
 use crate::table::{or_dash, table};
+
+/// How many of the newest Backups are shown.
+const BACKUPS_MAX: usize = 5;
 
 pub(super) async fn run(target: Target, outer: &Options, format: Format) -> anyhow::Result<()> {
     let kubectl = Kubectl::connect(&target.options, outer).await?;
@@ -34,6 +37,16 @@ pub(super) fn summarize(observed: &ObservedCluster) -> Value {
         "phase": status["phase"], "image": status["sidecar"]["image"], "quorum": {"state": quorum, "message": message},
         "members": members(observed), "partitions": partitions.collect::<Value>(),
         "conditions": items(&status["conditions"]),
+        "scheduled_backups": observed.backups_of_kind("ScheduledBackup").map(schedule).collect::<Value>(),
+        "backups": observed.backups_of_kind("Backup").take(BACKUPS_MAX).map(backup::summarize).collect::<Value>(),
+    })
+}
+
+fn schedule(schedule: &Value) -> Value {
+    let status = &schedule["status"];
+    json!({
+        "scheduled_backup": object::name(schedule), "schedule": schedule["spec"]["schedule"], "phase": status["phase"],
+        "last_success": status["lastSuccessfulTime"], "next": status["nextScheduleTime"],
     })
 }
 
@@ -68,7 +81,7 @@ pub(super) fn render(summary: &Value) -> String {
     // A condition is shown if it says more than that nothing is wrong.
     let is_notable = |it: &&Value| match text(&it["type"]) {
         "Ready" => true,
-        "Available" | "Upgraded" => it["status"] != "True",
+        "Available" | "Upgraded" | "Restored" => it["status"] != "True",
         _ => it["status"] != "False",
     };
     let conditions: Value = items(&summary["conditions"]).iter().filter(is_notable).cloned().collect();
@@ -78,6 +91,8 @@ pub(super) fn render(summary: &Value) -> String {
         )),
         rows(&summary["members"], &["NAME", "ROLE", "READY", "STATE", "RESTARTS", "VERSION", "NODE", "MESSAGE"]),
         rows(&summary["partitions"], &["PARTITION", "TYPE", "HAS QUORUM", "LEADER", "TERM", "REPLICAS", "UNREACHABLE"]),
+        rows(&summary["scheduled_backups"], &["SCHEDULED BACKUP", "SCHEDULE", "PHASE", "LAST SUCCESS", "NEXT"]),
+        rows(&summary["backups"], &["BACKUP", "PHASE", "ENDED", "BYTES", "MESSAGE"]),
         rows(&conditions, &["TYPE", "STATUS", "REASON", "MESSAGE"])
             .map(|rows| format!("The operator last reported:\n{rows}")),
     ];

@@ -12,6 +12,9 @@
 //!                                                   its outcome ──► group::status ──► PartitionGroupStatus
 //!
 //!  Recovery, the members' surveys ──► recovery::decide ──► RecoveryActions, RecoveryStatus
+//!
+//!  ScheduledBackup, its Backups ──► scheduled_backup::decide ──► Backups to create and delete
+//!  Backup, its Cluster, its Job ──► backup::decide ──► the Job to start, BackupStatus
 //! ```
 //!
 //! This crate has no client, clock, randomness, I/O or runtime; the time is an argument. The shell (`coterie-operator`)
@@ -20,6 +23,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apply_result;
+pub mod backup;
 pub mod certificate;
 pub mod cluster;
 pub mod condition;
@@ -32,5 +36,6 @@ pub mod ownership;
 pub mod quantity;
 pub mod recovery;
 pub mod schedule;
+pub mod scheduled_backup;
 
 pub use coterie_core::config::log_level;

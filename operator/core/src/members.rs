@@ -39,6 +39,8 @@ pub struct MemberReport {
     pub default_group: Option<String>,
     /// The active machine version. Earlier releases report none.
     pub machine_version: Option<u32>,
+    /// Whether the cluster serves nothing until a restore finishes. Earlier releases do not report it.
+    pub awaits_restore: Option<bool>,
 }
 
 /// A member, as it appears in a report.
@@ -290,6 +292,11 @@ impl MembersView {
     /// Returns the active machine version, as the management group's leader reports it.
     pub fn machine_version(&self) -> Option<u32> {
         self.leader_report()?.machine_version
+    }
+
+    /// Returns whether the cluster waits for a restore, as the management group's leader reports it.
+    pub fn awaits_restore(&self) -> Option<bool> {
+        self.leader_report()?.awaits_restore
     }
 
     /// Returns the only partition group, which is the default while none is recorded.

@@ -35,7 +35,7 @@ pub const USER: i64 = 65532;
 
 /// The label that names a pod's Cluster.
 pub const CLUSTER_LABEL: &str = "coterie.dev/cluster";
-/// The label with a pod's role: [`MEMBER_ROLE`] or [`CLIENT_ROLE`].
+/// The label with a pod's role: [`MEMBER_ROLE`], [`CLIENT_ROLE`] or [`BACKUP_ROLE`].
 pub const ROLE_LABEL: &str = "coterie.dev/role";
 /// The label that names the partition group of a dedicated pod.
 pub const DEDICATED_LABEL: &str = "coterie.dev/partition-group";
@@ -45,6 +45,10 @@ pub const INJECT_LABEL: &str = "coterie.dev/inject";
 pub const CLIENT_ROLE: &str = "client";
 /// The role of the Cluster's own pods.
 pub const MEMBER_ROLE: &str = "member";
+/// The role of the pods that take or restore a backup.
+pub const BACKUP_ROLE: &str = "backup";
+/// The label that names the ScheduledBackup of a Backup.
+pub const SCHEDULE_LABEL: &str = "coterie.dev/scheduled-backup";
 /// The label of nodes, and from Kubernetes 1.35 on of pods, that names their zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The pod annotation with the hash of its configuration file.

@@ -114,6 +114,12 @@ fn reference(owner: &Owner) -> OwnerReference {
     }
 }
 
+/// Returns the reference that makes Kubernetes delete an object with an owner of one of Coterie's kinds. It does not
+/// block the owner's deletion, which would take a further permission.
+pub(crate) fn controlled_by(kind: &str, owner: &Owner) -> OwnerReference {
+    OwnerReference { kind: kind.to_owned(), block_owner_deletion: None, ..reference(owner) }
+}
+
 /// Returns the metadata for an object of this Cluster.
 pub fn metadata(owner: &Owner, name: String) -> ObjectMeta {
     ObjectMeta {

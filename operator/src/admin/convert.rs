@@ -44,6 +44,7 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         leading_applications,
         now_ms,
         default_partition_group,
+        awaits_restore,
         machine_version,
     } = response;
     MemberReport {
@@ -52,6 +53,7 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         reason,
         members: members.into_iter().map(member).collect(),
         groups: partition_groups.into_iter().map(group).collect(),
+        awaits_restore,
         leading_applications,
         default_group: Some(default_partition_group).filter(|name| !name.is_empty()),
         machine_version: Some(machine_version).filter(|version| *version > 0),

@@ -2,6 +2,7 @@
 
 mod apply;
 mod hibernation;
+mod restore;
 #[cfg(test)]
 mod tests;
 mod upgrade_queue;
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use coterie_crds::conditions::ConditionType;
 use coterie_crds::{Cluster, ClusterStatus};
+use coterie_operator_core::apply_result::ApplyResult;
 use coterie_operator_core::cluster::hibernation::may_scale;
 use coterie_operator_core::cluster::status_input::StatusInput;
 use coterie_operator_core::cluster::{
@@ -83,8 +85,11 @@ pub(crate) async fn reconcile(
             return Ok(Action::requeue(REQUEUE_LONG));
         }
     };
+    // The members are asked after this, so their report includes all that a finished Job has done.
+    let restore = Box::pin(restore::read(client, &validated, &previous)).await?;
     let Observation { mut observed, certificates, members_client } =
         observe::observe(client, identity, &validated).await?;
+    observed.restore = restore;
     maintenance::hold_rollout(&validated, &mut observed, Timestamp::now());
     let may_scale = may_scale(cluster, &observed);
     let desired = plan(&validated, &observed);
@@ -98,6 +103,9 @@ pub(crate) async fn reconcile(
     // This follows the apply, so that pods resume with the current template. It does not depend on its success.
     if may_scale && let Err(failure) = hibernation::scale(client, &validated).await {
         apply_result = failure.into();
+    }
+    if let Err(error) = Box::pin(restore::apply(client, &validated, &observed, &previous)).await {
+        apply_result = ApplyResult::Failed(crate::status::causes(&error));
     }
     let input = StatusInput {
         cluster: &validated,

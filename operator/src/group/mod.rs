@@ -98,7 +98,7 @@ pub(crate) async fn reconcile(
     let mut reported = group.status.iter().flat_map(|status| &status.conditions);
     let is_repeated = reported.any(|condition| condition.message.starts_with(decide::NOT_APPLIED));
     let failure = apply_result.and_then(|apply_result| health::apply_failure(&apply_result, is_repeated));
-    let decision = decision.or_wait_for_pods(pod_wait_reason);
+    let decision = decision.or_wait_for_pods(pod_wait_reason).or_wait_for_restore(&observed.view);
     let (outcome, is_gone) =
         apply::apply(client, group, &decision, pods.as_ref(), &observed, members_client.as_ref()).await?;
     if is_gone {

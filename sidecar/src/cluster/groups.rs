@@ -18,7 +18,11 @@ fn history(view: &RegistryView) -> (u64, Timeline) {
 
 /// Returns the reason if the cluster must have no partition groups but those of a backup.
 pub(crate) fn awaited_restore(context: &ClusterContext, view: &RegistryView) -> Option<&'static str> {
-    if view.registry.restoring.is_some() {
+    // Only the management group's replicas know `restoring`. The others see generations that are ahead of the revision.
+    let has_begun = view.registry.partition_groups.is_empty()
+        && Timeline::of_generation(view.registry.ended_generations) > Timeline::of(view.revision)
+        && context.partitions().get(&coterie_core::PartitionId::system()).is_none();
+    if view.registry.restoring.is_some() || has_begun {
         return Some("a restore has not finished; if it has failed, run `coterie restore` again");
     }
     let is_new = Timeline::of(view.revision) == Timeline::default() && view.registry.partition_groups.is_empty();

@@ -262,6 +262,9 @@ impl Admin for Service {
             certificate_expires_s: self.context.certificate_expires_s().unwrap_or_default(),
             default_partition_group: default_group.unwrap_or_default().0,
             machine_version: records.as_ref().map_or(0, |view| view.machine_version),
+            awaits_restore: records
+                .as_ref()
+                .map(|view| cluster::groups::awaited_restore(&self.context, view).is_some()),
             now_ms: self.context.env().clock.wall_ms(),
             leading_applications: u32::try_from(self.presences.leader_count()).unwrap_or(u32::MAX),
         }))

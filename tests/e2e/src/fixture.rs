@@ -18,6 +18,10 @@ pub(crate) const PARTITION_GROUPS: &str = "partitiongroups.coterie.dev";
 
 /// See [`CLUSTERS`].
 pub(crate) const RECOVERIES: &str = "recoveries.coterie.dev";
+/// See [`CLUSTERS`].
+pub(crate) const BACKUPS: &str = "backups.coterie.dev";
+/// See [`CLUSTERS`].
+pub(crate) const SCHEDULES: &str = "scheduledbackups.coterie.dev";
 
 /// The Cluster's kind as kubectl takes it, and as events name it.
 pub(crate) const CLUSTER_KIND: (&str, &str) = (CLUSTERS, "Cluster");

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::context::LABEL;
 use crate::environment::{Environment, repository};
-use crate::fixture::{CLUSTERS, PARTITION_GROUPS, RECOVERIES};
+use crate::fixture::{BACKUPS, CLUSTERS, PARTITION_GROUPS, RECOVERIES, SCHEDULES};
 use crate::kube::Kubectl;
 use crate::poll::{self, seconds};
 use crate::process;
@@ -141,6 +141,8 @@ impl<'a> Installation<'a> {
     pub(crate) fn purge(&self) -> Result<()> {
         self.uninstall()?;
         self.kubectl().run(&["delete", "crd", CLUSTERS, PARTITION_GROUPS, RECOVERIES])?;
+        // The first release lacks these.
+        self.kubectl().run(&["delete", "crd", "--ignore-not-found", BACKUPS, SCHEDULES])?;
         self.kubectl().run(&["delete", "namespace", NAMESPACE]).map(drop)
     }
 

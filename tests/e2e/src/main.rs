@@ -13,6 +13,7 @@ mod http;
 mod install;
 mod kube;
 mod manifests;
+mod object_storage;
 mod page;
 mod poll;
 mod process;

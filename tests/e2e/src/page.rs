@@ -71,9 +71,10 @@ mod tests {
 
     use super::*;
 
-    const PAGES: [&str; 15] = [
+    const PAGES: [&str; 16] = [
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
+        "docs/operations/backups-on-kubernetes.md",
         "docs/operations/backups.md",
         "docs/operations/capacity.md",
         "docs/operations/hibernation.md",

@@ -70,6 +70,7 @@ pub(super) fn running(observed: &ObservedCluster) -> Vec<Finding> {
         Ok(groups) => findings.extend(groups.iter().flat_map(partition_group)),
         Err(cause) => findings.push(Finding::unlisted("partition-group", "partitiongroups", cause)),
     }
+    findings.extend(backups(observed));
     findings
 }
 
@@ -224,6 +225,26 @@ fn conditions(object: &Value) -> impl Iterator<Item = Finding> {
 fn condition_problem(id: &'static str, outcome: Outcome, condition: &Value) -> Finding {
     let reason = text(&condition["reason"]);
     Finding::problem(id, outcome, format!("{reason}: {}", text(&condition["message"])), fix(reason))
+}
+
+/// Judges each schedule, and the newest Backup that has ended. A Cluster need not have any.
+fn backups(observed: &ObservedCluster) -> Vec<Finding> {
+    if let Err(cause) = &observed.backups {
+        return vec![Finding::unlisted("backup", "backups and scheduledbackups", cause)];
+    }
+    let judge = |id, object: &Value, kind| {
+        let condition = object::condition(object, kind);
+        let mut finding = match condition["status"].as_str() {
+            Some("True") => Finding::ok(id, text(&condition["message"])),
+            Some(_) => condition_problem(id, Warning, condition),
+            None => ready(id, object),
+        };
+        finding.message = format!("{}: {}", object::name(object), finding.message);
+        finding
+    };
+    let has_ended = |backup: &&Value| ["Completed", "Failed"].contains(&text(&backup["status"]["phase"]));
+    let newest = observed.backups_of_kind("Backup").find(has_ended).map(|it| judge("backup", it, "Complete"));
+    observed.backups_of_kind("ScheduledBackup").map(|it| judge("backup-schedule", it, "Ready")).chain(newest).collect()
 }
 
 fn partition_group(group: &Value) -> impl Iterator<Item = Finding> {

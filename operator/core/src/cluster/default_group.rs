@@ -15,6 +15,10 @@ pub fn is_ambiguous(cluster: &ValidatedCluster, view: &MembersView) -> bool {
 
 /// Returns the default to record, if any. The oldest group is the one that applications used before there was a second.
 pub(super) fn change(cluster: &ValidatedCluster, observed: &ObservedState) -> Option<DefaultGroup> {
+    // A restore brings its own default.
+    if observed.view.awaits_restore() == Some(true) {
+        return None;
+    }
     let oldest = observed.oldest_group.clone().map(|name| DefaultGroup { name, force: false });
     let wanted = cluster.default_group.clone().or(oldest)?;
     // Without a record each sidecar follows its file, and the files differ during a rollout. So the group in use is recorded first.

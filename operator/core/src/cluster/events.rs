@@ -15,15 +15,19 @@ pub fn events(previous: &ClusterStatus, next: &ClusterStatus) -> Vec<Event> {
     let is_published = |condition: &&Condition| match ConditionType::parse(&condition.type_) {
         Some(ConditionType::Ready) => condition.status == "True" || condition.reason == Reason::InvalidSpec,
         Some(ConditionType::Available) => {
-            !["Forming", "Resuming"].contains(&next.phase.as_str())
+            !["Forming", "Resuming", "Restoring"].contains(&next.phase.as_str())
                 && !hibernation::is_reported(next)
                 && condition.reason != Reason::Forming
+                && condition.reason != Reason::Restoring
                 && condition.reason != Reason::NoMemberAnswers
         }
         Some(ConditionType::Progressing) => condition.reason == Reason::AuthorityReplaced,
-        Some(ConditionType::Degraded) => condition.reason != Reason::NameNotFreeYet,
+        Some(ConditionType::Degraded) => {
+            condition.reason != Reason::NameNotFreeYet && condition.reason != Reason::RestoreFailed
+        }
         Some(ConditionType::Upgraded) => condition.status == "True",
         Some(ConditionType::Hibernated) => false,
+        Some(ConditionType::Restored) => condition.reason != Reason::Restoring,
         _ => true,
     };
     let published: Vec<_> = next.conditions.iter().filter(is_published).cloned().collect();

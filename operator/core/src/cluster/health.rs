@@ -40,6 +40,7 @@ impl Findings {
     pub(super) fn collect(
         input: StatusInput<'_>,
         available: &ConditionUpdate,
+        restored: Option<&ConditionUpdate>,
         is_changing: bool,
         now: Timestamp,
     ) -> Self {
@@ -58,6 +59,9 @@ impl Findings {
             return findings;
         }
         findings.identities(observed);
+        if let Some(restored) = restored.filter(|restored| restored.status != ConditionStatus::True) {
+            findings.add(restored.reason, restored.message.clone(), restored.reason == Reason::Restoring);
+        }
         findings.claims(cluster, observed, &pods, &is_expected);
         findings.pods(observed, &pods, &is_expected);
         findings.partitions(observed, &is_expected);
@@ -66,7 +70,10 @@ impl Findings {
         } else if let Some(message) = budget::blocker(cluster, observed, now) {
             findings.failure(Reason::RolloutBlocked, message);
         }
-        if available.status != ConditionStatus::True && previous.cluster_id.is_some() {
+        if available.status != ConditionStatus::True
+            && previous.cluster_id.is_some()
+            && available.reason != Reason::Restoring
+        {
             let is_starting =
                 matches!(progress::planned_reason(&previous.conditions), Some(Reason::Creating | Reason::Resuming));
             let timeout_seconds = if is_starting { cluster.progress_deadline_seconds } else { ELECTION_SECONDS };

@@ -4,14 +4,27 @@ use std::collections::BTreeMap;
 
 use coterie_crds::cluster::PodProblem;
 use coterie_crds::reason::Reason;
+use coterie_crds::{Backup, PartitionGroup};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::job_state::JobState;
 use crate::certificate::Validity;
 use crate::members::MembersView;
 use crate::names;
+
+/// The objects that the restore of a new Cluster depends on.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ObservedRestore {
+    /// The Job that restores.
+    pub job: JobState,
+    /// The Backup that the spec names, if it exists.
+    pub backup: Option<Box<Backup>>,
+    /// The PartitionGroups of the namespace.
+    pub groups: Vec<PartitionGroup>,
+}
 
 /// The current state of a Cluster in Kubernetes and on its members.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +35,8 @@ pub struct ObservedState {
     pub pods: BTreeMap<String, Pod>,
     /// How many of `pods` count as up to date only because they wait for a maintenance window.
     pub held_pods: usize,
+    /// What the restore of `spec.bootstrap.backup` depends on.
+    pub restore: ObservedRestore,
     /// The Cluster's other member pods.
     pub others: BTreeMap<String, Pod>,
     /// The pods' data claims, by name.

@@ -54,6 +54,7 @@ pub fn client(cluster: &ValidatedCluster, namespace: &str, template: &Template) 
     // lifted, because only members are replaced then.
     let mut cluster = cluster.clone();
     cluster.sidecar.max_machine_version = None;
+    cluster.bootstrap = None;
     let cluster = &cluster;
     let is_own = namespace == cluster.namespace;
     // Pods of the same name in two namespaces are two members.
@@ -165,6 +166,15 @@ const MEMBER: &str = "$(POD_NAME)";
 /// The lifetime of the projected token. The kubelet renews it.
 const TOKEN_SECONDS: u32 = 3600;
 
+/// Returns the security context with which a container meets the `restricted` Pod Security level.
+pub(super) fn restricted_context() -> Value {
+    json!({
+        "runAsNonRoot": true, "runAsUser": names::USER, "runAsGroup": names::USER,
+        "allowPrivilegeEscalation": false, "privileged": false, "readOnlyRootFilesystem": true,
+        "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"},
+    })
+}
+
 /// Builds the sidecar's container. It meets the `restricted` Pod Security level whatever the pod's settings are.
 fn sidecar(cluster: &ValidatedCluster, member: &str) -> Map<String, Value> {
     let configuration = format!("{}/{}", names::CONFIGURATION_DIRECTORY, names::CONFIGURATION_FILE);
@@ -203,11 +213,7 @@ fn sidecar(cluster: &ValidatedCluster, member: &str) -> Map<String, Value> {
         // Runs when termination begins, in parallel with the application's hook, so leadership moves before the
         // application stops.
         "lifecycle": {"preStop": {"exec": {"command": ["/coterie-sidecar", "drain", "--socket", names::SOCKET]}}},
-        "securityContext": {
-            "runAsNonRoot": true, "runAsUser": names::USER, "runAsGroup": names::USER,
-            "allowPrivilegeEscalation": false, "privileged": false, "readOnlyRootFilesystem": true,
-            "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "securityContext": restricted_context(),
         "volumeMounts": [
             {"name": names::RUN_VOLUME, "mountPath": names::RUN_DIRECTORY},
             {"name": names::DATA_VOLUME, "mountPath": names::DATA_DIRECTORY},
@@ -217,6 +223,10 @@ fn sidecar(cluster: &ValidatedCluster, member: &str) -> Map<String, Value> {
         "terminationMessagePolicy": "FallbackToLogsOnError",
     });
     let Value::Object(mut container) = container else { unreachable!("the literal above is an object") };
+    if cluster.bootstrap.is_some() {
+        // An image that is too old rejects the flag. It would ignore the variable, and serve an empty cluster.
+        array(&mut container, "args").push("--await-restore".into());
+    }
     array(&mut container, "env").extend(token(cluster));
     for (name, values) in [
         ("COTERIE_API_ALLOWED_HOSTS", &cluster.sidecar.allowed_hosts),

@@ -30,6 +30,10 @@ pub fn next_evictions(cluster: &ValidatedCluster, observed: &ObservedState) -> V
         |pod: &str| pods.get(pod).is_some_and(|pod| !pod.is_terminating && pod.revision != set.update_revision);
     let down = |pod: &str| pods.get(pod).is_none_or(|pod| pod.is_terminating || !pod.is_sidecar_ready);
     let all: Vec<String> = (0..set.replicas).map(|index| cluster.pod(index)).collect();
+    // No pod is ready before the restore, which may need the new spec, for example for more memory.
+    if view.awaits_restore() == Some(true) {
+        return all.into_iter().filter(|pod| outdated(pod) && down(pod)).collect();
+    }
     if all.iter().any(|pod| !outdated(pod) && down(pod)) {
         return Vec::new();
     }

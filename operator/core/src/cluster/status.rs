@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use super::observed::ObservedState;
 use super::status_input::StatusInput;
 use super::validate::{self, ValidatedCluster};
-use super::{expiry, health, hibernation, maintenance, plan, progress, upgrade, warnings};
+use super::{expiry, health, hibernation, maintenance, plan, progress, restore, upgrade, warnings};
 use crate::condition::{self, ConditionUpdate};
 use crate::members::{Group, SYSTEM};
 use crate::names;
@@ -34,10 +34,12 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         available = self::available(observed, previous);
         progressing = progress::condition(observed, change.clone(), wanted, ready);
     }
-    let findings = health::Findings::collect(input, &available, change.is_some(), now);
+    let (restored, restore) =
+        restore::decide(cluster, observed, previous, now).map(|it| (it.condition, it.status)).unzip();
+    let findings = health::Findings::collect(input, &available, restored.as_ref(), change.is_some(), now);
     let readiness = findings.ready(change.as_ref(), &available, wanted);
     let upgraded = upgrade::condition(input, readiness.status == ConditionStatus::True);
-    let updates = vec![
+    let mut updates = vec![
         readiness,
         available,
         progressing,
@@ -50,6 +52,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         upgraded,
         hibernated,
     ];
+    updates.extend(restored);
     let conditions = condition::conditions(updates, &previous.conditions, generation, now);
     let phase = phase(cluster, observed, &conditions, previous);
     let base = without_spec(generation, observed, previous);
@@ -71,6 +74,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         sidecar: Some(upgrade::sidecar_status(cluster, previous)),
         outdated_clients: upgrade::outdated_clients(cluster, observed),
         maintenance: maintenance::status(cluster, observed, now),
+        restore: restore.flatten(),
         members: members(cluster, observed, wanted, &previous.members),
         conditions,
         observed_generation: base.observed_generation,
@@ -139,6 +143,10 @@ fn without_spec(generation: Option<i64>, observed: &ObservedState, previous: &Cl
 
 fn available(observed: &ObservedState, previous: &ClusterStatus) -> ConditionUpdate {
     let view = &observed.view;
+    if view.awaits_restore() == Some(true) {
+        let message = "the members serve nothing until the backup is restored";
+        return ConditionUpdate::new(ConditionType::Available, false, Reason::Restoring, message);
+    }
     if view.is_available() {
         return ConditionUpdate::available();
     }
@@ -226,6 +234,8 @@ fn phase(
         "Hibernating"
     } else if progress::planned_reason(conditions) == Some(Reason::Resuming) && !is_degraded {
         "Resuming"
+    } else if condition::find(conditions, ConditionType::Restored).is_some_and(|it| it.reason == Reason::Restoring) {
+        "Restoring"
     } else if condition::is_true(conditions, ConditionType::Ready) {
         "Running"
     } else if is_available && is_degraded {

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 
 use coterie_core::config;
+use coterie_crds::bootstrap::BackupSource;
 use coterie_crds::cluster::{
     Clients, Cluster, ClusterSpec, DisruptionBudget, Leader, Profile, Resources, Retention, STORAGE_SIZE_MIN, Security,
     Sidecar, Storage, Timing,
@@ -85,6 +86,8 @@ pub struct ValidatedCluster {
     pub progress_deadline_seconds: i64,
     /// The default partition group that the spec requests.
     pub default_group: Option<DefaultGroup>,
+    /// The backup that the Cluster starts from.
+    pub bootstrap: Option<BackupSource>,
     /// The members' volumes.
     pub storage: Storage,
     /// What happens to the volumes when the Cluster is deleted. For dedicated pods `storage` is the PartitionGroup's,
@@ -139,7 +142,7 @@ pub struct DedicatedGroup {
 /// The same default as a Deployment has.
 const PROGRESS_DEADLINE_SECONDS: i32 = 600;
 
-/// The pod fields that dedicated pods inherit.
+/// The pod fields that dedicated pods and Jobs inherit.
 const INHERITED: [&str; 5] =
     ["imagePullSecrets", "nodeSelector", "priorityClassName", "runtimeClassName", "tolerations"];
 
@@ -193,6 +196,19 @@ impl ValidatedCluster {
     pub fn dedicated_to(&self, group: &str, options: &partition_group::Dedicated) -> Self {
         let partition_group::Dedicated { members, storage, resources } = options;
         let sidecar = Container { resources: amounts(resources), ..self.sidecar.clone() };
+        Self {
+            replicas: u32::try_from(*members).unwrap_or(1),
+            template: None,
+            claim_templates: Vec::new(),
+            storage: storage.clone(),
+            sidecar,
+            dedicated: Some(DedicatedGroup { group: group.to_owned(), spec: self.inherited_pod_fields() }),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the scheduling and image pull fields for the Cluster's pods without the application.
+    pub(super) fn inherited_pod_fields(&self) -> Map<String, Value> {
         let of_pod = self.template.iter().flat_map(|template| &template.spec);
         let inherited = of_pod.filter(|(key, _)| INHERITED.contains(&key.as_str()));
         let mut spec: Map<String, Value> = inherited.map(|(key, value)| (key.clone(), value.clone())).collect();
@@ -202,15 +218,7 @@ impl ValidatedCluster {
         {
             spec.insert("affinity".to_owned(), serde_json::json!({"nodeAffinity": nodes}));
         }
-        Self {
-            replicas: u32::try_from(*members).unwrap_or(1),
-            template: None,
-            claim_templates: Vec::new(),
-            storage: storage.clone(),
-            sidecar,
-            dedicated: Some(DedicatedGroup { group: group.to_owned(), spec }),
-            ..self.clone()
-        }
+        spec
     }
 
     /// Returns the StatefulSet's name, which is the prefix of its pods' names.
@@ -276,6 +284,7 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
         volume_claim_templates,
         disruption_budget,
         progress_deadline_seconds,
+        bootstrap,
         template,
         storage,
         sidecar,
@@ -347,6 +356,7 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
             .as_ref()
             .map(|name| DefaultGroup { name: name.clone(), force: forced == Some(name) }),
         retention: storage.retention,
+        bootstrap: bootstrap.as_ref().map(|bootstrap| bootstrap.backup.clone()),
         sidecar,
         timing,
         network_policy: *network_policy,

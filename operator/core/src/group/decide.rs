@@ -52,6 +52,16 @@ impl Decision {
         !matches!(self, Self::Invalid(_) | Self::NameConflict(_) | Self::ClusterNotFound(_) | Self::RemoveFinalizer)
     }
 
+    /// Holds `Apply` back while the Cluster awaits a restore, which may bring the group.
+    pub fn or_wait_for_restore(self, view: &MembersView) -> Self {
+        match self {
+            Self::Apply(_) if view.awaits_restore() == Some(true) => {
+                Self::ClusterNotReady("the Cluster waits for its backup to be restored".to_owned())
+            }
+            decision => decision,
+        }
+    }
+
     /// Replaces `Apply` and `Settled` with `WaitForPods` if there is a reason to wait.
     pub fn or_wait_for_pods(self, cause: Option<String>) -> Self {
         match (self, cause) {

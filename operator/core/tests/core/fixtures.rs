@@ -96,6 +96,7 @@ pub fn member_report(groups: Vec<Group>) -> MemberReport {
         clock_ahead_seconds: 0,
         default_group: None,
         machine_version: None,
+        awaits_restore: None,
     }
 }
 

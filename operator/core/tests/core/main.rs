@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 mod any_spec;
+mod backup;
 mod dedicated;
 mod fixtures;
 mod group;
@@ -12,6 +13,7 @@ mod migration;
 mod plan;
 mod progress;
 mod recovery;
+mod restore;
 mod rollout;
 mod samples;
 mod schedule;

@@ -1,9 +1,11 @@
 //! The list of scenarios. Each entry's summary documents its function.
 
+mod backups;
 mod changes;
 mod conditions;
 mod data;
 mod dedicated;
+mod entry;
 mod examples;
 mod failover;
 mod first_release;
@@ -21,53 +23,15 @@ mod outages;
 mod plugin;
 mod release;
 mod reporting;
+mod restore;
 mod rights;
 mod rollouts;
 mod upgrade;
 mod validation;
 mod votes;
 
-use anyhow::Result;
-
-use crate::context::Context;
-
-/// One scenario.
-pub(crate) struct Scenario {
-    /// The name, from which the namespace's name is derived.
-    pub(crate) name: &'static str,
-    /// What the scenario checks, in one line.
-    pub(crate) summary: &'static str,
-    /// Whether `make e2e` runs it.
-    pub(crate) core: bool,
-    /// The expected duration on two cores, in seconds.
-    pub(crate) expected_s: u64,
-    pub(crate) needs: Needs,
-    pub(crate) run: fn(&Context<'_>) -> Result<()>,
-}
-
-/// What a scenario requires of the Kubernetes cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
-    /// An installed operator.
-    Operator,
-    /// The operator, and nodes or processes that can be killed.
-    Nodes,
-    /// Also pods that this machine can reach while their node is disconnected.
-    PodNetworks,
-    /// Nothing: the scenario installs the operator.
-    NoOperator,
-}
-
-const fn scenario(
-    name: &'static str,
-    core: bool,
-    expected_s: u64,
-    needs: Needs,
-    run: fn(&Context<'_>) -> Result<()>,
-    summary: &'static str,
-) -> Scenario {
-    Scenario { name, summary, core, expected_s, needs, run }
-}
+use entry::scenario;
+pub(crate) use entry::{Needs, Scenario};
 
 /// Every scenario, in the order in which they run.
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -518,6 +482,22 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Nodes,
         data::nodes_lost_for_good,
         "two of three nodes never come back: a Recovery deletes their pods and claims, and the Cluster resumes",
+    ),
+    scenario(
+        "scheduled_backups",
+        false,
+        240,
+        Needs::Operator,
+        backups::scheduled_backups,
+        "the page of backups: late definitions, a schedule with retention, failures, and a restore that never repeats",
+    ),
+    scenario(
+        "restored_elsewhere",
+        false,
+        180,
+        Needs::PodNetworks,
+        restore::restored_elsewhere,
+        "a backup to S3 under load outlives all volumes; another namespace refuses it damaged, and restores it whole",
     ),
     scenario(
         "kubectl_plugin",

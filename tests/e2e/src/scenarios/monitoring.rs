@@ -18,7 +18,8 @@ use crate::process;
 use crate::prometheus::{self, Prometheus, items, text};
 
 /// The alerts that wait for minutes. They wait 10 s here, and tests/monitoring checks their defaults.
-const SHORTENED: [&str; 7] = [
+const SHORTENED: [&str; 8] = [
+    "CoterieBackupFailing",
     "CoterieClusterUnavailable",
     "CoterieClusterDegraded",
     "CoterieWritesRejected",
@@ -55,6 +56,10 @@ fn cause_everything(context: &Context<'_>) -> Result<()> {
     query_dashboard(context, &prometheus)?;
     let mut alerts = AlertWatch { context, prometheus, fired: BTreeSet::new() };
     alerts.wait_only(&[])?;
+
+    super::backups::schedule_failing(context)?;
+    alerts.wait_firing("CoterieBackupFailing", CLUSTER)?;
+    context.kube.run(&["delete", crate::fixture::SCHEDULES, "--all"])?;
 
     neglect_a_cluster(context, &mut alerts)?;
     context.kube.run(&["delete", CLUSTERS, NEGLECTED])?;

@@ -1,0 +1,130 @@
+//! Decides the steps of a Backup.
+//!
+//! ```text
+//!  Pending ── the Cluster serves ──▶ Running ── the Job ends ──▶ Completed or Failed
+//!     ├────── the Cluster is hibernated ──▶ Skipped
+//!     └────── timeoutSeconds pass ──▶ Failed
+//! ```
+
+use coterie_crds::conditions::ConditionType;
+use coterie_crds::reason::Reason;
+use coterie_crds::{Backup, BackupStatus, ScheduledBackup};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use serde_json::Value;
+
+use crate::cluster::job::{self, JobRequest};
+use crate::cluster::job_state::{JobState, TIMED_OUT};
+use crate::cluster::{ObservedState, ValidatedCluster};
+use crate::condition::{self, ConditionUpdate, Event};
+use crate::ownership::Owner;
+
+/// What a Backup depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct BackupInput<'a> {
+    /// The Cluster and its state, unless it is missing or invalid.
+    pub cluster: Option<(&'a ValidatedCluster, &'a ObservedState)>,
+    /// The ScheduledBackup that the Backup's label names.
+    pub schedule: Option<&'a ScheduledBackup>,
+    /// The Backup's Job.
+    pub job: &'a JobState,
+}
+
+/// Returns the condition Complete of a Backup that has reached a final phase.
+pub fn outcome(backup: &Backup) -> Option<&Condition> {
+    let status = backup.status.as_ref().filter(|status| status.completion_time.is_some())?;
+    condition::find(&status.conditions, ConditionType::Complete)
+}
+
+/// Returns the Job to create, if any, and the status of a Backup that has no [`outcome`] yet.
+pub fn decide(backup: &Backup, input: BackupInput<'_>, now: Timestamp) -> (Option<Value>, BackupStatus) {
+    let mut status = backup.status.clone().unwrap_or_default();
+    let name = job::name(&Owner::from(&backup.metadata));
+    let (running, mut job) = (format!("the Job {name} takes the backup"), None);
+    let (reason, message) = match input.job {
+        JobState::Absent if status.start_time.is_some() => {
+            (Reason::BackupFailed, format!("the Job {name} was deleted"))
+        }
+        JobState::Absent => match new_job(backup, input, now) {
+            Ok(new) => {
+                job = Some(new);
+                (Reason::BackupRunning, running)
+            }
+            Err(obstacle) => obstacle,
+        },
+        JobState::Starting(cause) => (Reason::BackupRunning, cause.clone()),
+        JobState::Running => (Reason::BackupRunning, running),
+        JobState::Failed { cause, at: _ } => match condition::find(&status.conditions, ConditionType::Complete) {
+            // At the deadline Kubernetes deletes the pod, and with it the reason why it never started.
+            Some(before) if cause == TIMED_OUT => (Reason::BackupFailed, format!("{cause} ({})", before.message)),
+            _ => (Reason::BackupFailed, cause.clone()),
+        },
+        JobState::Succeeded(summary) => {
+            (status.file, status.size_bytes) = (Some(summary.file.clone()), summary.bytes);
+            (status.cluster_id, status.timeline) = (Some(summary.cluster_id.clone()), Some(summary.timeline));
+            (Reason::BackupCompleted, format!("wrote {}", summary.file))
+        }
+    };
+    let (phase, time) = match reason {
+        Reason::BackupPending => ("Pending", None),
+        Reason::BackupRunning => ("Running", Some(&mut status.start_time)),
+        Reason::BackupCompleted => ("Completed", Some(&mut status.completion_time)),
+        Reason::Hibernated => ("Skipped", Some(&mut status.completion_time)),
+        _ => ("Failed", Some(&mut status.completion_time)),
+    };
+    if let Some(time) = time {
+        time.get_or_insert(Time(now));
+    }
+    let update = ConditionUpdate::new(ConditionType::Complete, reason == Reason::BackupCompleted, reason, message);
+    let observed_generation = backup.metadata.generation;
+    let conditions = condition::conditions(vec![update], &status.conditions, observed_generation, now);
+    (job, BackupStatus { phase: phase.to_owned(), observed_generation, conditions, ..status })
+}
+
+/// Returns the Job, or why there is none.
+fn new_job(backup: &Backup, input: BackupInput<'_>, now: Timestamp) -> Result<Value, (Reason, String)> {
+    let (name, storage, timeout_seconds) =
+        (&backup.spec.cluster_ref.name, &backup.spec.storage, backup.spec.timeout_seconds);
+    let age_seconds = backup.metadata.creation_timestamp.as_ref().map_or(0, |it| now.as_second() - it.0.as_second());
+    let waiting = |cause: &str| match age_seconds < timeout_seconds.unwrap_or(job::TIMEOUT_SECONDS).into() {
+        true => (Reason::BackupPending, format!("the backup waits for the Cluster `{name}`: {cause}")),
+        false => (Reason::BackupFailed, format!("the Cluster `{name}` did not serve within timeoutSeconds: {cause}")),
+    };
+    let (cluster, observed) = input.cluster.ok_or_else(|| waiting("it is not in this namespace, or is invalid"))?;
+    if cluster.hibernated {
+        return Err((
+            Reason::Hibernated,
+            format!("the Cluster `{name}` is hibernated; resume it, and create another Backup"),
+        ));
+    }
+    let member = job::first_member(observed).map_err(waiting)?;
+    if observed.view.groups().len() < 2 {
+        return Err(waiting("it has no partition group yet"));
+    }
+    let mut command = vec!["backup".to_owned()];
+    // Only a schedule deletes files, and only in its own storage.
+    let is_owner = |it: &&ScheduledBackup| {
+        Owner::from(&it.metadata).owns(&backup.metadata)
+            && it.spec.storage == *storage
+            && it.spec.cluster_ref.name == *name
+    };
+    if let Some(schedule) = input.schedule.filter(is_owner) {
+        command.extend(schedule.metadata.name.iter().map(|name| format!("--series={name}")));
+        command.extend(schedule.spec.keep.map(|keep| format!("--keep={keep}")));
+    }
+    let owner = ("Backup", &Owner::from(&backup.metadata));
+    Ok(job::build(
+        cluster,
+        &JobRequest { owner, command, member, storage, file: None, is_read_only: false, timeout_seconds },
+    ))
+}
+
+/// Returns the event for a new phase.
+pub fn event(backup: &Backup, next: &BackupStatus) -> Option<Event> {
+    let is_new = backup.status.as_ref().is_none_or(|previous| previous.phase != next.phase);
+    let complete = condition::find(&next.conditions, ConditionType::Complete).filter(|_| is_new)?;
+    Some(match Reason::parse(&complete.reason)? {
+        reason @ (Reason::BackupFailed | Reason::Hibernated) => Event::warning(reason, &complete.message),
+        reason => Event::normal(reason, &complete.message),
+    })
+}

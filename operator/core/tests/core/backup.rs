@@ -1,0 +1,118 @@
+//! Backups, their Jobs and their schedules.
+
+use coterie_crds::{Backup, BackupStatus, ScheduledBackup};
+use coterie_operator_core::backup::{BackupInput, decide};
+use coterie_operator_core::cluster::job_state::{JobState, JobSummary};
+use coterie_operator_core::scheduled_backup::{self, ScheduleDecision};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use serde_json::{Value, from_value, json};
+
+use crate::fixtures::{cluster, observed, time, validated};
+
+const HOUR: i64 = 3600;
+
+fn hourly() -> ScheduledBackup {
+    let metadata = json!({"name": "hourly", "uid": "s-1", "creationTimestamp": "1970-01-01T00:00:10Z"});
+    let spec =
+        json!({"clusterRef": {"name": "orders"}, "schedule": "@hourly", "keep": 2, "storage": {"url": "s3://b"}});
+    from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
+}
+
+fn tick(schedule: &mut ScheduledBackup, backups: &[Backup], second: i64) -> ScheduleDecision {
+    let decision = scheduled_backup::decide(schedule, Some(&cluster(json!({}))), backups, time(second));
+    schedule.status = Some(decision.status.clone());
+    decision
+}
+
+fn created(hour: i64) -> Backup {
+    tick(&mut hourly(), &[], hour * HOUR).create.unwrap()
+}
+
+fn step(backup: &Backup, spec: Value, job: &JobState) -> (Option<Value>, BackupStatus) {
+    decide(
+        backup,
+        BackupInput { cluster: Some((&validated(spec), &observed())), schedule: Some(&hourly()), job },
+        time(0),
+    )
+}
+
+fn ended(hour: i64, is_complete: bool) -> Backup {
+    let failed = JobState::Failed { cause: "disk full".to_owned(), at: time(0) };
+    let job = if is_complete { JobState::Succeeded(JobSummary::default()) } else { failed };
+    Backup { status: Some(step(&created(hour), json!({}), &job).1), ..created(hour) }
+}
+
+fn arguments(backup: &Backup) -> String {
+    step(backup, json!({}), &JobState::Absent).0.unwrap()["spec"]["template"]["spec"]["containers"][0]["args"]
+        .to_string()
+}
+
+#[test]
+fn times_that_pass_during_a_backup_lead_to_one_backup_afterwards() {
+    let schedule = &mut hourly();
+    assert_eq!(tick(schedule, &[], HOUR - 1).create, None);
+    let first = tick(schedule, &[], HOUR).create.unwrap();
+    assert_eq!(tick(schedule, &[first], 4 * HOUR).create, None);
+    let next = tick(schedule, &[ended(1, true)], 4 * HOUR + 5).create.unwrap();
+    assert_eq!(next.metadata.name.unwrap(), "hourly-19700101-040000");
+    assert_eq!(tick(schedule, &[], 4 * HOUR + 6).create, None);
+}
+
+#[test]
+fn failures_never_push_out_completed_backups_and_show_until_one_completes() {
+    let mut backups: Vec<_> = (1..=6).map(|hour| ended(hour, hour <= 2)).collect();
+    let decision = tick(&mut hourly(), &backups, 0);
+    assert_eq!(decision.delete, ["hourly-19700101-030000"]);
+    assert!(decision.status.phase == "Failing" && decision.events[0].note.ends_with("060000 failed: disk full"));
+    backups.push(ended(7, true));
+    let decision = tick(&mut hourly(), &backups, 0);
+    assert_eq!((decision.status.phase.as_str(), decision.delete[0].as_str()), ("Scheduled", "hourly-19700101-010000"));
+}
+
+#[test]
+fn a_schedule_that_cannot_run_says_why() {
+    let (mut suspended, mut invalid) = (hourly(), hourly());
+    (suspended.spec.suspend, invalid.spec.time_zone) = (true, Some("Berlin".to_owned()));
+    for (schedule, hibernated, phase) in
+        [(suspended, false, "Suspended"), (invalid, false, "Invalid"), (hourly(), true, "Hibernated")]
+    {
+        let decision =
+            scheduled_backup::decide(&schedule, Some(&cluster(json!({"hibernated": hibernated}))), &[], time(HOUR));
+        assert_eq!((decision.create, decision.status.phase.as_str()), (None, phase));
+    }
+}
+
+#[test]
+fn a_backup_deletes_files_only_for_its_schedule_and_expands_no_variable() {
+    assert!(arguments(&created(1)).contains(r#""--series=hourly","--keep=2""#));
+    let (mut unowned, mut elsewhere) = (created(1), created(1));
+    (unowned.metadata.owner_references, elsewhere.spec.storage.url) = (None, Some("s3://c/$(KEY)".to_owned()));
+    assert!(!arguments(&unowned).contains("--keep") && !arguments(&elsewhere).contains("--keep"));
+    assert!(arguments(&elsewhere).ends_with(r#""s3://c/$$(KEY)/"]"#));
+}
+
+#[test]
+fn a_backup_ends_without_a_job_if_its_cluster_is_hibernated_or_never_serves_or_its_job_is_deleted() {
+    let (mut backup, job) = (created(1), &JobState::Absent);
+    backup.metadata.creation_timestamp = Some(Time(time(0)));
+    let phase = |(job, status): (Option<Value>, BackupStatus)| job.map_or(status.phase, |job| job.to_string());
+    assert_eq!(phase(step(&backup, json!({"hibernated": true}), job)), "Skipped");
+    let alone = |second| phase(decide(&backup, BackupInput { cluster: None, schedule: None, job }, time(second)));
+    assert_eq!([HOUR - 1, HOUR].map(alone), ["Pending", "Failed"]);
+    backup.status = Some(step(&backup, json!({}), job).1);
+    assert_eq!(phase(step(&backup, json!({}), job)), "Failed");
+}
+
+#[test]
+fn a_failed_job_has_the_commands_last_message_or_the_fix() {
+    let job = from_value(json!({"status": {"conditions": [{"type": "Failed", "status": "True"}]}})).unwrap();
+    for (end, expected) in [
+        (json!({"exitCode": 1, "message": "verified\ncoterie: warning: a\ncoterie: disk\n full\n"}), "disk full"),
+        (json!({"exitCode": 2, "message": "error: unrecognized subcommand"}), "the Cluster's image is too old"),
+        (json!({"exitCode": 137, "reason": "OOMKilled"}), "it ran out of memory"),
+    ] {
+        let pod = from_value(json!({"status": {"containerStatuses": [{"state": {"terminated": end}}]}})).unwrap();
+        let state = JobState::new(&job, Some(&pod));
+        assert!(matches!(&state, JobState::Failed { cause, .. } if cause.starts_with(expected)), "{state:?}");
+    }
+}

@@ -1,0 +1,76 @@
+//! A Cluster that starts from a backup.
+
+use coterie_crds::ClusterStatus;
+use coterie_operator_core::cluster::job_state::JobState;
+use coterie_operator_core::cluster::restore::{JobChange, decide};
+use coterie_operator_core::cluster::{ObservedState, events, plan};
+use coterie_operator_core::members::{MemberReport, MembersView, SYSTEM};
+use serde_json::{Value, json};
+
+use crate::fixtures::{condition, group, member_report, observed, partition, pods, status_after, time, validated};
+
+fn spec() -> Value {
+    json!({"bootstrap": {"backup": {"storage": {"url": "s3://b"}}}, "defaultPartitionGroup": "data"})
+}
+
+fn members(id: &str, awaits_restore: Option<bool>) -> ObservedState {
+    let report = member_report(vec![group(SYSTEM, vec![partition(Some("orders-1"), 2)])]);
+    let report = MemberReport { awaits_restore, cluster_id: id.to_owned(), ..report };
+    ObservedState {
+        view: MembersView::new(pods(3).into_iter().map(|pod| (pod, Ok(report.clone()))).collect()),
+        ..observed()
+    }
+}
+
+fn change(previous: &ClusterStatus, observed: &ObservedState, second: i64) -> Option<JobChange> {
+    decide(&validated(spec()), observed, previous, time(second)).unwrap().job
+}
+
+#[test]
+fn a_job_starts_only_while_the_members_await_a_restore() {
+    let new = &ClusterStatus::default();
+    let starts = |awaits| change(new, &members("c1", awaits), 0).is_some();
+    assert_eq!([Some(true), Some(false), None].map(starts), [true, false, false]);
+    let status = status_after(new, spec(), &members("c1", Some(true)), 0);
+    assert_eq!(["Ready", "Available"].map(|kind| condition(&status, kind)), [("False", "Restoring"); 2]);
+    assert_eq!((status.phase.as_str(), condition(&status, "Degraded").0), ("Restoring", "False"));
+}
+
+#[test]
+fn a_cluster_that_loses_its_volumes_is_not_restored_again() {
+    let running = status_after(&ClusterStatus::default(), spec(), &members("c1", Some(false)), 0);
+    assert_eq!(condition(&running, "Restored"), ("True", "DataPresent"));
+    let empty = members("c2", Some(true));
+    assert_eq!(change(&running, &empty, 0), None);
+    assert_eq!(condition(&status_after(&running, spec(), &empty, 0), "Degraded"), ("True", "RestoreFailed"));
+}
+
+#[test]
+fn a_failure_is_published_once_and_stays_during_the_next_attempt() {
+    let (new, mut observed) = (&ClusterStatus::default(), members("c1", Some(true)));
+    observed.restore.job = JobState::Failed { cause: "a.backup is cut".to_owned(), at: time(0) };
+    let failed = status_after(new, spec(), &observed, 0);
+    assert_eq!(events::events(new, &failed).iter().filter(|event| event.note.contains("a.backup")).count(), 1);
+    assert_eq!([299, 300].map(|second| change(&failed, &observed, second)), [None, Some(JobChange::Delete)]);
+    observed.restore.job = JobState::Running;
+    assert_eq!(condition(&status_after(&failed, spec(), &observed, 301), "Degraded"), ("True", "RestoreFailed"));
+}
+
+#[test]
+fn a_restore_waits_for_dedicated_pods() {
+    let mut observed = members("c1", Some(true));
+    let spec = json!({"clusterRef": {"name": "orders"}, "type": "Raft", "dedicated": {}});
+    observed
+        .restore
+        .groups
+        .push(serde_json::from_value(json!({"metadata": {"name": "ledger"}, "spec": spec})).unwrap());
+    assert_eq!(change(&ClusterStatus::default(), &observed, 0), None);
+}
+
+#[test]
+fn before_the_restore_a_new_spec_replaces_all_pods_and_no_default_is_recorded() {
+    let mut observed = members("c1", Some(true));
+    observed.pods.values_mut().for_each(|pod| (pod.revision, pod.is_sidecar_ready) = ("old".to_owned(), false));
+    let desired = plan(&validated(spec()), &observed);
+    assert_eq!((desired.set.evict, desired.default_group), (pods(3), None));
+}

@@ -1,0 +1,43 @@
+//! An entry of the list of scenarios.
+
+use anyhow::Result;
+
+use crate::context::Context;
+
+/// One scenario.
+pub(crate) struct Scenario {
+    /// The name, from which the namespace's name is derived.
+    pub(crate) name: &'static str,
+    /// What the scenario checks, in one line.
+    pub(crate) summary: &'static str,
+    /// Whether `make e2e` runs it.
+    pub(crate) core: bool,
+    /// The expected duration on two cores, in seconds.
+    pub(crate) expected_s: u64,
+    pub(crate) needs: Needs,
+    pub(crate) run: fn(&Context<'_>) -> Result<()>,
+}
+
+/// What a scenario requires of the Kubernetes cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// An installed operator.
+    Operator,
+    /// The operator, and nodes or processes that can be killed.
+    Nodes,
+    /// Also pods that this machine can reach while their node is disconnected.
+    PodNetworks,
+    /// Nothing: the scenario installs the operator.
+    NoOperator,
+}
+
+pub(super) const fn scenario(
+    name: &'static str,
+    core: bool,
+    expected_s: u64,
+    needs: Needs,
+    run: fn(&Context<'_>) -> Result<()>,
+    summary: &'static str,
+) -> Scenario {
+    Scenario { name, summary, core, expected_s, needs, run }
+}
