@@ -36,6 +36,7 @@ pub(super) fn scheduled_backups(context: &Context<'_>) -> Result<()> {
     context.kube.run(&["delete", SCHEDULES, "--all"])?;
     shell(context, "kubectl coterie hibernate orders")?;
     fails(context, "kubectl coterie backup --to pvc://backups", "is hibernated")?;
+    context.kube.run(&["delete", CLUSTERS, CLUSTER])?;
 
     context.step(&page.run(context, "Restore a Backup")?);
     check_restored_once(context)

@@ -486,7 +486,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     scenario(
         "scheduled_backups",
         false,
-        240,
+        130,
         Needs::Operator,
         backups::scheduled_backups,
         "the page of backups: late definitions, a schedule with retention, failures, and a restore that never repeats",
