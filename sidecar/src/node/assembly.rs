@@ -83,6 +83,7 @@ pub(super) async fn assemble(
     let declared = DeclaredPartitionGroups {
         default: crate::cluster::default_group::from_config(&config),
         names: config.partition_groups.keys().cloned().collect(),
+        awaits_restore: config.awaits_restore,
     };
     let router = Router::new(&env, name.clone(), declared, partitions.clone(), peers.clone(), cluster_view.clone());
     let management_client = Arc::new(ManagementClient::new(Run(run), router.clone()));

@@ -65,6 +65,8 @@ pub struct DeclaredPartitionGroups {
     pub default: Option<coterie_core::routing::FileDefault>,
     /// The partition groups that the management group's leader creates.
     pub names: BTreeSet<PartitionGroupName>,
+    /// Whether a restore brings the first partition groups.
+    pub awaits_restore: bool,
 }
 
 impl Router {

@@ -79,7 +79,7 @@ fn restore(context: &Context<'_>, storage: &ObjectStorage, file: &str) -> Result
     ensure!(cut.contains(file) && events.iter().any(|event| event.contains(file)), "{file} is not named: {events:?}");
     let api = Api::open(&context.kube, "orders-0")?;
     let response = api.request("PUT", "/v1/maps/early/entries/key", Some(&json!(1)))?;
-    ensure!(response.status >= 400, "the Cluster serves before its restore: {response:?}");
+    ensure!(response.status == 503, "before the restore, a write gets {response:?}");
     context.step(&format!("a write gets {response:?}\n{}", context.kube.run(&["get", "coterie,jobs,pods"])?));
 
     storage.write(&key, &damaged)?;
