@@ -17,6 +17,7 @@ pub mod pause;
 pub mod random;
 pub mod real;
 pub mod spawn;
+pub mod thread;
 
 pub use clock::Clock;
 pub use disk::{Disk, File, Lock};

@@ -9,10 +9,12 @@ use coterie_core::machine::Machine;
 use coterie_core::machine::snapshot::{MachineImage, Restorer};
 use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, PartitionId, Rejection, command};
+use coterie_env::thread::run_on_thread;
 use coterie_proto::admin::backups_server::Backups;
 use coterie_proto::admin::{self, ExportPartitionResponse};
+use futures_util::future::{TryFutureExt as _, try_join};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -80,15 +82,17 @@ impl Service {
             let machine = restorer.finish().map_err(undecodable)?;
             generation.into_iter().try_fold(machine, Machine::into_restored).map(Box::new)
         };
-        let (done, decoded) = oneshot::channel();
-        self.context.env().spawn.dedicated("import", Box::pin(async move { drop(done.send(decode.await)) }));
-        while let Some(chunk) = next(&mut chunks).await? {
-            if sender.send(chunk).await.is_err() {
-                break;
+        let feed = async move {
+            while let Some(chunk) = next(&mut chunks).await? {
+                if sender.send(chunk).await.is_err() {
+                    break;
+                }
             }
-        }
-        drop(sender);
-        decoded.await.map_err(|_| Status::internal("the import ended without a result"))?.map_err(to_status)
+            Ok(())
+        };
+        let decoded = run_on_thread(self.context.env(), "import", decode);
+        let ((), machine) = try_join(feed, decoded.map_err(|error| Status::internal(error.to_string()))).await?;
+        machine.map_err(to_status)
     }
 }
 

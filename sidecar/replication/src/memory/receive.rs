@@ -6,6 +6,7 @@ use bytes::Bytes;
 use coterie_core::command;
 use coterie_core::machine::snapshot::Restorer;
 use coterie_core::primary_backup::InstallOutcome;
+use coterie_env::thread::Worker;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, once, unfold};
 use tokio::sync::{mpsc, oneshot};
@@ -32,6 +33,8 @@ enum Error {
     MemoryLimit,
     #[error("restore the state: {0}")]
     Restore(#[from] command::Error),
+    #[error("restore the state: {0}")]
+    Thread(#[from] std::io::Error),
     #[error("this replica knows a newer primary")]
     Superseded,
     #[error("this replica is closed, because the partition has moved")]
@@ -84,7 +87,8 @@ impl MemoryEngine {
         if to != *run {
             return Err(Error::WrongRun);
         }
-        let mut restorer = Restorer::with_supported_version(*machine_version);
+        // Requests must not wait while a large state is decoded, or dropped after a failure.
+        let restorer = Worker::start(env, "state-receive", Restorer::with_supported_version(*machine_version));
         let mut received_bytes = 0;
         loop {
             let payload = next().await?;
@@ -92,18 +96,14 @@ impl MemoryEngine {
             if !replica.meter.capacity.memory().can_restore(received_bytes) {
                 return Err(Error::MemoryLimit);
             }
-            match StateMessage::decode(&payload)? {
-                StateMessage::Chunk(chunk) => restorer.push_chunk(&chunk).inspect_err(|error| {
-                    if error.is_unknown_version() {
-                        replica.note_unreadable(error);
-                    }
-                })?,
-                StateMessage::Done => break,
-            }
-            // A large state takes long to restore.
-            tokio::task::yield_now().await;
+            let StateMessage::Chunk(chunk) = StateMessage::decode(&payload)? else { break };
+            restorer.run(move |restorer| restorer.push_chunk(&chunk)).await?.inspect_err(|error| {
+                if error.is_unknown_version() {
+                    replica.note_unreadable(error);
+                }
+            })?;
         }
-        let machine = restorer.finish()?;
+        let machine = restorer.run(|restorer| std::mem::take(restorer).finish()).await??;
         let old = {
             let _applying = self.applying.lock().expect("a replica whose state machine panicked must stop");
             let mut state = self.state();

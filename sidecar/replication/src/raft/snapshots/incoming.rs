@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use coterie_core::machine::Machine;
 use coterie_core::machine::snapshot::Restorer;
+use coterie_env::thread::Worker;
 use coterie_store::snapshots::{
     Chunk, ChunkOffset, ChunkReader, DraftSnapshot, FinishedSnapshot, SnapshotLabel, StoredSnapshot,
 };
 use tokio::sync::OwnedMutexGuard;
 
-use super::worker::Worker;
 use super::{CurrentSnapshot, Inner, LoadError, Slot, SnapshotFile};
 use crate::codec;
 use crate::types::SnapshotMeta;

@@ -6,7 +6,7 @@
 //!  receive  snapshot stream ──▶ DraftSnapshot, each chunk acknowledged once written ──▶ restored from the file
 //!  install  publish the file, swap the machine (under the lock), drop the old one on another thread
 //! ```
-//! Blocking and slow work runs on dedicated threads ([`worker`]). Raft learns of a new snapshot once it is on disk, and
+//! Blocking and slow work runs on dedicated threads. Raft learns of a new snapshot once it is on disk, and
 //! of a received one once it is restored. Raft waits only for a rename and a pointer swap, so it keeps responding to
 //! heartbeats, and a full volume does not stop it.
 //!
@@ -28,6 +28,7 @@ use coterie_core::command;
 use coterie_core::machine::Machine;
 use coterie_core::machine::snapshot::{MachineImage, Restorer};
 use coterie_env::Env;
+use coterie_env::thread::{Worker, run_on_thread};
 use coterie_store::snapshots::{Chunk, ChunkOffset, DraftSnapshot, Snapshots, StoredSnapshot, WeakSnapshot};
 use tokio::sync::watch;
 
@@ -40,7 +41,6 @@ mod incoming;
 mod message;
 mod receive;
 mod send;
-mod worker;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
@@ -53,7 +53,6 @@ pub(crate) use message::{Offer, done};
 pub(crate) use message::{ReceiverMessage, decode_chunk};
 pub(crate) use receive::{ReceiveError, ResponseSender, SnapshotReceiver};
 pub(crate) use send::{SendError, SnapshotSender};
-use worker::{Worker, run_on_thread};
 
 /// What openraft passes around: a handle, never the bytes.
 pub(crate) enum SnapshotData {

@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_env::thread::{Worker, run_on_thread};
 use coterie_store::snapshots::ChunkOffset;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
@@ -12,7 +13,6 @@ use tokio::time::timeout;
 
 use super::incoming::{IncomingSnapshot, ReceivedSnapshot};
 use super::message::{Offer, ReceiverMessage, decode_chunk};
-use super::worker::{Worker, run_on_thread};
 use super::{LoadError, Slot, SnapshotFile};
 use crate::codec;
 use crate::timing::{PARTIAL_SNAPSHOT_TTL, SNAPSHOT_IDLE_TIMEOUT};

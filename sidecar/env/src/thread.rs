@@ -1,20 +1,21 @@
-//! Dedicated threads for blocking or slow snapshot work.
+//! Dedicated threads for blocking or slow work.
 
 use std::future::Future;
 use std::io;
 
-use coterie_env::Env;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::Env;
+
 /// Runs `work` on its own thread. An error means that the thread ended without a result.
-pub(crate) async fn run_on_thread<T: Send + 'static>(
+pub async fn run_on_thread<T: Send + 'static>(
     env: &Env,
     name: &'static str,
     work: impl Future<Output = T> + Send + 'static,
 ) -> io::Result<T> {
     let (sender, receiver) = oneshot::channel();
     let task = async move {
-        // The receiver is gone if the partition was shut down meanwhile.
+        // The receiver is gone if the caller was cancelled meanwhile.
         let _ = sender.send(work.await);
     };
     env.spawn.dedicated(name, Box::pin(task));
@@ -22,18 +23,19 @@ pub(crate) async fn run_on_thread<T: Send + 'static>(
 }
 
 fn ended() -> io::Error {
-    io::Error::other("the snapshot thread ended without a result")
+    io::Error::other("a dedicated thread ended without a result")
 }
 
 type Job<T> = Box<dyn FnOnce(&mut T) + Send>;
 
 /// A value that lives on its own thread. It is dropped there once this handle is dropped and all jobs are done.
-pub(super) struct Worker<T> {
+pub struct Worker<T> {
     jobs: mpsc::Sender<Job<T>>,
 }
 
 impl<T: Send + 'static> Worker<T> {
-    pub(super) fn start(env: &Env, name: &'static str, mut value: T) -> Self {
+    /// Moves `value` to a new thread of this name.
+    pub fn start(env: &Env, name: &'static str, mut value: T) -> Self {
         let (jobs, mut job_queue) = mpsc::channel::<Job<T>>(1);
         let task = async move {
             while let Some(job) = job_queue.recv().await {
@@ -45,7 +47,7 @@ impl<T: Send + 'static> Worker<T> {
     }
 
     /// Runs `job` on the thread. Cancelling the call does not cancel the job.
-    pub(super) async fn run<R: Send + 'static>(&self, job: impl FnOnce(&mut T) -> R + Send + 'static) -> io::Result<R> {
+    pub async fn run<R: Send + 'static>(&self, job: impl FnOnce(&mut T) -> R + Send + 'static) -> io::Result<R> {
         let (sender, receiver) = oneshot::channel();
         let job: Job<T> = Box::new(move |value| drop(sender.send(job(value))));
         self.jobs.send(job).await.map_err(|_| ended())?;
@@ -53,7 +55,7 @@ impl<T: Send + 'static> Worker<T> {
     }
 
     /// Runs a last job on the thread without waiting for it. No other job may be queued at that time.
-    pub(super) fn run_detached(self, job: impl FnOnce(&mut T) + Send + 'static) {
+    pub fn run_detached(self, job: impl FnOnce(&mut T) + Send + 'static) {
         // If the thread has ended, the job is dropped here.
         let _ = self.jobs.try_send(Box::new(job));
     }
