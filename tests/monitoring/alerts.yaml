@@ -225,3 +225,37 @@ tests:
               summary: Prometheus finds no active Coterie operator.
               runbook_url: pages/CoterieOperatorDown.md
       - {eval_time: 6m, alertname: CoterieOperatorDown, exp_alerts: []}
+
+  - name: a member that stops last or starts first in a hibernation does not fire, until resuming has failed
+    interval: 10s
+    input_series:
+      - series: coterie_operator_cluster_phase{job="ops/c", namespace="shop", coterie_cluster="orders", phase="Hibernating"}
+        values: 1+0x8 stale
+      - series: coterie_operator_cluster_phase{job="ops/c", namespace="shop", coterie_cluster="orders", phase="Resuming"}
+        values: _x9 1+0x8 stale
+      - series: coterie_has_quorum{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0"}
+        values: 0+0x24
+      - series: coterie_state{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", state="running"}
+        values: 1+0x24
+      - series: coterie_partition_read_only{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data"}
+        values: 1+0x24
+      - series: coterie_partition_leader{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data"}
+        values: 1+0x24
+    promql_expr_test:
+      - {eval_time: 175s, expr: 'count_over_time(ALERTS{namespace="shop"}[1h])', exp_samples: []}
+      - {eval_time: 4m, expr: 'count(ALERTS{namespace="shop", alertstate="firing"})', exp_samples: [{value: 2}]}
+
+  - name: the loss in a short hibernation does not fire, and the next loss does
+    interval: 10s
+    input_series:
+      - series: coterie_operator_cluster_phase{job="ops/c", namespace="shop", coterie_cluster="orders", phase="Hibernated"}
+        values: _x6 1+0x5 stale
+      - series: coterie_operator_cluster_phase{job="ops/c", namespace="shop", coterie_cluster="orders", phase="Resuming"}
+        values: _x12 1 1 stale
+      - series: coterie_partition_data_losses{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data"}
+        values: 0+0x5 stale _x8 1+0x14 2
+      - series: coterie_partition_leader{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data"}
+        values: 1+0x5 stale _x8 1+0x15
+    promql_expr_test:
+      - {eval_time: 295s, expr: 'count_over_time(ALERTS{namespace="shop"}[1h])', exp_samples: []}
+      - {eval_time: 5m, expr: 'count(ALERTS{alertname="CoterieDataLost", alertstate="firing"})', exp_samples: [{value: 1}]}

@@ -5,6 +5,13 @@ groups:
     # A lost quorum must show within a minute, whatever the global interval is.
     interval: 5s
     rules:
+      # In a hibernation the pods stop and start at different times. A Cluster that fails to resume leaves these phases.
+      - record: cluster:coterie_hibernation:max
+        expr: |
+          max by (job, namespace, coterie_cluster) (
+            coterie_operator_cluster_phase{job="coterie-operator", phase=~"Hibernating|Hibernated|Resuming"}
+          )
+
       # One member that sees a quorum disproves the others. A member that starts or drains, or a client, proves nothing.
       - alert: CoterieQuorumLost
         expr: |
@@ -12,6 +19,7 @@ groups:
             coterie_has_quorum{job="coterie-sidecars", coterie_role!="client"}
             and ignoring (state) coterie_state{job="coterie-sidecars", state="running"} == 1
           ) == 0
+          unless on (namespace, coterie_cluster) cluster:coterie_hibernation:max{job="coterie-operator"}
         for: 15s
         labels: {severity: critical}
         annotations:
@@ -29,6 +37,7 @@ groups:
           max by (namespace, coterie_cluster, partition_group) (
             coterie_partition_read_only{job="coterie-sidecars"} and coterie_partition_leader{job="coterie-sidecars"} == 1
           ) == 1
+          unless on (namespace, coterie_cluster) cluster:coterie_hibernation:max{job="coterie-operator"}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -41,11 +50,19 @@ groups:
             coterie_partition_data_losses{job="coterie-sidecars"} and coterie_partition_leader{job="coterie-sidecars"} == 1
           )
 
+      # Hibernation empties in-memory partitions on purpose. The leader's scrape may come after the operator's.
+      - record: partition:coterie_partition_data_losses:planned
+        expr: |
+          partition:coterie_partition_data_losses:max{job="coterie-sidecars"}
+          and on (namespace, coterie_cluster) max_over_time(cluster:coterie_hibernation:max{job="coterie-operator"}[1m])
+
       - alert: CoterieDataLost
         expr: |
           count by (namespace, coterie_cluster, partition_group) (
             partition:coterie_partition_data_losses:max{job="coterie-sidecars"}
             > min_over_time(partition:coterie_partition_data_losses:max{job="coterie-sidecars"}[1h])
+            unless partition:coterie_partition_data_losses:max{job="coterie-sidecars"}
+            <= max_over_time(partition:coterie_partition_data_losses:planned{job="coterie-sidecars"}[1h])
           )
         labels: {severity: critical}
         annotations:
