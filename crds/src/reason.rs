@@ -172,8 +172,8 @@ reasons! {
 
     // Recoveries.
     NotNeeded => "Every partition has a majority, so there is nothing to recover.", "Delete the Recovery.";
-    Waiting => "There is no plan yet, because no member responds or a running member has not reported its replicas.",
-        "Start a surviving member. If a silent member's node is gone, delete the Node.";
+    Waiting => "There is no plan yet, because the Cluster is hibernated, no member responds, or a running member has not reported its replicas.",
+        "Resume the Cluster, or start a surviving member. If a silent member's node is gone, delete the Node.";
     Planned => "A recovery plan waits for confirmation.",
         "Check `status.lost`. If those members are permanently lost, copy `status.plan` to `spec.confirm`.";
     Recovering => "The lost members are discarded, and partitions resume from the surviving replicas.",

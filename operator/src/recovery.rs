@@ -7,6 +7,7 @@ use std::time::Duration;
 use coterie_crds::reason::Reason;
 use coterie_crds::recovery::RecoveryStatus;
 use coterie_crds::{Cluster, Recovery};
+use coterie_operator_core::cluster::hibernation;
 use coterie_operator_core::names;
 use coterie_operator_core::ownership::Owner;
 use coterie_operator_core::recovery::{self, RecoveryActions, RecoveryInput};
@@ -54,11 +55,11 @@ pub(crate) async fn reconcile(
     }
     let namespace = recovery.namespace().unwrap_or_default();
     let name = &recovery.spec.cluster_ref.name;
-    let cluster = client.api::<DeserializeGuard<Cluster>>(&namespace).get_metadata_opt(name).await;
+    let cluster = client.api::<DeserializeGuard<Cluster>>(&namespace).get_opt(name).await;
     let cluster = cluster.map_err(Error::Cluster)?;
     let (observed, members_client) = match &cluster {
         Some(cluster) => {
-            let running = observe::running(client, identity, &Owner::from(&cluster.metadata)).await?;
+            let running = observe::running(client, identity, &Owner::from(cluster.meta())).await?;
             (running.observed, running.members_client)
         }
         None => Default::default(),
@@ -69,7 +70,8 @@ pub(crate) async fn reconcile(
     };
     let previous = recovery.status.clone().unwrap_or_default();
     let others = others(client, recovery).await.map_err(Error::OtherRecoveries)?;
-    let input = RecoveryInput { surveys: &surveys, observed: &observed, others: &others };
+    let is_hibernated = cluster.as_ref().is_some_and(|it| it.0.as_ref().is_ok_and(hibernation::is_in_effect));
+    let input = RecoveryInput { surveys: &surveys, observed: &observed, others: &others, is_hibernated };
     let (actions, next) = recovery::decide(recovery, input, Timestamp::now());
     let RecoveryActions { discard, lost, resume } = &actions;
     for member in discard {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  NotNeeded ◀── every partition has a majority
-//!  Waiting ◀──── no member responds, or a running member does not respond
+//!  Waiting ◀──── the Cluster is hibernated, no member responds, or a running member does not respond
 //!  Planned ───── spec.confirm names the plan ──▶ Recovering ── no partition needs a lost member ──▶ Recovered
 //! ```
 //!
@@ -63,7 +63,11 @@ pub struct RecoveryInput<'a> {
     pub observed: &'a ObservedState,
     /// The Cluster's other Recoveries. A recovery number that one of them assigned to a partition is not reused.
     pub others: &'a [RecoveryStatus],
+    /// Whether the Cluster should have no pods. Its stopped members look lost, but are not.
+    pub is_hibernated: bool,
 }
+
+const HIBERNATED: &str = "the Cluster is hibernated, and its volumes are kept: set its spec.hibernated to false";
 
 /// Returns the actions to take, and the status to write afterwards.
 pub fn decide(recovery: &Recovery, input: RecoveryInput<'_>, now: Timestamp) -> (RecoveryActions, RecoveryStatus) {
@@ -73,6 +77,11 @@ pub fn decide(recovery: &Recovery, input: RecoveryInput<'_>, now: Timestamp) -> 
         Some(Reason::Recovered) => {
             (RecoveryActions::default(), StatusDraft::from_previous(&previous, Reason::Recovered))
         }
+        Some(Reason::Recovering) if input.is_hibernated => {
+            let draft = StatusDraft::from_previous(&previous, Reason::Recovering);
+            (RecoveryActions::default(), StatusDraft { message: HIBERNATED.to_owned(), ..draft })
+        }
+        _ if input.is_hibernated => no_plan(Reason::Waiting, HIBERNATED),
         Some(Reason::Recovering) => continue_recovery(&previous, &found, input),
         _ => plan(recovery, &found, input, since),
     };
@@ -140,7 +149,7 @@ fn plan(
     input: RecoveryInput<'_>,
     since: Timestamp,
 ) -> (RecoveryActions, StatusDraft) {
-    let RecoveryInput { surveys, observed, others } = input;
+    let RecoveryInput { surveys, observed, others, .. } = input;
     if surveys.is_empty() {
         let cause = "no member responds, so the surviving replicas are unknown: start a member with its volume, or create a new Cluster if no volume is left";
         return no_plan(Reason::Waiting, cause);
@@ -211,7 +220,7 @@ fn continue_recovery(
     found: &[LostQuorum],
     input: RecoveryInput<'_>,
 ) -> (RecoveryActions, StatusDraft) {
-    let RecoveryInput { surveys, observed, others } = input;
+    let RecoveryInput { surveys, observed, others, .. } = input;
     let lost: BTreeSet<NodeId> =
         previous.lost.iter().filter_map(|lost| lost.node_id.parse().ok().map(NodeId)).collect();
     let is_open = |planned: &&LostPartition| found.iter().any(|it| is_same(planned, it));

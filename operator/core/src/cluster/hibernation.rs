@@ -43,11 +43,19 @@ pub fn is_in_effect(cluster: &Cluster) -> bool {
     cluster.status.as_ref().filter(|status| status.phase == "Invalid").map_or_else(|| is_wanted(cluster), is_reported)
 }
 
+/// Returns whether the Cluster should run, and its status has not shown the end of its hibernation yet.
+pub(super) fn is_resuming(cluster: &Cluster) -> bool {
+    has_begun(cluster) && !is_wanted(cluster)
+}
+
+fn has_begun(cluster: &Cluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| state(status) != Reason::NotHibernated)
+}
+
 /// Returns whether StatefulSets of the Cluster may need a [`scale_patch`].
 pub fn may_scale(cluster: &Cluster, observed: &ObservedState) -> bool {
     let is_stopped = observed.stateful_set.as_ref().is_some_and(|set| set.hibernated_replicas.is_some());
-    let has_begun = cluster.status.as_ref().is_some_and(|status| state(status) != Reason::NotHibernated);
-    !cluster.spec.paused && (cluster.spec.hibernated || is_stopped || has_begun)
+    !cluster.spec.paused && (cluster.spec.hibernated || is_stopped || has_begun(cluster))
 }
 
 /// Returns the merge patch that stops or restarts the pods of a StatefulSet, if it needs one.

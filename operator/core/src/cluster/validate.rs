@@ -115,6 +115,8 @@ pub struct ValidatedCluster {
     pub paused: bool,
     /// Whether the Cluster should have no pods.
     pub hibernated: bool,
+    /// Whether the Cluster is on its way back from hibernation.
+    pub is_resuming: bool,
     /// When the operator may start to replace pods of its own accord.
     pub windows: MaintenanceWindows,
     /// The partition group that these pods are dedicated to, or `None` for the Cluster's own pods.
@@ -371,6 +373,7 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
         is_namespace_scoped: settings.namespace.is_some(),
         paused: *paused,
         hibernated: hibernation::is_wanted(cluster),
+        is_resuming: hibernation::is_resuming(cluster),
         windows,
         dedicated: None,
     })

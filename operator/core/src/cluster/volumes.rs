@@ -38,7 +38,7 @@ pub(super) fn resize(cluster: &ValidatedCluster, observed: &ObservedState) -> Op
     let set = observed.stateful_set.as_ref().filter(|set| !set.is_deleted)?;
     // Until its pods exist again, only the StatefulSet knows how many members a resuming Cluster needs.
     if set.hibernated_replicas.is_some()
-        || (set.replicas > cluster.replicas && observed.pods.len() < set.replicas as usize)
+        || (cluster.is_resuming && set.replicas > cluster.replicas && observed.pods.len() < set.replicas as usize)
     {
         return None;
     }

@@ -2,7 +2,7 @@
 
 use coterie_crds::cluster::ClusterStatus;
 use coterie_operator_core::cluster::observed::Pod;
-use coterie_operator_core::cluster::{ObservedState, events, hibernation, plan};
+use coterie_operator_core::cluster::{ObservedState, events, hibernation, plan, validate};
 use coterie_operator_core::condition::Severity;
 use serde_json::{Value, json};
 
@@ -104,4 +104,18 @@ fn a_paused_cluster_neither_hibernates_nor_resumes() {
     let status = status_after(&running(), both, &observed(), 20);
     assert_eq!((status.phase.as_str(), condition(&status, "Ready").0), ("Paused", "True"));
     assert_eq!(status_after(&hibernated(), json!({"paused": true}), &stopped(3), 20).phase, "Hibernated");
+}
+
+#[test]
+fn a_missing_pod_delays_the_resize_of_a_shrinking_cluster_only_while_it_resumes() {
+    let resizes = |status: &ClusterStatus, observed: &ObservedState| {
+        let mut cluster = fixtures::cluster(json!({"replicas": 1, "managementVoters": 1, "storage": {"size": "2Gi"}}));
+        cluster.status = Some(status.clone());
+        plan(&validate(&cluster, &fixtures::settings()).unwrap(), observed).set.resize.is_some()
+    };
+    let (mut short, resuming) = (observed(), status_after(&hibernated(), json!({}), &stopped(3), MONTH));
+    short.pods.remove("orders-2");
+    assert!(resizes(&running(), &short));
+    assert!(!resizes(&hibernated(), &short) && !resizes(&resuming, &short));
+    assert!(resizes(&resuming, &observed()));
 }

@@ -38,12 +38,13 @@ struct RecoveryFixture {
     confirm: Option<String>,
     status: Option<RecoveryStatus>,
     others: Vec<RecoveryStatus>,
+    is_hibernated: bool,
     seconds: i64,
 }
 
 impl RecoveryFixture {
     fn new() -> Self {
-        Self { confirm: None, status: None, others: Vec::new(), seconds: 60 }
+        Self { confirm: None, status: None, others: Vec::new(), is_hibernated: false, seconds: 60 }
     }
 
     fn step(&mut self, surveys: &[MemberSurvey], observed: &ObservedState) -> (RecoveryActions, String) {
@@ -53,8 +54,11 @@ impl RecoveryFixture {
         }))
         .unwrap();
         self.seconds += 15;
-        let (step, status) =
-            decide(&recovery, RecoveryInput { surveys, observed, others: &self.others }, time(self.seconds));
+        let (step, status) = decide(
+            &recovery,
+            RecoveryInput { surveys, observed, others: &self.others, is_hibernated: self.is_hibernated },
+            time(self.seconds),
+        );
         let phase = status.phase.clone();
         self.status = Some(status);
         (step, phase)
@@ -179,4 +183,24 @@ fn a_recovery_waits_for_a_member_that_has_not_reported_its_replicas() {
     let left = [five(survey(3, 9, &[data()], Some(0))), survey(2, 9, &[], Some(0))];
     assert_eq!(fixture.step(&left, &ObservedState::default()).1, "Waiting");
     assert!(fixture.message().starts_with("orders-1 responds"), "{}", fixture.message());
+}
+
+#[test]
+fn a_recovery_waits_for_a_hibernated_cluster_and_takes_no_stopped_member_for_lost() {
+    let (mut fixture, silent) = (RecoveryFixture::new(), ObservedState::default());
+    let left = [survey(3, 9, &[PartitionId::system()], Some(0))];
+    let hibernate = |fixture: &mut RecoveryFixture, phase: &str| {
+        fixture.is_hibernated = true;
+        for surveys in [&left[..], &[]] {
+            assert_eq!(fixture.step(surveys, &silent), (RecoveryActions::default(), phase.to_owned()));
+            assert!(fixture.message().ends_with("set its spec.hibernated to false"), "{}", fixture.message());
+        }
+        fixture.is_hibernated = false;
+    };
+    hibernate(&mut fixture, "Waiting");
+    assert_eq!(fixture.step(&left, &silent).1, "Planned");
+    fixture.confirm();
+    fixture.step(&left, &silent);
+    hibernate(&mut fixture, "Recovering");
+    assert_eq!(fixture.step(&left, &silent).0.resume, [resumed("system", "orders-2", 1)]);
 }
