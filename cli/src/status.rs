@@ -105,7 +105,25 @@ fn look_alikes(names: &[LookAlikeNames]) -> String {
 fn headline(status: &Status) -> String {
     let id = or_dash(&status.cluster_id);
     let head = format!("cluster {} ({id}) as seen by {}: {}", status.cluster, status.member, status.state);
-    if status.reason.is_empty() { head } else { format!("{head}: {}", status.reason) }
+    let head = if status.reason.is_empty() { head } else { format!("{head}: {}", status.reason) };
+    head + &quorum_warning(status)
+}
+
+/// Returns a further line for the headline, or an empty string if every partition has a quorum.
+fn quorum_warning(status: &Status) -> String {
+    let (mut lost, mut hosts) = (Vec::new(), Vec::new());
+    for group in &status.partition_groups {
+        for partition in group.partitions.iter().filter(|partition| !partition.has_quorum) {
+            lost.push(format!("{}/{}", group.name, partition.index));
+            hosts.extend(&partition.replicas);
+        }
+    }
+    if lost.is_empty() {
+        return String::new();
+    }
+    let unreachable = status.members.iter().filter(|member| !member.reachable && hosts.contains(&&member.name));
+    let unreachable: Vec<_> = unreachable.map(|member| member.name.as_str()).collect();
+    format!("\nno quorum in {}; unreachable: {}", lost.join(", "), or_dash(&unreachable.join(", ")))
 }
 
 pub(crate) fn yes_no(flag: bool) -> &'static str {
@@ -151,6 +169,28 @@ mod tests {
     use coterie_proto::v1;
 
     use super::*;
+
+    #[test]
+    fn the_headline_names_partitions_without_a_quorum_and_their_unreachable_members() {
+        let second_line = |has_quorum| {
+            let member =
+                |name: &str| v1::ClusterMember { name: name.into(), reachable: name == "a", ..Default::default() };
+            let replicas = ["a", "b", "c"].map(String::from).into();
+            let partitions = vec![v1::PartitionStatus { partition: 1, replicas, has_quorum, ..Default::default() }];
+            let status = v1::StatusResponse {
+                members: ["a", "b", "c", "client"].map(member).into(),
+                partition_groups: vec![v1::PartitionGroupStatus {
+                    name: "data".into(),
+                    partitions,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            headline(&status.into()).lines().nth(1).map(str::to_owned)
+        };
+        assert_eq!(second_line(false).as_deref(), Some("no quorum in data/1; unreachable: b, c"));
+        assert_eq!(second_line(true), None);
+    }
 
     #[test]
     fn look_alike_names_are_shown_so_that_they_differ() {

@@ -133,6 +133,7 @@ impl Node {
             sessions: sessions.clone(),
             presences: presences.clone(),
             counters,
+            tls: tls.clone(),
         };
         health::serve(sources, listeners, shutdown);
         Ok(())

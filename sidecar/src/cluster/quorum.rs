@@ -17,15 +17,14 @@ const CHECKS_BEFORE_LOGGING: u32 = 4;
 pub(crate) async fn log_changes(context: ClusterContext) {
     let mut outage = Outage::default();
     while *context.state().borrow() == SidecarState::Running {
-        let mut groups = status::partition_groups(&context);
-        let unreachable = status::verify_quorums(&context, &mut groups);
+        let groups = status::partition_groups(&context);
         let without_quorum = groups.iter().flat_map(|group| {
             let partitions = group.partitions.iter().filter(|partition| !partition.has_quorum);
             partitions.map(|partition| format!("{}/{}", group.name, partition.partition))
         });
         let Change { lost, restored } = outage.observe(without_quorum.collect());
         if !lost.is_empty() {
-            let (partitions, unreachable) = (list(lost), list(unreachable));
+            let (partitions, unreachable) = (list(lost), list(status::unreachable_hosts(&context, &groups)));
             tracing::warn!(
                 partitions,
                 unreachable,

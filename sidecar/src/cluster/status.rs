@@ -41,12 +41,16 @@ pub fn collect(context: &ClusterContext) -> v1::StatusResponse {
 }
 
 fn members(context: &ClusterContext) -> Vec<v1::ClusterMember> {
+    let voters = match voters::management_protocol(context) {
+        Protocol::Raft => management_voters(context),
+        Protocol::PrimaryBackup => Vec::new(),
+    };
     let describe = |name: &MemberName, member_kind, address, zone: &String| v1::ClusterMember {
         name: name.0.clone(),
         r#type: kind(member_kind).to_owned(),
         address,
         zone: zone.clone(),
-        voter: member_kind == MemberKind::Persistent,
+        voter: voters.contains(&name.0),
         ..Default::default()
     };
     let peers = context.peer_monitor().peer_states();
@@ -78,8 +82,31 @@ pub(crate) fn kind(kind: MemberKind) -> &'static str {
     }
 }
 
-/// Reports each partition from its local replica, or else from the cluster view.
+/// Reports every partition group, the management group first.
 pub(crate) fn partition_groups(context: &ClusterContext) -> Vec<v1::PartitionGroupStatus> {
+    let mut groups = unverified_groups(context);
+    verify_quorums(context, &mut groups);
+    groups
+}
+
+/// Returns the members that host replicas and are unreachable.
+pub(crate) fn unreachable_hosts(context: &ClusterContext, groups: &[v1::PartitionGroupStatus]) -> BTreeSet<String> {
+    let mut unreachable = BTreeSet::new();
+    for partition in groups.iter().flat_map(|group| &group.partitions) {
+        unreachable.extend(unreachable_replicas(context, partition).cloned());
+    }
+    unreachable
+}
+
+fn unreachable_replicas<'a>(
+    context: &ClusterContext,
+    partition: &'a v1::PartitionStatus,
+) -> impl Iterator<Item = &'a String> {
+    partition.replicas.iter().filter(|member| !context.is_up(&member.as_str().into()))
+}
+
+/// Reports each partition from its local replica, or else from the cluster view.
+fn unverified_groups(context: &ClusterContext) -> Vec<v1::PartitionGroupStatus> {
     let mut groups = Vec::new();
     let (system, view) = (PartitionId::system(), context.cluster_view().view());
     let replicas = management_voters(context);
@@ -118,31 +145,23 @@ pub(crate) fn partition_groups(context: &ClusterContext) -> Vec<v1::PartitionGro
             state: if forming { "forming" } else { "running" }.to_owned(),
         });
     }
-    if context.store().is_none() {
-        verify_quorums(context, &mut groups);
-    }
     groups
 }
 
-/// Clears `has_quorum` where too few replicas are reachable, and returns the unreachable members. Only a leader knows
-/// that it has a quorum: a follower may hear from the leader of a minority, and a sidecar without a replica remembers
-/// the last leader.
-pub(crate) fn verify_quorums(context: &ClusterContext, groups: &mut [v1::PartitionGroupStatus]) -> BTreeSet<String> {
+/// Clears `has_quorum` where too few replicas are reachable. Only a leader knows that it has a quorum: a follower may
+/// hear from the leader of a minority, and a sidecar without a replica remembers the last leader.
+fn verify_quorums(context: &ClusterContext, groups: &mut [v1::PartitionGroupStatus]) {
     let own = context.name().as_str();
-    let is_down = |member: &&String| !context.is_up(&member.as_str().into());
-    let mut unreachable = BTreeSet::new();
     for group in groups {
         for partition in &mut group.partitions {
-            let down: Vec<&String> = partition.replicas.iter().filter(is_down).collect();
+            let down: Vec<&String> = unreachable_replicas(context, partition).collect();
             let has_enough = match group.r#type == protocol_label(Protocol::Raft) {
                 true => 2 * down.len() < partition.replicas.len().max(1),
                 false => !down.contains(&&partition.leader),
             };
             partition.has_quorum &= has_enough || partition.leader == own;
-            unreachable.extend(down.into_iter().cloned());
         }
     }
-    unreachable
 }
 
 /// Returns the members that still host a replica that is moving away.

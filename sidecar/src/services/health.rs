@@ -4,6 +4,8 @@
 //! progress. Ready: the replicas have caught up once, and the sidecar is not stopping. No probe depends on a quorum or
 //! on leadership.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -19,6 +21,7 @@ use crate::cluster::readiness::Probes;
 use crate::cluster::status;
 use crate::services::api::counters::RequestCounters;
 use crate::services::api::serve::tcp;
+use crate::transport::tls::Tls;
 
 mod catalog;
 mod led_partitions;
@@ -44,6 +47,7 @@ pub(crate) struct Sources {
     pub(crate) sessions: Sessions,
     pub(crate) presences: Presences,
     pub(crate) counters: RequestCounters,
+    pub(crate) tls: Option<Arc<Tls>>,
 }
 
 fn routes(sources: Sources) -> Router {
@@ -63,8 +67,8 @@ fn answer(result: Result<(), String>) -> Response {
 }
 
 async fn scrape(State(sources): State<Sources>) -> Response {
-    let mut status = status::collect(&sources.context);
-    let unreachable_members = status::verify_quorums(&sources.context, &mut status.partition_groups).len();
+    let status = status::collect(&sources.context);
+    let unreachable_members = status::unreachable_hosts(&sources.context, &status.partition_groups).len();
     let scrape = metrics::Scrape {
         status: &status,
         machine_version: sources.context.cluster_view().view().ok().map(|view| view.machine_version),
@@ -76,7 +80,10 @@ async fn scrape(State(sources): State<Sources>) -> Response {
         relayed_peers: sources.context.peers().relayed().len(),
         sessions: sources.sessions.count(),
         memberships: sources.presences.counts(),
-        certificate_expires_s: sources.context.certificate_expires_s(),
+        certificate_expires_s: sources
+            .context
+            .certificate_expires_s()
+            .or_else(|| sources.tls.as_ref()?.current().expires_s),
         memory: sources.context.capacity().memory(),
         volume: sources.context.capacity().volume(),
     };

@@ -4,11 +4,12 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use coterie_core::config::Security;
 use coterie_env::Env;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 
 /// The name in certificates of members.
@@ -60,6 +61,8 @@ pub struct TlsConfigs {
     pub client: Arc<rustls::ClientConfig>,
     /// For connections that it accepts.
     pub server: Arc<rustls::ServerConfig>,
+    /// When this process's certificate expires, in Unix seconds.
+    pub expires_s: Option<u64>,
 }
 
 struct CachedConfigs {
@@ -154,6 +157,7 @@ fn configs(bytes: &[Vec<u8>; 4]) -> io::Result<TlsConfigs> {
     let chain = CertificateDer::pem_slice_iter(certificate)
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| other("parse the certificate", &error))?;
+    let expires_s = chain.first().and_then(expires_s);
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| other("parse the key", &error))?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut client = rustls::ClientConfig::builder_with_provider(provider.clone())
@@ -173,7 +177,20 @@ fn configs(bytes: &[Vec<u8>; 4]) -> io::Result<TlsConfigs> {
         .with_single_cert(chain, key)
         .map_err(|error| other("use the certificate", &error))?;
     server.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(TlsConfigs { client: Arc::new(client), server: Arc::new(server) })
+    Ok(TlsConfigs { client: Arc::new(client), server: Arc::new(server), expires_s })
+}
+
+/// Returns a certificate's expiry in Unix seconds. rustls reveals it only in the error for an expired certificate, and a
+/// second X.509 parser would add to the memory of every sidecar.
+fn expires_s(certificate: &CertificateDer<'_>) -> Option<u64> {
+    let (parsed, roots) = (ParsedCertificate::try_from(certificate).ok()?, rustls::RootCertStore::empty());
+    let end_of_time = UnixTime::since_unix_epoch(Duration::MAX);
+    match rustls::client::verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], end_of_time, &[]) {
+        Err(rustls::Error::InvalidCertificate(rustls::CertificateError::ExpiredContext { not_after, .. })) => {
+            Some(not_after.as_secs())
+        }
+        _ => None,
+    }
 }
 
 /// Returns the name under which every peer's certificate is verified.

@@ -1,4 +1,4 @@
-//! Who leads each group, without a copy of its members.
+//! The leader of each group, without a copy of its members.
 
 use super::Machine;
 use crate::{GroupName, MemberName, Term};

@@ -1,5 +1,7 @@
 //! The status page. It is one constant file, whose script reads the API like any other client.
 
+use std::sync::LazyLock;
+
 use axum::extract::Request;
 use axum::http::{Method, header};
 use axum::response::{Html, IntoResponse as _, Response};
@@ -19,17 +21,21 @@ pub(super) fn is_requested(request: &Request) -> bool {
         && accepted.is_some_and(|it| it.contains("text/html"))
 }
 
-/// Returns the page. Its policy allows only its own script and style, and requests to this sidecar. Trusted Types keep
-/// the script from parsing any text as HTML.
-pub(super) fn response() -> Response {
-    let policy = format!(
+/// Allows only the page's own script and style, and requests to this sidecar. Trusted Types keep the script from parsing
+/// any text as HTML.
+static POLICY: LazyLock<String> = LazyLock::new(|| {
+    format!(
         "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}'; connect-src 'self'; img-src data:; \
          base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
         hash("script"),
         hash("style"),
-    );
+    )
+});
+
+/// Returns the page.
+pub(super) fn response() -> Response {
     let headers = [
-        (header::CONTENT_SECURITY_POLICY, policy.as_str()),
+        (header::CONTENT_SECURITY_POLICY, POLICY.as_str()),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         // A forwarded port may lead to another release the next time.
         (header::CACHE_CONTROL, "no-store"),

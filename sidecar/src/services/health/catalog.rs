@@ -81,7 +81,7 @@ metrics! {
     MEMBERSHIPS = gauge "coterie_memberships" ["presence"]
         "Group memberships that this sidecar holds.";
     CERTIFICATE_EXPIRY = gauge "coterie_certificate_expiry_timestamp_seconds" []
-        "When the sidecar's certificate expires, in Unix seconds. Absent unless the operator issues it.";
+        "When the sidecar's certificate expires, in Unix seconds. Absent without TLS.";
     MEMORY_LIMIT = gauge "coterie_memory_limit_bytes" []
         "The memory limit of the sidecar's cgroup. Absent without a limit.";
     MEMORY_RESIDENT = gauge "coterie_memory_resident_bytes" []

@@ -286,3 +286,31 @@ fn s79_s88_a_dedicated_member_hosts_only_the_groups_that_name_it() {
         assert_eq!(created.partition_group, "fast");
     });
 }
+
+#[test]
+fn status_names_only_voters_and_shows_the_lost_quorum_of_a_partition_on_other_members() {
+    run(async {
+        let cluster = prepare_cluster(|_, builder| {
+            builder
+                .management_group(Group::raft(["member-1"]))
+                .partition_group("far", Group::raft(["member-3"]).partitions(1))
+        });
+        start(&cluster, [0, 1, 2]).await;
+        let shows = async |quorums: [bool; 2]| {
+            for index in [0, 1] {
+                eventually(&format!("member {index} reports one voter and the quorums {quorums:?}"), || async {
+                    let status = grpc(&cluster, index).status().await.map_err(|failure| failure.to_string())?;
+                    let voters = status.members.iter().filter(|it| it.voter).map(|it| it.name.as_str());
+                    let found = status.partition_groups.iter().map(|group| group.partitions[0].has_quorum);
+                    if voters.eq(["member-1"]) && found.eq(quorums) { Ok(()) } else { Err(format!("{status:?}")) }
+                })
+                .await;
+            }
+        };
+        shows([true, true]).await;
+        cluster.kill(2).expect("kill");
+        shows([true, false]).await;
+        start(&cluster, [2]).await;
+        shows([true, true]).await;
+    });
+}

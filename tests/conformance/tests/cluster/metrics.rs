@@ -109,3 +109,12 @@ fn metrics_report_500_groups_of_a_member_and_count_the_rest() {
         sums_to(&cluster, ALL, "groups_omitted", 7.0..=7.0).await;
     });
 }
+
+#[test]
+fn metrics_have_the_expiry_of_a_certificate_from_a_file() {
+    run(async {
+        // The certificates of a local cluster expire on 4096-01-01.
+        let expiry = samples(&start_cluster().await, &[0], "certificate_expiry_timestamp_seconds").await;
+        assert_eq!(expiry, [67_090_118_400.0]);
+    });
+}

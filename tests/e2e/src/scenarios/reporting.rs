@@ -49,7 +49,13 @@ pub(super) fn quorum_loss_is_reported(context: &Context<'_>) -> Result<()> {
     while_cordoned(context, "kubernetes.io/hostname", || {
         context.kube.run(&["delete", "pod", "orders-0", "orders-1"])?;
         wait_reason(context, "Available", "PartitionsWithoutQuorum")?;
-        shows("coterie_has_quorum 0", "quorum lost")
+        shows("coterie_has_quorum 0", "quorum lost")?;
+        context.step("the status page and its data arrive through kubectl port-forward");
+        let api = Api::open(&context.kube, "orders-2")?;
+        let (page, status) = (api.request("GET", "/", None)?.ok()?, api.status()?);
+        ensure!(text(&page).contains("<title>Coterie</title>"), "the page is {page}");
+        ensure!(status["partition_groups"][0]["partitions"][0]["has_quorum"] == false, "the status is {status}");
+        Ok(())
     })?;
     shows("coterie_has_quorum 1", "quorum restored")
 }
