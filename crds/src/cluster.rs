@@ -178,6 +178,11 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernated: bool,
 
+    /// The lowest timeline in which copied volumes continue. Raising it while no member runs declares the volumes copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1023))]
+    pub min_timeline: Option<i32>,
+
     /// The times in which the operator may start to replace pods of its own accord, as for an upgrade to its image; at
     /// most 16. Without any it may always. Changes of the spec never wait for a window.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

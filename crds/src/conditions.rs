@@ -201,6 +201,7 @@ pub const EVENTS: &[(&str, &[Reason])] = &[
             GroupLeaderChanged,
             MemberAddressChanged,
             VolumesAdopted,
+            TimelineChanged,
             DataLost,
             NodeDown,
             Unschedulable,

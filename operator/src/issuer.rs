@@ -14,8 +14,8 @@ use coterie_proto::issuer::{IssueRequest, IssueResponse};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec};
-use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ApiResource, DynamicObject, PostParams};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::api::{ApiResource, DynamicObject, ListParams, PostParams};
 use kube::{Api, Client};
 use tonic::{Request, Response, Status};
 
@@ -40,16 +40,22 @@ impl IssuerService {
         Requester::from_review(&review.map_err(api_failure("review the token"))?).map_err(Status::unauthenticated)
     }
 
-    /// Returns a Cluster's identity, certificate rules and voters, even if the rest of its spec is invalid.
-    async fn cluster(&self, namespace: &str, name: &str) -> Result<(Owner, IssuePolicy, Vec<String>), Status> {
+    /// Returns a Cluster untyped, because its spec may be invalid.
+    async fn cluster(&self, namespace: &str, name: &str) -> Result<DynamicObject, Status> {
         let resource = ApiResource::erase::<Cluster>(&());
         let clusters = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &resource);
         let cluster = clusters.get_opt(name).await.map_err(api_failure("read the Cluster"))?;
-        let cluster = cluster.ok_or_else(|| {
+        cluster.ok_or_else(|| {
             Status::not_found(format!("there is no Cluster `{name}` in the namespace `{namespace}`: create it first"))
-        })?;
-        let (spec, status) = (&cluster.data["spec"], &cluster.data["status"]);
-        Ok((Owner::from(&cluster.metadata), IssuePolicy::from_spec(spec), issue::voters(status)))
+        })
+    }
+
+    /// Returns the UID of a member's data claim, or nothing if it has none. A restored claim has a new UID.
+    async fn claim_uid(&self, requester: &Requester) -> Result<String, Status> {
+        let named = ListParams::default().fields(&format!("metadata.name={}", names::claim(&requester.pod)));
+        let claims = self.client.api::<PersistentVolumeClaim>(&requester.namespace).list_metadata(&named).await;
+        let claims = claims.map_err(api_failure("read the claim"))?;
+        Ok(claims.into_iter().find_map(|claim| claim.metadata.uid).unwrap_or_default())
     }
 
     async fn identify(
@@ -77,12 +83,14 @@ impl IssuerService {
 #[tonic::async_trait]
 impl Issuer for IssuerService {
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<IssueResponse>, Status> {
-        let IssueRequest { namespace, cluster, token, public_key, held_until_s } = request.into_inner();
+        let IssueRequest { namespace, cluster, token, public_key, held_until_s, wants_volume } = request.into_inner();
         if token.len() > BYTES_MAX || public_key.len() > BYTES_MAX {
             return Err(Status::invalid_argument(format!("the token or the key has more than {BYTES_MAX} bytes")));
         }
         let (requester, found) = tokio::join!(self.requester(token), self.cluster(&namespace, &cluster));
-        let (requester, (owner, issue_policy, voters)) = (requester?, found?);
+        let (requester, found) = (requester?, found?);
+        let (spec, status) = (&found.data["spec"], &found.data["status"]);
+        let (owner, issue_policy) = (Owner::from(&found.metadata), IssuePolicy::from_spec(spec));
         let certificates = async { certificates::read(&self.client, &owner).await.map_err(unavailable) };
         let (identity, certificates) = tokio::join!(self.identify(&owner, &issue_policy, &requester), certificates);
         let (SidecarIdentity { role, member }, certificates) = (identity?, certificates?);
@@ -92,10 +100,14 @@ impl Issuer for IssuerService {
         };
         let mut response = IssueResponse {
             authorities: certificates.trusted(),
-            voters,
+            voters: issue::voters(status),
             ask_again_ms: u64::try_from(renewal_interval(issue_policy.certificate_seconds) * 1000).unwrap_or_default(),
             ..IssueResponse::default()
         };
+        if wants_volume && role == names::MEMBER_ROLE_NAME {
+            response.volume_id = self.claim_uid(&requester).await?;
+            response.min_timeline = issue::min_timeline(spec);
+        }
         if phase.should_issue(i64::try_from(held_until_s).unwrap_or(0), now, issue_policy.certificate_seconds) {
             let validity = Validity::new(now, issue_policy.certificate_seconds);
             let own = format!("{member}.{}", names::PERSONAL_NAME);

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, bail};
 use clap::{Args, Parser, Subcommand};
 use coterie_core::config::{Config, Overrides, log_level};
+use coterie_core::timeline::Timeline;
 use coterie_sidecar::Node;
 use coterie_sidecar::base::versions::Versions;
 use coterie_sidecar::node::{Options, Sizes};
@@ -112,6 +113,13 @@ struct Run {
     /// In a new cluster, serve nothing and stay unready until `coterie restore` has finished. Set it on every member.
     #[arg(long, env = "COTERIE_AWAIT_RESTORE", value_parser = clap::builder::FalseyValueParser::new())]
     await_restore: bool,
+    /// Any text that identifies the volume, such as its disk's serial number. A data directory that was on another
+    /// volume counts as a copy.
+    #[arg(long, env = "COTERIE_VOLUME_ID", default_value = "")]
+    volume_id: String,
+    /// The lowest timeline in which copied volumes continue. Raising it declares the data directory a copy.
+    #[arg(long, env = "COTERIE_MIN_TIMELINE", value_parser = parse_timeline, default_value = "")]
+    min_timeline: u32,
     /// Keep the cluster at or below this machine version, so that it can go back to an earlier release. Empty: no cap.
     #[arg(long, env = "COTERIE_MAX_MACHINE_VERSION", value_parser = parse_cap, default_value = "")]
     max_machine_version: Cap,
@@ -128,6 +136,13 @@ fn parse_cap(text: &str) -> Result<Cap, &'static str> {
     let cap = Some(text.trim()).filter(|text| !text.is_empty()).map(str::parse).transpose();
     cap.map(Cap)
         .map_err(|_| "give this option or COTERIE_MAX_MACHINE_VERSION a machine version, such as 1, or leave it empty")
+}
+
+fn parse_timeline(text: &str) -> Result<u32, String> {
+    let number = if text.trim().is_empty() { Some(0) } else { text.trim().parse().ok() };
+    number.filter(|number| Timeline(*number) <= Timeline::MAX).ok_or_else(|| {
+        format!("give this option or COTERIE_MIN_TIMELINE a number up to {}, or leave it empty", Timeline::MAX)
+    })
 }
 
 fn main() -> ExitCode {
@@ -218,7 +233,12 @@ fn start_logging(level: &str, format: &str) -> anyhow::Result<()> {
 
 async fn run(run: Run) -> anyhow::Result<()> {
     start_logging(&run.log, &run.log_format)?;
-    let config = Config { awaits_restore: run.await_restore, ..run.source.read()? };
+    let config = Config {
+        awaits_restore: run.await_restore,
+        volume_id: run.volume_id.trim().to_owned(),
+        min_timeline: run.min_timeline,
+        ..run.source.read()?
+    };
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }

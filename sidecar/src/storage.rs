@@ -12,7 +12,7 @@ use coterie_core::{ErrorCode, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_proto::peer;
 use coterie_replication::storage_key;
-use coterie_store::data_dir::{self, Identity, KnownPeer};
+use coterie_store::data_dir::{self, Continuation, Identity, KnownPeer};
 use coterie_store::{Log, Snapshots, log};
 
 use crate::base::deadline::Deadline;
@@ -21,6 +21,9 @@ use crate::base::identity::IdentityStore;
 use crate::base::limits;
 
 mod complete;
+mod origin;
+
+use origin::OriginTracker;
 
 /// The thresholds of log compaction. Simulations lower them, because a run of seconds would never reach the defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,11 +46,14 @@ impl Default for Sizes {
 /// The open storage of a member with a volume.
 pub(crate) struct Storage {
     pub(crate) data_dir: Arc<data_dir::DataDir>,
+    pub(crate) origin: OriginTracker,
     pub(crate) log: Log,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) sizes: Sizes,
     /// The last log index of each partition when the log was opened.
     pub(crate) marks: Vec<peer::Mark>,
+    /// The replica of the management group at that time.
+    management: peer::StoredReplica,
 }
 
 /// Returns the last log index of each partition.
@@ -57,6 +63,15 @@ fn marks(log: &Log) -> io::Result<Vec<peer::Mark>> {
         Ok(index.map(|index| peer::Mark { index, key }))
     });
     marks.filter_map(Result::transpose).collect()
+}
+
+/// Describes the Raft replica with this storage key.
+pub(crate) fn describe_replica(log: &Log, snapshots: &Snapshots, key: &str) -> io::Result<peer::StoredReplica> {
+    let log = log.partition(key);
+    let last = coterie_replication::last_log_position(&log)?;
+    let (has_data, last) = (last.is_some() || snapshots.exists(key)?, last.unwrap_or_default());
+    let timeline = coterie_replication::voted_timeline(&log)?.0;
+    Ok(peer::StoredReplica { has_data, last_term: last.term, last_index: last.index, timeline })
 }
 
 /// Returns the storage key that holds the highest generation of an in-memory management group. No partition has this
@@ -88,6 +103,14 @@ impl IdentityStore for Storage {
 
     fn record_peers(&self, seen: BTreeMap<String, KnownPeer>) -> io::Result<()> {
         self.data_dir.update(|identity| identity.peers.extend(seen)).map_err(io::Error::other)
+    }
+
+    fn copy(&self) -> Option<peer::StoredReplica> {
+        self.origin.copy().map(|_| self.management)
+    }
+
+    fn continuation(&self) -> Option<Continuation> {
+        self.origin.recorded.continuation
     }
 }
 
@@ -136,5 +159,8 @@ pub(crate) async fn open(
         return refuse(log::Error::Incomplete { path: path.to_owned(), what });
     }
     let marks = marks(&log).map_err(Error::ReadLog)?;
-    Ok((Some(Arc::new(Storage { data_dir, log, snapshots, sizes, marks })), None))
+    let management =
+        describe_replica(&log, &snapshots, &storage_key(&PartitionId::system(), 0)).map_err(Error::ReadLog)?;
+    let origin = OriginTracker::open(data_dir.clone()).map_err(Error::OpenDirectory)?;
+    Ok((Some(Arc::new(Storage { data_dir, origin, log, snapshots, sizes, marks, management })), None))
 }

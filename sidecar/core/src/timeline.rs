@@ -22,7 +22,7 @@ const GENERATIONS_MARGIN: u64 = GENERATIONS / 2;
 const _: () = assert!((Timeline::MAX.0 as u64 + 1) * GENERATIONS == GENERATIONS_MAX);
 const _: () = assert!(Revision::MAX.0 >> TERM_BITS == Timeline::MAX.0 as u64);
 
-/// The number of a cluster's timeline. It is 0 unless the cluster was restored from a backup.
+/// The number of a cluster's timeline. It is 0 unless the cluster was restored from a backup or from copied volumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Timeline(pub u32);
 

@@ -89,6 +89,8 @@ pub enum Mutant {
     TransferWhileAhead,
     /// A restored partition continues with the terms, tokens and revisions of its backup.
     RestoreOldTimeline,
+    /// A partition continues from the oldest of its copied replicas.
+    ContinueOldestCopy,
 }
 
 impl Mutant {
@@ -113,6 +115,9 @@ impl Mutant {
 
     /// Bugs in a backup or a restore. The simulator's restore scenario detects them.
     pub const RESTORE: [Self; 2] = [Self::RestoreOldTimeline, Self::CutSnapshotShort];
+
+    /// Bugs in the handling of copied volumes. The simulator's scenario of copies detects them.
+    pub const COPIES: [Self; 2] = [Self::RestoreOldTimeline, Self::ContinueOldestCopy];
 
     /// Bugs that the simulator detects.
     pub const ALL: [Self; 25] = [

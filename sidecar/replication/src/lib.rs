@@ -66,6 +66,7 @@ pub use options::{InitialState, MemoryOptions, Options, SNAPSHOT_ENTRIES};
 pub use partition::{Partition, Read, ReadKind};
 #[cfg(feature = "sim")]
 pub use raft::LogEntry;
+pub use raft::copied::{continue_replica, discard_replica, voted_timeline};
 pub use raft::log_storage::{
     RaftLogPosition, drop_log, highest_log_index, last_log_position, load_generation, save_generation,
 };

@@ -25,6 +25,9 @@ pub enum Error {
     /// The operator issued no certificate.
     #[error("get a certificate from the operator")]
     NoCertificate(#[source] io::Error),
+    /// The volume may be a copy, and the operator does not say.
+    #[error("ask the operator whether the volume is a copy")]
+    UnknownVolume(#[source] io::Error),
     /// A port is taken, or the address is not this machine's.
     #[error("listen for {what} on {address}")]
     Listen {

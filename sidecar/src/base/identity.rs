@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Mutex;
 
 use coterie_core::MemberName;
-use coterie_store::data_dir::{Identity, KnownPeer};
+use coterie_proto::peer;
+use coterie_store::data_dir::{Continuation, Identity, KnownPeer};
 
 /// Reads and updates this member's identity and its records of peers.
 pub trait IdentityStore: Send + Sync + 'static {
@@ -15,6 +16,14 @@ pub trait IdentityStore: Send + Sync + 'static {
     fn has_log(&self) -> bool;
     /// Records the identities of peers, durably if there is a data directory.
     fn record_peers(&self, seen: BTreeMap<String, KnownPeer>) -> io::Result<()>;
+    /// Returns the replica of the management group while the data directory is a copy that has not joined a cluster.
+    fn copy(&self) -> Option<peer::StoredReplica> {
+        None
+    }
+    /// Returns how the cluster has continued from copied volumes, if this data directory was one of them.
+    fn continuation(&self) -> Option<Continuation> {
+        None
+    }
 }
 
 /// The identity of a member without a volume. It has no node ID and lasts as long as the process.

@@ -41,6 +41,8 @@ pub const SENDERS_KEPT: usize = 2_048;
 /// How long a sidecar waits for its first certificate before it exits with the reason. Kubernetes would restart it
 /// after 120 s.
 pub const CERTIFICATE_WAIT_MS: u64 = 90_000;
+/// How long a new pod waits for the operator to identify its volume, before it assumes that of its predecessor.
+pub const VOLUME_WAIT_MS: u64 = 5_000;
 /// How long the operator may take to answer a certificate request.
 pub const CERTIFICATE_REQUEST_MS_MAX: u64 = 30_000;
 /// The first backoff between certificate requests.

@@ -66,6 +66,7 @@ pub(crate) struct Parts {
     pub(crate) failed: watch::Sender<Option<ExitReason>>,
     pub(crate) seen_groups: Mutex<SeenGroups>,
     pub(crate) staged_replicas: Mutex<StagedReplicas>,
+    pub(crate) awaited_copies: Mutex<BTreeMap<PartitionId, String>>,
 }
 
 impl ClusterContext {
@@ -251,6 +252,42 @@ impl ClusterContext {
     /// Locks the replicas of an unfinished restore.
     pub(super) fn staged_replicas(&self) -> MutexGuard<'_, StagedReplicas> {
         self.0.staged_replicas.lock().expect("no panic while the lock is held")
+    }
+
+    /// Locks the reasons why copied replicas are not open yet.
+    pub(super) fn awaited_copies(&self) -> MutexGuard<'_, BTreeMap<PartitionId, String>> {
+        self.0.awaited_copies.lock().expect("no panic while the lock is held")
+    }
+
+    /// Returns the options of a local Raft replica.
+    pub(super) fn replica_options(
+        &self,
+        store: &Storage,
+        id: &PartitionId,
+        generation: u64,
+    ) -> coterie_replication::Options {
+        coterie_replication::Options {
+            env: self.env().clone(),
+            id: id.clone(),
+            node: NodeId(store.data_dir.identity().node_id),
+            member: self.name().clone(),
+            generation,
+            log: store.log.clone(),
+            snapshots: store.snapshots.clone(),
+            transport: Arc::new(self.peers().clone()),
+            ticker: self.ticker().clone(),
+            capacity: self.capacity().clone(),
+            snapshot_entries: store.sizes.snapshot_entries,
+            machine_version: self.versions().machine,
+        }
+    }
+
+    /// Gives a peer without an address the one from the configuration, if that has any.
+    pub(super) fn dial_as_configured(&self, member: &MemberName) {
+        let address = self.config().members.get(member).and_then(|member| member.address.as_ref());
+        if let Some(address) = address.filter(|_| member != self.name() && self.peers().client(member).is_err()) {
+            self.peers().set_address(member, &address.to_string());
+        }
     }
 
     /// Returns the identity of the data directory.

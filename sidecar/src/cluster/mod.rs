@@ -16,6 +16,7 @@
 //! | `duties`, `groups`, `default_group`, `balance`, `versions` | periodic work, mostly of the management group's leader |
 //! | `replacement`, `recovery` | replace a lost data directory; continue after the loss of a majority |
 //! | `restore`, `staging` | take over the partitions of a backup |
+//! | `copies` | continue from copied volumes |
 //! | [`memory_management`] | a management group without disks |
 //! | [`status`], `quorum`, `readiness` | what people and probes see |
 
@@ -28,6 +29,7 @@ pub(crate) mod bootstrap;
 mod cleanup;
 pub(crate) mod clients;
 pub mod context;
+pub(crate) mod copies;
 pub(crate) mod default_group;
 mod duties;
 pub(crate) mod groups;
@@ -50,6 +52,9 @@ pub(crate) mod voters;
 /// Runs until the process stops or the data directory is refused. Calls `on_running` once this member has registered.
 pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
     context.spawn("registry-sync", registry_sync::poll_peers(context.clone()));
+    if !Box::pin(copies::settle(&context)).await {
+        return;
+    }
     if is_in_memory(&context) {
         context.spawn("memory-management", memory_management::run(context.clone()));
     } else if is_voter(&context) {

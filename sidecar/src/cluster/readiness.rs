@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{groups, replicas, versions};
+use super::{copies, groups, replicas, versions};
 use crate::base::limits;
 use crate::base::state::SidecarState;
 use crate::cluster::context::ClusterContext;
@@ -55,8 +55,8 @@ impl Probes {
         if let Some(missing) = groups::uncreated(&self.context, &view) {
             return Err(format!("partition group {missing} is not formed yet"));
         }
-        if let Some(conflict) = groups::conflict(&self.context) {
-            return Err(conflict);
+        if let Some(reason) = groups::conflict(&self.context).or_else(|| copies::closed_replica(&self.context)) {
+            return Err(reason);
         }
         for id in replicas::replicas_of(&self.context) {
             let Some(partition) = self.context.partitions().get(&id) else {

@@ -152,7 +152,8 @@ pub(super) async fn apply_views(context: ClusterContext) {
                 is_cleaned_up = delete_unused_data(&context, store).await;
             }
         }
-        let again = if is_cleaned_up { Duration::MAX } else { Duration::from_millis(limits::REGISTRY_POLL_MS) };
+        let is_done = is_cleaned_up && context.awaited_copies().is_empty();
+        let again = if is_done { Duration::MAX } else { Duration::from_millis(limits::REGISTRY_POLL_MS) };
         tokio::select! {
             () = tokio::time::sleep(again) => {}
             changed = changes.changed() => if changed.is_err() { return },

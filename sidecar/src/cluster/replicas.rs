@@ -93,6 +93,7 @@ pub(super) async fn reconcile(context: &ClusterContext, store: &Storage) {
         return;
     }
     let desired = desired(context);
+    context.awaited_copies().retain(|id, _| desired.contains_key(id));
     let is_desired =
         |id: &PartitionId, open: &Partition| desired.get(id).is_some_and(|it| it.generation == open.generation());
     let view = context.cluster_view().view().ok();
@@ -113,6 +114,13 @@ pub(super) async fn reconcile(context: &ClusterContext, store: &Storage) {
             // The state was lost when the replica closed.
             (None, ReplicaKind::InMemory { .. }) if *is_leaving => {}
             (None, ReplicaKind::Raft(founders)) => {
+                if let Err(reason) = Box::pin(super::copies::prepare_replica(context, store, id, *generation)).await {
+                    if context.awaited_copies().insert(id.clone(), reason.clone()).as_ref() != Some(&reason) {
+                        tracing::info!(partition = %id, reason, "copied replica stays closed");
+                    }
+                    continue;
+                }
+                context.awaited_copies().remove(id);
                 let Some(partition) = open_partition(context, store, id, *generation).await else { return };
                 if id.group.is_system() {
                     super::registry::spawn_view_updates(context, partition);
@@ -154,21 +162,7 @@ pub(super) async fn open_partition(
     if context.is_refused() {
         return None;
     }
-    let options = coterie_replication::Options {
-        env: context.env().clone(),
-        id: id.clone(),
-        node: NodeId(store.data_dir.identity().node_id),
-        member: context.name().clone(),
-        generation,
-        log: store.log.clone(),
-        snapshots: store.snapshots.clone(),
-        transport: Arc::new(context.peers().clone()),
-        ticker: context.ticker().clone(),
-        capacity: context.capacity().clone(),
-        snapshot_entries: store.sizes.snapshot_entries,
-        machine_version: context.versions().machine,
-    };
-    match Partition::open(options).await {
+    match Partition::open(context.replica_options(store, id, generation)).await {
         Ok(partition) => {
             let partition = start_serving(context, id, partition).await?;
             context.spawn("reconfiguration", keep_voters_current(context.clone(), id.clone(), partition.clone()));

@@ -17,7 +17,9 @@ pub fn collect(context: &ClusterContext) -> v1::StatusResponse {
     let state = context.state().borrow().clone();
     let view = context.cluster_view().view().ok();
     let identity = context.identity();
-    let cluster_id = view.as_ref().map(|view| view.cluster_id).or(identity.cluster_id);
+    // A copy may not keep its ID.
+    let recorded_id = identity.cluster_id.filter(|_| context.0.identity_store.copy().is_none());
+    let cluster_id = view.as_ref().map(|view| view.cluster_id).or(recorded_id);
     let file = default_group::from_config(context.config());
     let default_group = view.as_ref().and_then(|view| routing::resolve(&view.registry, file.as_ref(), None).ok());
     v1::StatusResponse {
@@ -29,6 +31,7 @@ pub fn collect(context: &ClusterContext) -> v1::StatusResponse {
             .filter(|reason| !reason.is_empty())
             .or_else(|| groups::awaited_restore(context, view.as_ref()?).map(str::to_owned))
             .or_else(|| groups::conflict(context))
+            .or_else(|| super::copies::closed_replica(context))
             .unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         members: members(context),

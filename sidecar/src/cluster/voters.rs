@@ -51,9 +51,12 @@ pub(super) fn recorded(own: &Identity, has_log: bool) -> Option<&Formation> {
 /// configuration may lack.
 pub(super) fn known_voters(context: &ClusterContext, own: &Identity, has_log: bool) -> Vec<MemberName> {
     let Some(formation) = recorded(own, has_log) else { return context.founders() };
-    for voter in formation.voters.iter().filter(|voter| voter.member != own.member && !voter.address.is_empty()) {
+    for voter in formation.voters.iter().filter(|voter| voter.member != own.member) {
         let member = MemberName(voter.member.clone());
-        if context.peers().client(&member).is_err() {
+        // A copy has the addresses of its original's cluster, which may still run.
+        if voter.address.is_empty() || context.0.identity_store.copy().is_some() {
+            context.dial_as_configured(&member);
+        } else if context.peers().client(&member).is_err() {
             context.peers().set_address(&member, &voter.address);
         }
     }
@@ -106,10 +109,7 @@ pub(super) fn store_voters(
         return Ok(());
     }
     let formation = formation(registry, cluster_id, &MemberName(identity.member.clone()));
-    let voters = |formation: &Option<Formation>| -> Option<Vec<(String, u64)>> {
-        Some(formation.as_ref()?.voters.iter().map(|voter| (voter.member.clone(), voter.node_id)).collect())
-    };
-    if voters(&identity.formation) == voters(&formation) {
+    if identity.formation == formation {
         return Ok(());
     }
     store.data_dir.update(|identity| {

@@ -23,6 +23,8 @@ use crate::base::versions::{Versions, WireVersions};
 use crate::membership::identity_check::{self, AckedIndex, LiveProcess};
 use crate::transport::client::Peers;
 
+mod mixed_clusters;
+
 /// What this member knows about a peer's process.
 #[derive(Clone, Debug)]
 pub struct PeerState {
@@ -384,11 +386,13 @@ impl PeerMonitor {
                     let refused = Some(rejection.clone());
                     let new = PeerState { identity: from.clone(), heard_ms: now_ms, refused, accepts: false, open };
                     let before = peers.insert(name, new);
-                    if before.is_none_or(|before| before.refused.as_ref() != Some(&rejection)) {
+                    // Copies differ from their peers until all have continued.
+                    let is_expected = from.copy.is_some() || self.0.identity_store.copy().is_some();
+                    if !is_expected && before.is_none_or(|before| before.refused.as_ref() != Some(&rejection)) {
                         tracing::warn!(member = from.member, reason = %rejection.message, "peer refused by the identity check");
                     }
                 }
-                let mixed = self.check_mixed_clusters(&own, &peers);
+                let mixed = mixed_clusters::check(&*self.0.identity_store, &self.0.own.voters, &peers);
                 drop(peers);
                 if let Some(mixed) = mixed {
                     self.refuse_self(mixed);
@@ -426,39 +430,14 @@ impl PeerMonitor {
         acked.flatten().collect()
     }
 
-    /// Refuses this member if a majority of the management group's voters carries another cluster ID. Members with
-    /// different IDs refuse each other, and this decides which of them is wrong.
-    fn check_mixed_clusters(&self, own: &Identity, peers: &BTreeMap<MemberName, PeerState>) -> Option<Rejection> {
-        let own_id = own.cluster_id?;
-        let other = |member: &&MemberName| {
-            let their_id = peers.get(*member).and_then(|state| identity_check::cluster_id(&state.identity.cluster_id));
-            their_id.is_some_and(|their_id| their_id != own_id)
-        };
-        let formed = own.formation.iter().flat_map(|formation| &formation.voters);
-        let formed: Vec<MemberName> = formed.map(|voter| MemberName(voter.member.clone())).collect();
-        // A sole founder may have left the cluster since, so its ID proves nothing to a member that is not a voter.
-        let voters = if formed.is_empty() { &self.0.own.voters } else { &formed };
-        if formed.is_empty() && voters.len() == 1 {
-            return None;
-        }
-        let others: Vec<&MemberName> = voters.iter().filter(other).collect();
-        if others.len() * 2 <= voters.len() {
-            return None;
-        }
-        let names: Vec<&str> = others.iter().map(|member| member.as_str()).collect();
-        Some(Rejection::new(
-            ErrorCode::DirectoryReplaced,
-            format!(
-                "{}'s data directory carries the cluster id {own_id:032x}, those of {} carry another: volumes of different \
-                 clusters are mixed; give every member its own cluster's volume",
-                own.member,
-                names.join(", ")
-            ),
-        ))
-    }
-
     fn describe(&self, identity: &Identity) -> peer::Identity {
+        let continuation = self.0.identity_store.continuation();
         peer::Identity {
+            copy: self.0.identity_store.copy(),
+            former_cluster_id: continuation
+                .map(|it| it.former_cluster_id.to_be_bytes().to_vec().into())
+                .unwrap_or_default(),
+            timeline: continuation.map_or(0, |it| it.timeline),
             cluster: identity.cluster.clone(),
             cluster_id: identity.cluster_id.map(|id| id.to_be_bytes().to_vec().into()).unwrap_or_default(),
             member: identity.member.clone(),

@@ -9,6 +9,7 @@ use coterie_core::registry::MemberKind;
 use coterie_core::{Rejection, Run};
 use coterie_env::Env;
 use coterie_replication::{Capacity, Ticker, Timing};
+use coterie_store::data_dir::Volume;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -56,6 +57,14 @@ pub(super) async fn assemble(
     if let Some(issued) = &issued {
         let is_empty = store.is_some() && identity_store.identity().cluster_id.is_none();
         issued.wait_for_first(is_empty).await.map_err(Error::NoCertificate)?;
+    }
+    if let Some(store) = &store {
+        store.origin.check(match &issued {
+            Some(issued) => {
+                issued.identify_volume(&store.origin.recorded.volume).await.map_err(Error::UnknownVolume)?
+            }
+            None => Volume { id: config.volume_id.clone(), min_timeline: config.min_timeline, ..Volume::default() },
+        });
     }
     let tls = Tls::from_config(&env, &config.security, issued.as_deref().map(IssuedCertificate::files))
         .map_err(Error::ReadCertificates)?;
@@ -132,6 +141,7 @@ pub(super) async fn assemble(
         stopping: stopping.clone(),
         failed: watch::Sender::new(None),
         seen_groups: std::sync::Mutex::default(),
+        awaited_copies: std::sync::Mutex::default(),
         staged_replicas: std::sync::Mutex::default(),
     }));
     let inner = Inner {

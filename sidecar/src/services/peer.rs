@@ -420,6 +420,13 @@ impl Peer for Service {
         Ok(Response::new(peer::FormationResponse { refused }))
     }
 
+    async fn describe_replica(&self, request: Request<peer::DescribeReplicaRequest>) -> RpcResult<peer::StoredReplica> {
+        require_member(&request)?;
+        let peer::DescribeReplicaRequest { partition, generation } = request.into_inner();
+        let id = from_wire(partition).map_err(|it| Status::invalid_argument(it.message))?;
+        Ok(Response::new(cluster::copies::describe_replica(&self.context, &id, generation)?))
+    }
+
     async fn ping(&self, request: Request<peer::PingRequest>) -> RpcResult<peer::PingResponse> {
         require_sidecar(&request)?;
         let can_relay = self.context.peers().relay_address(&MemberName(request.into_inner().relay_to)).is_some();

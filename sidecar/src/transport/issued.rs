@@ -34,6 +34,8 @@ use crate::base::deadline::Deadline;
 use crate::base::limits;
 use crate::transport::tls::{Files, Tls, roots};
 
+mod volume;
+
 /// The prefix of the line before the certificate that states its expiry.
 const EXPIRES: &str = "Expires at ";
 
@@ -137,10 +139,9 @@ impl IssuedCertificate {
     /// Requests a certificate and stores it. Returns the milliseconds until the next request.
     async fn renew(&self) -> Result<u64, String> {
         let limit = Duration::from_millis(limits::CERTIFICATE_REQUEST_MS_MAX);
-        let (key, response) = timeout(limit, self.request()).await.map_err(|_| "the operator does not answer")??;
-        let IssueResponse { certificate, expires_s, authorities, ask_again_ms, voters } = response;
-        let voters = voters.into_iter().map(MemberName).collect();
-        *self.voters.lock().expect("no panic while the lock is held") = Some(voters);
+        let (key, response) =
+            timeout(limit, self.request(false)).await.map_err(|_| "the operator does not answer")??;
+        let IssueResponse { certificate, expires_s, authorities, ask_again_ms, .. } = response;
         let pair = (!certificate.is_empty()).then(|| format!("{EXPIRES}{expires_s}\n{certificate}{key}"));
         let (env, folder, to) = (self.env.clone(), self.folder.clone(), self.pair());
         let (done, written) = oneshot::channel();
@@ -160,8 +161,8 @@ impl IssuedCertificate {
         Ok(ask_again_ms.max(limits::CERTIFICATE_RETRY_MS_MIN))
     }
 
-    /// Generates a key and calls the operator. Returns the key as PEM, and the response.
-    async fn request(&self) -> Result<(String, IssueResponse), String> {
+    /// Generates a key, calls the operator and notes the voters. Returns the key as PEM, and the response.
+    async fn request(&self, wants_volume: bool) -> Result<(String, IssueResponse), String> {
         let read = |path: &str| self.env.disk.read(Path::new(path)).map_err(|error| format!("read {path}: {error}"));
         let token = String::from_utf8(read(&self.issuer.token)?).map_err(|error| error.to_string())?;
         let roots = roots(&read(&self.issuer.ca)?).map_err(|error| error.to_string())?;
@@ -189,9 +190,13 @@ impl IssuedCertificate {
             token: token.trim().to_owned(),
             public_key: public_key.into(),
             held_until_s: self.expires_s().unwrap_or_default(),
+            wants_volume,
         };
         let response = IssuerClient::new(channel).issue(request).await;
-        response.map(|response| (key, response.into_inner())).map_err(|status| status.message().to_owned())
+        let response = response.map_err(|status| status.message().to_owned())?.into_inner();
+        let voters = response.voters.iter().cloned().map(MemberName).collect();
+        *self.voters.lock().expect("no panic while the lock is held") = Some(voters);
+        Ok((key, response))
     }
 
     fn pair(&self) -> PathBuf {

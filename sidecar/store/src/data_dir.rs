@@ -18,11 +18,13 @@ use coterie_env::{Disk, Env, Lock, disk};
 use crate::sealed;
 
 mod identity;
+mod origin;
 mod slots;
 
 pub(crate) use identity::Extent;
 use identity::VERSION;
 pub use identity::{Damage, Formation, Identity, KnownPeer, Voter};
+pub use origin::{Continuation, Origin, Pod, Volume};
 
 const NOTE: &str = "note";
 const NOTE_MAGIC: [u8; 8] = *b"cotnote\x01";

@@ -8,6 +8,8 @@ use coterie_conformance::{Grpc, Http, Wire as _, eventually, run};
 
 #[path = "command_line/backup.rs"]
 mod backup;
+#[path = "command_line/copies.rs"]
+mod copies;
 #[path = "command_line/demo.rs"]
 mod demo;
 #[path = "command_line/installed.rs"]
@@ -18,6 +20,8 @@ mod lead;
 mod output;
 #[path = "command_line/shell.rs"]
 mod shell;
+#[path = "command_line/terminal.rs"]
+mod terminal;
 
 /// Returns the path of the `coterie` binary.
 fn program() -> PathBuf {

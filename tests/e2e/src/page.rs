@@ -87,6 +87,7 @@ mod tests {
         "docs/operations/troubleshooting.md",
         "docs/operations/uninstall.md",
         "docs/operations/upgrade.md",
+        "docs/operations/volume-snapshots.md",
         "docs/operations/workloads.md",
     ];
 

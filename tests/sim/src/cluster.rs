@@ -89,6 +89,7 @@ pub struct SimHost {
     pub host: &'static str,
     /// The host's disk.
     pub disk: MemDisk,
+    volume_id: String,
     /// The errors of the host's clocks.
     pub skew: ClockSkew,
     /// Injects faults into the sidecar's process.
@@ -194,6 +195,19 @@ pub struct Cluster<'a> {
 impl Cluster<'_> {
     /// Starts the cluster for a seed, with `applications` on every host. `simulated` limits the simulated time.
     pub fn start(seed: u64, simulated: Duration, storage: StorageMode, applications: Applications) -> Self {
+        Self::start_on_copies(BTreeMap::new(), seed, simulated, storage, applications)
+    }
+
+    /// Like [`Cluster::start`], with copies of another cluster's disks for some hosts.
+    pub fn start_on_copies(
+        mut copies: BTreeMap<&str, MemDisk>,
+        seed: u64,
+        simulated: Duration,
+        storage: StorageMode,
+        applications: Applications,
+    ) -> Self {
+        // The processes must not draw the IDs of the other cluster again.
+        let (volume_id, first_number) = if copies.is_empty() { ("original", 1) } else { ("copy", 11) };
         let history = History::default();
         let mut sim = turmoil::Builder::new()
             .rng_seed(seed)
@@ -206,13 +220,14 @@ impl Cluster<'_> {
         let sizes = sizes(seed);
         let sim_host = |(number, host): (u64, &'static str)| {
             let random = Arc::new(SeededRandom::new(seed.wrapping_mul(31).wrapping_add(number)));
-            let (disk, skew) = (MemDisk::new(), ClockSkew::new(drift(seed, host)));
+            let (disk, skew) = (copies.remove(host).unwrap_or_default(), ClockSkew::new(drift(seed, host)));
             let (run_count, stops) = (AtomicU32::new(0), watch::Sender::new(0));
             let (is_ready, has_exited, process) =
                 (AtomicBool::default(), AtomicBool::default(), Process::new(seed, host));
             let sim_host = SimHost {
                 host,
                 disk,
+                volume_id: volume_id.to_owned(),
                 skew,
                 process,
                 sizes,
@@ -226,7 +241,7 @@ impl Cluster<'_> {
             };
             (host, Arc::new(sim_host))
         };
-        let sim_hosts: BTreeMap<_, _> = (1..).zip(HOSTS).map(sim_host).collect();
+        let sim_hosts: BTreeMap<_, _> = (first_number..).zip(HOSTS).map(sim_host).collect();
         for (host, sim_host) in &sim_hosts {
             let (sim_host, history) = (sim_host.clone(), history.clone());
             sim.host(*host, move || run_host(seed, sim_host.clone(), history.clone(), applications));
@@ -330,7 +345,7 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    fn tail(&self) -> String {
+    pub(crate) fn tail(&self) -> String {
         let seen = self.history.clients.observations();
         let lines: Vec<&str> = seen.trace.lines().collect();
         lines[lines.len().saturating_sub(TRACE_TAIL_LINES)..].join("\n")
@@ -452,7 +467,10 @@ async fn run_sidecar(
     history.observations().versions.record_start(host, release.versions().machine);
     let options = Options {
         env: world::env(volume, &sim_host.random, &sim_host.skew, &sim_host.process),
-        config: config(host, seed, sim_host.storage).map_err(format_with_causes)?,
+        config: Config {
+            volume_id: sim_host.volume_id.clone(),
+            ..config(host, seed, sim_host.storage).map_err(format_with_causes)?
+        },
         data_directory: PathBuf::from("/data"),
         api_socket: None,
         api_token: None,

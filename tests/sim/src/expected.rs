@@ -38,6 +38,7 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         Mutant::ReportUndelivered => &["though the sender", "and to"],
         Mutant::IgnoreFence => &["wrote after"],
         Mutant::RestoreOldTimeline => &["the restored cluster issued"],
+        Mutant::ContinueOldestCopy => &[NOT_LINEARIZABLE],
         Mutant::HideDeadPartition => &["a new leader after a dead replica"],
         // The model in `tests/primary_backup.rs` detects these. Seeded bugs are simulated with Raft only.
         Mutant::AcceptStaleEpoch

@@ -7,6 +7,7 @@
 //! - [`stop::run`] stops a sidecar whose application does not give up leadership.
 //! - [`upgrade::run`] upgrades from the first machine version, goes back, and upgrades again.
 //! - [`restore::run`] takes a backup under load, and restores it into a new cluster whose members crash.
+//! - [`restore::run_on_copies`] does the same with disks that were copied at different times.
 //! - [`data_grid::run`] cuts off a member while the management group is in memory.
 
 #[cfg(not(tokio_unstable))]

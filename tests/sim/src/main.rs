@@ -15,7 +15,7 @@ mod batch;
 use batch::Batch;
 
 const USAGE: &str =
-    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --grid | --in-memory | --histories FOLDER] [--without-flush] [--mutant NAME]
+    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --copies | --grid | --in-memory | --histories FOLDER] [--without-flush] [--mutant NAME]
        coterie-sim --seeds COUNT [--from SEED] [--jobs COUNT] [--in-memory | --histories FOLDER]
        coterie-sim --mutants COUNT [--from SEED] [--jobs COUNT] [--first NUMBER --every COUNT]";
 
@@ -34,6 +34,7 @@ enum Simulation {
     Stop,
     Upgrade,
     Restore,
+    Copies,
     DataGrid,
 }
 
@@ -80,6 +81,7 @@ fn run_one(seed: u64, simulation: Simulation, flush: FlushMode) -> Result<()> {
         Simulation::DataGrid => (data_grid::run(seed)?, "all have the same state".to_owned()),
         Simulation::Stop => (stop::run(seed)?, "no two leaders overlapped".to_owned()),
         Simulation::Restore => restore::run(seed)?,
+        Simulation::Copies => restore::run_on_copies(seed)?,
         Simulation::Upgrade => {
             let (trace, slowest_ms) = upgrade::run(seed)?;
             (trace, format!("the slowest write took {slowest_ms} ms"))
@@ -105,6 +107,7 @@ fn arguments() -> Result<Invocation> {
             "--in-memory" => storage = StorageMode::InMemory,
             "--stop" => scripted = Some(Simulation::Stop),
             "--upgrade" => scripted = Some(Simulation::Upgrade),
+            "--copies" => scripted = Some(Simulation::Copies),
             "--restore" => scripted = Some(Simulation::Restore),
             "--grid" => scripted = Some(Simulation::DataGrid),
             "--mutant" => mutant = Some(parse_mutant(&word()?)?),
@@ -145,6 +148,10 @@ fn arguments() -> Result<Invocation> {
 }
 
 fn parse_mutant(name: &str) -> Result<Mutant> {
-    let known = Mutant::ALL.into_iter().chain(Mutant::RESTORE).find(|mutant| format!("{mutant:?}") == name);
+    let known = Mutant::ALL
+        .into_iter()
+        .chain(Mutant::RESTORE)
+        .chain(Mutant::COPIES)
+        .find(|mutant| format!("{mutant:?}") == name);
     known.with_context(|| format!("{name:?} is none of {:?}", Mutant::ALL))
 }

@@ -4,6 +4,7 @@
 //! members crash once more afterwards. Every third seed keeps the data in memory.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -60,6 +61,49 @@ pub fn run(seed: u64) -> Result<(String, String)> {
     if storage == StorageMode::OnDisk {
         restart(&mut cluster, &HOSTS);
     }
+    check(cluster, &former, during)
+}
+
+/// Runs the scenario with copied disks in place of a backup.
+///
+/// The disks are copied seconds apart, and hosts restart in between. In every third seed the first copy is missing. Hosts
+/// crash while the new cluster starts. It must have what the last copy had.
+pub fn run_on_copies(seed: u64) -> Result<(String, String)> {
+    let (storage, rng) = (StorageMode::OnDisk, SeededRng::new(seed, "copies"));
+    let mut cluster = Cluster::start(seed, SIMULATED_TIME_MAX, storage, chaos::applications);
+    let former = cluster.history.clients.clone();
+    let (mut copies, mut during, mut hosts) = (BTreeMap::new(), 0..0, HOSTS);
+    hosts.rotate_left(rng.below(3) as usize);
+    for host in hosts {
+        wait_until_ready(&mut cluster)?;
+        wait_for_counters(&mut cluster)?;
+        let began = former.next();
+        // A follower's disk may lag behind the acknowledged writes.
+        cluster.advance(rng.millis(500, 1_000))?;
+        let copy = cluster.sim_host(host).disk.fork();
+        copy.crash_torn(rng.below(u64::MAX));
+        copies.insert(host, copy);
+        during = began..former.next();
+        cluster.advance(rng.millis(100, 500))?;
+        restart(&mut cluster, &[rng.choose(&HOSTS)]);
+    }
+    wait_for_counters(&mut cluster)?;
+    drop(cluster);
+
+    copies.retain(|host, _| *host != hosts[0] || !seed.is_multiple_of(3));
+    let mut cluster = Cluster::start_on_copies(copies, seed, SIMULATED_TIME_MAX, storage, applications);
+    // Slow disks let crashes fall between the steps.
+    cluster.sim_hosts().for_each(|host| host.process.slow_disk(30));
+    for _ in 0..rng.below(8) {
+        cluster.advance(rng.millis(20, 2_000))?;
+        restart(&mut cluster, &[rng.choose(&HOSTS)]);
+    }
+    cluster.sim_hosts().for_each(|host| host.process.slow_disk(0));
+    check(cluster, &former, during)
+}
+
+/// Checks the new cluster against the former one's history, which was saved `during` these times.
+fn check(mut cluster: Cluster<'_>, former: &History, during: Range<u64>) -> Result<(String, String)> {
     wait_until_ready(&mut cluster)?;
     FORMER.set(Some((former.clone(), during)));
     wait_for_counters(&mut cluster)?;
@@ -67,8 +111,8 @@ pub fn run(seed: u64) -> Result<(String, String)> {
     let restored = cluster.history.clients.clone();
     let violations = restored.observations().violations.join("\n");
     ensure!(violations.is_empty(), "{violations}");
-    let summary = restores::check_counters(&former, &restored)?;
-    let trace = [&former, &restored].map(|history| history.observations().trace.clone()).concat();
+    let summary = restores::check_counters(former, &restored)?;
+    let trace = [former, &restored].map(|history| history.observations().trace.clone()).concat();
     Ok((trace, summary))
 }
 
@@ -128,7 +172,7 @@ fn has_restarted(cluster: &Cluster<'_>) -> impl Fn() -> bool + use<> {
 
 fn wait_until_ready(cluster: &mut Cluster<'_>) -> Result<()> {
     while !cluster.sim_hosts().all(SimHost::is_ready) {
-        ensure!(cluster.sim.elapsed() < SIMULATED_TIME_MAX / 2, "the new cluster did not become ready");
+        ensure!(cluster.sim.elapsed() < SIMULATED_TIME_MAX / 2, "the cluster did not become ready\n{}", cluster.tail());
         cluster.advance(INTERVAL)?;
     }
     Ok(())

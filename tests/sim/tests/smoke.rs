@@ -52,9 +52,17 @@ fn d4_a_restore_has_every_write_before_its_backup_and_repeats_no_counter() {
 }
 
 #[test]
+fn d4_copied_disks_continue_with_the_newest_data_and_repeat_no_counter() {
+    for seed in ["1", "2", "3", "4", "5", "6"] {
+        assert!(passed(&[seed, "--copies"]).trace.contains("RESTORED"));
+    }
+}
+
+#[test]
 fn a_seeded_bug_in_a_backup_or_a_restore_is_detected() {
-    for mutant in Mutant::RESTORE {
-        let run = simulate(&["1", "--restore", "--mutant", &format!("{mutant:?}")]);
+    let (restores, copies) = (Mutant::RESTORE.map(|it| (it, "--restore")), Mutant::COPIES.map(|it| (it, "--copies")));
+    for (mutant, scenario) in restores.into_iter().chain(copies) {
+        let run = simulate(&["1", scenario, "--mutant", &format!("{mutant:?}")]);
         assert!(!run.passed && expected::is_found_by(mutant, &run.stderr), "{mutant:?}: {}", run.stderr);
     }
 }

@@ -295,6 +295,7 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
         security,
         paused,
         hibernated: _,
+        min_timeline: _,
         maintenance_windows,
     } = &cluster.spec;
     let data_members = cluster.spec.data_members();

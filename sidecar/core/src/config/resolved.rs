@@ -51,6 +51,10 @@ pub struct Config {
     pub application: Option<Application>,
     /// Whether the cluster creates no partition group until a backup is restored. Only the command line sets it.
     pub awaits_restore: bool,
+    /// Identifies the volume of the data directory. Empty if unknown.
+    pub volume_id: String,
+    /// The lowest timeline in which copied volumes continue. Raising it declares the data directory a copy.
+    pub min_timeline: u32,
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<Problem>,
 }

@@ -47,6 +47,8 @@ pub(super) fn resolve(builder: &Builder) -> Result<Config, Vec<Problem>> {
         timing: builder.timing.unwrap_or_default(),
         session_timeout_ms: rules.session_timeout_ms(),
         awaits_restore: false,
+        volume_id: String::new(),
+        min_timeline: 0,
         application,
         warnings: super::warnings::collect(builder),
         local,

@@ -67,7 +67,7 @@ impl Machine {
 
 impl ClusterRegistry {
     /// Marks the records as uncertain, because members may have acted on later records that are lost.
-    fn recover(&mut self, jumps: u64) {
+    pub(super) fn recover(&mut self, jumps: u64) {
         self.ended_generations += jumps * GENERATIONS_JUMP;
         self.unknown_generations = self.ended_generations;
         for partition in self.partition_groups.values_mut().flat_map(|group| &mut group.partitions) {

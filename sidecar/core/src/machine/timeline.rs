@@ -1,12 +1,13 @@
-//! Continues the state of a backed-up partition in a later [timeline](crate::timeline).
+//! Continues the state of a backed-up or copied partition in a later [timeline](crate::timeline).
 
 use coterie_mutants::{Mutant, is_on};
 
-use super::Machine;
 use super::context::ApplyContext;
 use super::recovery::ATTEMPTS_JUMP;
+use super::{Machine, Role};
 use crate::code::Rejection;
 use crate::ids::{TERM_BITS, Term};
+use crate::registry::MemberKind;
 use crate::timeline::Timeline;
 use crate::{validate, version};
 
@@ -21,8 +22,37 @@ impl Machine {
     ///
     /// # Errors
     /// `invalid_argument` for the management group, and if the state has reached that timeline.
-    pub fn into_restored(mut self, generation: u64) -> Result<Self, Rejection> {
+    pub fn into_restored(self, generation: u64) -> Result<Self, Rejection> {
         self.check_holds_primitives()?;
+        self.enter_timeline(generation)
+    }
+
+    /// Continues the state of a copied volume in `timeline`, like a restored one. A state of that timeline stays as it
+    /// is.
+    ///
+    /// The management group forgets the clients and addresses of the former cluster, which may still run. Its other
+    /// records may be older than the copies of the partitions, as after a recovery.
+    ///
+    /// # Errors
+    /// `invalid_argument` if the state is of a later timeline, or `timeline` does not exist.
+    pub fn into_continued(mut self, timeline: Timeline) -> Result<Self, Rejection> {
+        if Timeline::of(self.revision) == timeline {
+            return Ok(self);
+        }
+        if self.role == Role::Management {
+            self.registry.members.retain(|_, member| member.kind == MemberKind::Persistent);
+            for member in self.registry.members.values_mut() {
+                member.address.clear();
+                // A member that does run an older release is refused when it registers.
+                member.machine_version = member.machine_version.max(version::V6);
+            }
+            self.registry.ended_generations = timeline.first_generation();
+            self.registry.recover(1);
+        }
+        self.enter_timeline(timeline.first_generation())
+    }
+
+    fn enter_timeline(mut self, generation: u64) -> Result<Self, Rejection> {
         let (former, timeline) = (Timeline::of(self.revision), Timeline::of_generation(generation));
         let reached = former.max(Timeline::of_generation(self.term_floor.0 >> TERM_BITS));
         validate::in_range("timeline", timeline.0, reached.next().0..=Timeline::MAX.0, "")?;

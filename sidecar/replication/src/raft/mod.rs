@@ -8,7 +8,7 @@
 //! | reads and leases | `read`, `read_rounds`, `lease`, `acks` |
 //! | membership changes | `reconfigure`, `reconfiguration_plan` |
 //! | snapshots and purging the log | `snapshots`, `compaction` |
-//! | the first state of a restored replica | `seed` |
+//! | the first state of a restored or copied replica | `seed`, `copied` |
 //! | recovery after the loss of a majority | `quorum_override` |
 
 use std::collections::BTreeMap;
@@ -35,6 +35,7 @@ use crate::types::{RaftNode, StoredMembership};
 
 mod acks;
 mod compaction;
+pub(crate) mod copied;
 mod engine;
 mod errors;
 #[cfg(feature = "sim")]

@@ -36,13 +36,29 @@ pub async fn seed_replica(
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the replica already exists"));
     }
     // The vote comes first, because unused data is found through the log.
-    storage.save_vote(&Vote::new(TERM + 1, NO_NODE)).await?;
+    vote_after(&mut storage, TERM).await?;
+    let file = SnapshotFile::new(env.clone(), snapshots, key, machine.version());
+    write_snapshot(&file, TERM, 1, voters, machine).await
+}
+
+/// Stores a vote for no replica in the term after `term`.
+pub(super) async fn vote_after(storage: &mut LogStorage, term: u64) -> io::Result<()> {
+    storage.save_vote(&Vote::new(term + 1, NO_NODE)).await
+}
+
+/// Writes `machine` as a snapshot at this position of the log.
+pub(super) async fn write_snapshot(
+    file: &SnapshotFile,
+    term: u64,
+    index: u64,
+    voters: Vec<Target>,
+    machine: Machine,
+) -> io::Result<()> {
     let nodes: BTreeMap<u64, RaftNode> =
         voters.into_iter().map(|voter| (voter.node.0, RaftNode { member: voter.member.0 })).collect();
-    let last_log_id = Some(codec::log_id(TERM, NO_NODE, 1));
+    let last_log_id = Some(codec::log_id(term, NO_NODE, index));
     let meta =
         SnapshotMeta { last_log_id, last_membership: StoredMembership::new(last_log_id, Membership::from(nodes)) };
-    let file = SnapshotFile::new(env.clone(), snapshots, key, machine.version());
     let source = SnapshotSource { meta, image: machine.image(), counted: LogGrowth::default() };
     // The image then owns the data alone, so the snapshot's thread frees it.
     drop(machine);

@@ -31,7 +31,7 @@ impl StateMachine {
 }
 
 /// Decodes an entry for [`Replica::apply`], and returns it with the size of its commands.
-fn prepare(entry: Entry) -> Result<(LogId, Change, u64), command::Error> {
+pub(super) fn prepare(entry: Entry) -> Result<(LogId, Change, u64), command::Error> {
     let id = entry.log_id;
     Ok(match entry.payload {
         EntryPayload::Blank => (id, Change::Blank, 0),

@@ -1,7 +1,5 @@
 //! `coterie backup`, `inspect` and `restore`.
 
-use std::path::Path;
-
 use coterie_cli::local::{LocalCluster, PARTITION_GROUP, Plan, READY_TIMEOUT};
 use coterie_conformance::harness::{member_names, prepare_cluster, run_alone, start, start_cluster};
 use coterie_conformance::{eventually, run};
@@ -11,40 +9,7 @@ use coterie_workloads::restores;
 use serde_json::Value;
 use tonic::transport::Channel;
 
-use crate::shell::{exits, sh};
-
-/// A user's shell in the directory of the backups, with one cluster's addresses. `$API` is the URL of its `/v1`.
-struct Terminal<'a>(&'a LocalCluster, &'a Path);
-
-impl Terminal<'_> {
-    /// Asserts the exit status, and returns both outputs.
-    async fn exits(&self, status: i32, line: &str) -> String {
-        let (Self(cluster, directory), mut command) = (self, sh(&format!("exec 2>&1; {line}")));
-        command
-            .current_dir(directory)
-            .env("COTERIE_ENDPOINT", cluster.endpoint(0))
-            .env("API", cluster.endpoint(0) + "/v1");
-        command
-            .env("COTERIE_ADMIN_MEMBER", cluster.access(0).member)
-            .env("COTERIE_ADMIN_IDENTITY", cluster.access(0).identity);
-        exits(command, status).await
-    }
-
-    async fn prints(&self, status: i32, line: &str, expected: &str) {
-        let output = self.exits(status, line).await;
-        assert!(output.contains(expected), "{line}: expected {expected:?} in\n{output}");
-    }
-
-    /// Returns the first line of a stream of events that matches a pattern.
-    async fn event(&self, path: &str, pattern: &str) -> String {
-        let curl = format!("rm -f events; mkfifo events; curl -sN \"$API/{path}\" >events &");
-        self.exits(0, &format!("{curl} grep -m1 '{pattern}' events; kill $! 2>/dev/null || true")).await
-    }
-
-    async fn term(&self) -> u64 {
-        self.exits(0, "coterie lead g -- printenv COTERIE_TERM 2>/dev/null").await.parse().expect("a term")
-    }
-}
+use crate::terminal::Terminal;
 
 async fn start_one() -> LocalCluster {
     LocalCluster::start(1).await.expect("start")
@@ -181,15 +146,8 @@ fn a_cluster_that_awaits_a_restore_serves_nothing_until_it_has_a_backup_of_forma
     run(async {
         let cluster = LocalCluster::prepare(&Plan::new(1)).expect("prepare");
         let terminal = Terminal(&cluster, cluster.home());
-        let wrapper = format!("#!/bin/sh\nexec \"{}\" \"$@\" --await-restore", cluster.sidecar().display());
-        terminal.exits(0, &format!("echo '{wrapper}' >sidecar && chmod +x sidecar")).await;
-        cluster.spawn_with(0, &cluster.home().join("sidecar")).expect("start");
-        eventually("the member says what it waits for", || async {
-            let reason =
-                terminal.exits(0, &format!("curl -s 127.0.0.1:{}/readyz || true", cluster.member(0).health_port)).await;
-            if reason.contains("waits for a backup") { Ok(()) } else { Err(reason) }
-        })
-        .await;
+        terminal.spawn(0, "--await-restore").await;
+        terminal.wait_unready(0, "waits for a backup").await;
         terminal.prints(0, "curl -s -X PUT $API/maps/m/entries/k -d v", "no_quorum").await;
         terminal.prints(0, "coterie status", "waits for a backup").await;
 

@@ -3,6 +3,7 @@
 mod backups;
 mod changes;
 mod conditions;
+mod copies;
 mod data;
 mod dedicated;
 mod entry;
@@ -394,6 +395,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Operator,
         hibernation::hibernated_and_resumed,
         "all pods stop and come back with the durable data; leaders, clients and PartitionGroups follow",
+    ),
+    scenario(
+        "copied_volumes",
+        false,
+        150,
+        Needs::PodNetworks,
+        copies::copied_volumes,
+        "copies of all volumes continue in another namespace as a new cluster, with higher terms",
     ),
     scenario(
         "volumes_come_along",

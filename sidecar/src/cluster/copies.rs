@@ -1,0 +1,186 @@
+//! Continues a cluster from copies of its volumes, in a new timeline; see docs/design/copied-volumes.md.
+//!
+//! ```text
+//! the voter with the newest copy              every other member
+//! continues the management group,
+//! records a new cluster ID, restarts ── hello ──▶ discards its replica, records that ID, restarts
+//!
+//! then, for each Raft partition: the newest replica continues, and afterwards the others discard theirs
+//! ```
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use coterie_core::machine::Machine;
+use coterie_core::timeline::Timeline;
+use coterie_core::{MemberName, NodeId, PartitionId};
+use coterie_proto::peer;
+use coterie_replication::{Target, continue_replica, discard_replica, storage_key};
+use coterie_store::data_dir::{Continuation, Volume};
+
+use super::context::ClusterContext;
+use super::voters;
+use crate::base::identity::IdentityStore as _;
+use crate::base::limits;
+use crate::base::state::SidecarState;
+use crate::membership::copies::{self, Decision};
+use crate::storage::{self, Storage};
+use crate::transport::client::to_wire;
+
+/// Returns true once this member may join the cluster that its data directory names. Returns false if the process stops,
+/// or restarts as a member of a new cluster.
+pub(super) async fn settle(context: &ClusterContext) -> bool {
+    let Some((store, volume)) = context.store().and_then(|store| Some((store, store.origin.copy()?))) else {
+        return true;
+    };
+    let (mut changes, stop) = (context.peer_monitor().changes(), context.stopping());
+    let continued = loop {
+        match decide(context, store) {
+            Decision::Wait(reason) => {
+                let reason = format!("this volume is a copy: {reason}");
+                context.set_waiting(SidecarState::WaitingForManagementGroup { reason });
+            }
+            Decision::Rejoin => {
+                tracing::info!("copy takes the place of its original, the other members' volumes are unchanged");
+                store.origin.accept_move();
+                return true;
+            }
+            Decision::Continue => break continue_management_group(context, store, &volume).await,
+            Decision::Follow(continuation) => {
+                let options = context.replica_options(store, &PartitionId::system(), 0);
+                break discard_replica(options, Timeline(continuation.timeline)).await.map(|()| continuation);
+            }
+        }
+        if !matches!(stop.run_until_cancelled(changes.changed()).await, Some(Ok(()))) {
+            return false;
+        }
+    };
+    match continued.and_then(|it| store.origin.record_continuation(volume, it).map(|()| it)) {
+        Ok(Continuation { cluster_id, timeline, .. }) => {
+            context.restart(&format!("copied volumes continue as cluster {cluster_id:032x} in timeline {timeline}"));
+        }
+        Err(error) => context.fail(format!("continue from the copied volume: {:#}", anyhow::Error::from(error))),
+    }
+    false
+}
+
+fn decide(context: &ClusterContext, store: &Storage) -> Decision {
+    // Only a member that has settled serves the registry, and this one may not know the present voters.
+    if !voters::is_voter(context) && context.cluster_view().view().is_ok() {
+        return Decision::Rejoin;
+    }
+    let mut voters = BTreeSet::from_iter(voters::known_voters(context, &context.identity(), store.has_log()));
+    // A copy from before the cluster grew must not continue alone.
+    voters.extend(context.0.issued.iter().flat_map(|issued| issued.voters()));
+    voters.iter().for_each(|member| context.dial_as_configured(member));
+    let (monitor, now_ms) = (context.peer_monitor(), context.env().clock.monotonic_ms());
+    let has_sent_hellos = monitor.rounds() > 0;
+    let mut peers = monitor.peer_states();
+    peers.retain(|_, peer| peer.identity.voter && peer.is_recent(now_ms));
+    match copies::decide(&monitor.hello().from.unwrap_or_default(), &voters, &peers) {
+        Decision::Continue if !has_sent_hellos => Decision::Wait("asking the other members".to_owned()),
+        decision => decision,
+    }
+}
+
+async fn continue_management_group(
+    context: &ClusterContext,
+    store: &Storage,
+    volume: &Volume,
+) -> io::Result<Continuation> {
+    let formation = context.identity().formation.ok_or_else(|| io::Error::other("it records no voters"))?;
+    let voters = formation
+        .voters
+        .into_iter()
+        .map(|voter| Target { node: NodeId(voter.node_id), member: MemberName(voter.member) });
+    let choose =
+        |machine: &Machine| Timeline::after(machine.registry().ended_generations).max(Timeline(volume.min_timeline));
+    let options = context.replica_options(store, &PartitionId::system(), 0);
+    let Timeline(timeline) = continue_replica(options, voters.collect(), &choose).await?;
+    let cluster_id = coterie_env::random::uuid_v7(&*context.env().random, context.env().clock.wall_ms());
+    Ok(Continuation { former_cluster_id: formation.cluster_id, cluster_id, timeline })
+}
+
+/// Brings a closed Raft replica into the cluster's timeline, if it is a copy from an earlier one.
+///
+/// # Errors
+/// Why the replica must stay closed. The caller tries again.
+pub(super) async fn prepare_replica(
+    context: &ClusterContext,
+    store: &Storage,
+    id: &PartitionId,
+    generation: u64,
+) -> Result<(), String> {
+    let timeline = Timeline(store.continuation().map_or(0, |continuation| continuation.timeline));
+    if Timeline::of_generation(generation) >= timeline {
+        return Ok(());
+    }
+    let failed = |error: io::Error| format!("{:#}", anyhow::Error::from(error));
+    let own = describe_replica(context, id, generation).map_err(failed)?;
+    if own.timeline >= timeline.0 {
+        return Ok(());
+    }
+    // The record cannot change its members until the partition has a leader, so all of them choose the same copy.
+    let view = context.cluster_view().view().map_err(|rejection| rejection.message)?;
+    let (_, record) = view.registry.partition(id).ok_or("the partition is deleted")?;
+    let hosts: BTreeSet<_> = record.replicas.iter().chain(record.initial_voters()).map(|(member, _)| member).collect();
+    let (mut replicas, mut missing) = (Vec::new(), Vec::new());
+    for member in hosts {
+        match if member == context.name() { Some(own) } else { ask(context, member, id, generation).await } {
+            Some(replica) => replicas.push((member, replica)),
+            None => missing.push(member),
+        }
+    }
+    let options = context.replica_options(store, id, generation);
+    if replicas.iter().any(|(_, replica)| replica.timeline >= timeline.0) {
+        return discard_replica(options, timeline).await.map_err(failed);
+    }
+    if !missing.is_empty() {
+        return Err(copies::awaiting(&missing));
+    }
+    let newest = copies::newest(replicas.into_iter());
+    let newest = newest.ok_or("no volume has a copy of it; restore other copies, or delete its partition group")?;
+    if newest != context.name() {
+        return Err(format!("{newest} has the newest copy, and continues it"));
+    }
+    let has_voted = record.initial_voters().contains(&context.own_replica());
+    let voters = if has_voted { record.initial_voters() } else { &record.replicas };
+    let voters = voters.iter().map(|(member, node)| Target { node: *node, member: member.clone() });
+    continue_replica(options, voters.collect(), &|_| timeline).await.map_err(failed)?;
+    tracing::info!(partition = %id, %timeline, index = own.last_index, "partition continues from this member's copy");
+    Ok(())
+}
+
+/// Explains why a copied replica is still closed, if one is.
+pub(super) fn closed_replica(context: &ClusterContext) -> Option<String> {
+    context.awaited_copies().first_key_value().map(|(id, reason)| format!("the copy of partition {id} waits: {reason}"))
+}
+
+/// Describes this member's stored replica of a partition.
+pub(crate) fn describe_replica(
+    context: &ClusterContext,
+    id: &PartitionId,
+    generation: u64,
+) -> io::Result<peer::StoredReplica> {
+    let store = context.store().ok_or_else(|| io::Error::other("this sidecar has no usable volume"))?;
+    storage::describe_replica(&store.log, &store.snapshots, &storage_key(id, generation))
+}
+
+/// Asks a member of the new cluster for its replica. Returns `None` if it does not answer.
+async fn ask(
+    context: &ClusterContext,
+    member: &MemberName,
+    id: &PartitionId,
+    generation: u64,
+) -> Option<peer::StoredReplica> {
+    context.dial_as_configured(member);
+    if !context.is_up(member) {
+        // An empty directory stays refused until this partition has a leader.
+        let is_empty = context.peer_monitor().empty_directories().iter().any(|hello| hello.member == member.0);
+        return is_empty.then(peer::StoredReplica::default);
+    }
+    let mut client = context.peers().client(member).ok()?;
+    let call = client.describe_replica(peer::DescribeReplicaRequest { partition: Some(to_wire(id)), generation });
+    Some(tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call).await.ok()?.ok()?.into_inner())
+}

@@ -1,0 +1,84 @@
+//! Recognizes a data directory on another volume than before, and records what becomes of it.
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use coterie_store::data_dir::{self, Continuation, DataDir, Origin, Volume};
+
+/// A later copy of a peer's volume may know more starts of this member than its own copy does. This many are covered.
+const STARTS_BETWEEN_COPIES_MAX: u64 = 256;
+
+/// The origin of an open data directory.
+pub(crate) struct OriginTracker {
+    data_dir: Arc<DataDir>,
+    /// What the data directory said when the process started.
+    pub(crate) recorded: Origin,
+    /// The present volume, while the data directory counts as a copy.
+    copied_to: Mutex<Option<Volume>>,
+}
+
+impl OriginTracker {
+    /// Reads the origin. If the previous process has recorded a continuation, the identity moves to the new cluster.
+    pub(super) fn open(data_dir: Arc<DataDir>) -> Result<Self, data_dir::Error> {
+        let recorded = data_dir.read_origin()?;
+        if let Some(Continuation { former_cluster_id, cluster_id, timeline: _ }) = recorded.continuation
+            && data_dir.identity().cluster_id == Some(former_cluster_id)
+        {
+            data_dir.update(|identity| {
+                identity.cluster_id = Some(cluster_id);
+                identity.start_counter += STARTS_BETWEEN_COPIES_MAX;
+                if let Some(formation) = &mut identity.formation {
+                    formation.cluster_id = cluster_id;
+                    formation.voters.iter_mut().for_each(|voter| voter.address.clear());
+                }
+            })?;
+        }
+        Ok(Self { data_dir, recorded, copied_to: Mutex::default() })
+    }
+
+    /// Compares the present volume with the recorded one. Call it before the first hello.
+    pub(crate) fn check(&self, mut present: Volume) {
+        let recorded = &self.recorded.volume;
+        if present.id.is_empty() {
+            present.id.clone_from(&recorded.id);
+        }
+        present.min_timeline = present.min_timeline.max(recorded.min_timeline);
+        let has_moved = !recorded.id.is_empty() && recorded.id != present.id;
+        if (has_moved || present.min_timeline > recorded.min_timeline) && self.data_dir.identity().cluster_id.is_some()
+        {
+            let min_timeline = present.min_timeline;
+            tracing::warn!(from = recorded.id, to = present.id, min_timeline, "data directory is a copy");
+            *self.copied_to() = Some(present);
+        } else if present != *recorded {
+            self.record(present);
+        }
+    }
+
+    /// Returns the present volume while the data directory counts as a copy.
+    pub(crate) fn copy(&self) -> Option<Volume> {
+        self.copied_to().clone()
+    }
+
+    /// Lets a copy take the place of its original.
+    pub(crate) fn accept_move(&self) {
+        let volume = self.copied_to().take();
+        volume.into_iter().for_each(|volume| self.record(volume));
+    }
+
+    /// Records that a copy belongs to a new cluster. That takes effect when the process restarts.
+    pub(crate) fn record_continuation(&self, volume: Volume, continuation: Continuation) -> io::Result<()> {
+        let volume = Volume { min_timeline: volume.min_timeline.max(continuation.timeline), ..volume };
+        self.data_dir.write_origin(&Origin { volume, continuation: Some(continuation) })
+    }
+
+    fn record(&self, volume: Volume) {
+        // A full volume must not keep a member from starting. The next start tries again.
+        if let Err(error) = self.data_dir.write_origin(&Origin { volume, continuation: self.recorded.continuation }) {
+            tracing::warn!(%error, "recording the volume's identity failed");
+        }
+    }
+
+    fn copied_to(&self) -> MutexGuard<'_, Option<Volume>> {
+        self.copied_to.lock().expect("no panic while the lock is held")
+    }
+}

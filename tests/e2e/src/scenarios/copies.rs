@@ -1,0 +1,128 @@
+//! A Cluster on copies of another one's volumes, with the commands of its page.
+
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::api::Api;
+use crate::context::Context;
+use crate::fixture::{self, CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT};
+use crate::manifests::{self, CLUSTER, PARTITION_GROUP};
+use crate::page::Page;
+use crate::poll::{self, seconds};
+use crate::{diagnose, process};
+
+/// A Raft group on a dedicated pod.
+const DEDICATED: &str = "ledger";
+/// The bits of a term below its timeline.
+const TIMELINE_SHIFT: u32 = 54;
+
+pub(super) fn copied_volumes(context: &Context<'_>) -> Result<()> {
+    let original = Fixture::apply(context)?;
+    let mut dedicated = manifests::partition_group(DEDICATED, CLUSTER);
+    dedicated["spec"]["replicas"] = json!(1);
+    dedicated["spec"]["dedicated"] = json!({"members": 1, "storage": {"size": "256Mi"}});
+    context.kube.apply(&dedicated.to_string())?;
+    context.kube.wait_condition((PARTITION_GROUPS, DEDICATED), "Ready", "True", READY_TIMEOUT)?;
+    put(context, "kept")?;
+    let restored = Context::new(context.installation, "copied_volumes_restored")?;
+    let checked = check_copy(context, &original, &restored)
+        .inspect_err(|_| diagnose::print(&restored.kube, restored.installation));
+    checked.and(restored.clean_up())
+}
+
+fn check_copy(context: &Context<'_>, original: &Fixture<'_>, restored: &Context<'_>) -> Result<()> {
+    let page = Page::read("docs/operations/volume-snapshots.md")?;
+    for claim in context.kube.list("persistentvolumeclaims", "")? {
+        copy_volume(&claim, restored)?;
+    }
+    put(context, "later")?;
+    // Velero restores the operator's objects too, and the pods of that StatefulSet have valid certificates.
+    copy_objects(
+        context,
+        restored,
+        "serviceaccounts,configmaps,secrets,poddisruptionbudgets,statefulsets",
+        "app.kubernetes.io/managed-by",
+    )?;
+    copy_objects(context, restored, &format!("{CLUSTERS},{PARTITION_GROUPS}"), "")?;
+    poll::until("a restored pod to wait for the operator", READY_TIMEOUT, || {
+        let log = restored.kube.run(&["logs", &format!("{CLUSTER}-0"), "--container", "coterie"])?;
+        ensure!(log.contains("volume may be a copy"), "the log is {log}");
+        Ok(())
+    })?;
+    page.run(restored, "Velero")?;
+    let copy = Fixture::applied(restored)?;
+    let (before, after) = (original.wait_complete(0)?.term, copy.wait_complete(0)?.term);
+    ensure!([before, after].map(|term| term >> TIMELINE_SHIFT) == [0, 1], "the terms are {before} and {after}");
+    expect(restored, "kept")?;
+    expect(context, "later")?;
+    let id = |context: &Context<'_>| anyhow::Ok(context.kube.get(CLUSTERS, CLUSTER)?["status"]["clusterId"].take());
+    ensure!(id(context)? != id(restored)?, "both Clusters have one ID");
+    context.measured(format!("cluster {} in term {before}; its copy {} in term {after}", id(context)?, id(restored)?));
+
+    page.run(restored, "Declare volumes copies")?;
+    copy.wait_complete(2 << TIMELINE_SHIFT)?;
+    expect(restored, "kept")?;
+    context.step(&restored.kube.wait_event(("Cluster", CLUSTER), "TimelineChanged", seconds(30))?);
+    fixture::wait_ready(context)
+}
+
+/// Copies a claim's directory to a free volume of the same node, and claims that in `restored`.
+fn copy_volume(claim: &Value, restored: &Context<'_>) -> Result<()> {
+    let volumes = restored.kube.list("persistentvolumes", "")?;
+    let source = volumes
+        .iter()
+        .find(|volume| volume["metadata"]["name"] == claim["spec"]["volumeName"])
+        .context("the claim has no volume")?;
+    let is_alike = |volume: &&Value| {
+        ["nodeAffinity", "storageClassName", "capacity"].iter().all(|key| volume["spec"][key] == source["spec"][key])
+    };
+    let target = volumes
+        .iter()
+        .filter(is_alike)
+        .find(|volume| volume["spec"]["claimRef"].is_null())
+        .context("no volume is free")?;
+    let [from, to] =
+        [source, target].map(|volume| volume["spec"]["local"]["path"].as_str().context("a volume is not local"));
+    process::run(Command::new("cp").args(["--archive", "--no-target-directory", from?, to?]), None)?;
+    let mut copy = as_restored(claim);
+    copy["spec"]["volumeName"] = target["metadata"]["name"].clone();
+    restored.kube.apply(&copy.to_string())?;
+    restored.kube.run(&["wait", "pvc", "--all", "--for=jsonpath={.status.phase}=Bound", "--timeout=60s"]).map(drop)
+}
+
+fn copy_objects(from: &Context<'_>, to: &Context<'_>, kinds: &str, labels: &str) -> Result<()> {
+    from.kube
+        .list(kinds, labels)?
+        .iter()
+        .try_for_each(|object| to.kube.apply(&as_restored(object).to_string()).map(drop))
+}
+
+/// Returns an object as Velero restores it: labelled, and without its UID, owners and status.
+fn as_restored(object: &Value) -> Value {
+    let mut copy = object.clone();
+    copy["metadata"] = json!({"name": object["metadata"]["name"], "labels": object["metadata"]["labels"]});
+    copy["metadata"]["labels"]["velero.io/restore-name"] = json!("trial");
+    copy.as_object_mut().and_then(|fields| fields.remove("status"));
+    copy
+}
+
+fn entries() -> [String; 2] {
+    [PARTITION_GROUP, DEDICATED].map(|group| format!("/v1/maps/m/entries/key?partition-group={group}"))
+}
+
+fn put(context: &Context<'_>, value: &str) -> Result<()> {
+    let api = Api::open(&context.kube, &format!("{CLUSTER}-0"))?;
+    entries().iter().try_for_each(|entry| api.request("PUT", entry, Some(&json!(value)))?.ok().map(drop))
+}
+
+fn expect(context: &Context<'_>, value: &str) -> Result<()> {
+    context.kube.wait_condition((PARTITION_GROUPS, DEDICATED), "Ready", "True", READY_TIMEOUT)?;
+    let api = Api::open(&context.kube, &format!("{CLUSTER}-0"))?;
+    for entry in entries() {
+        let found = api.request("GET", &entry, None)?.ok()?;
+        ensure!(found == value, "{entry} is {found}, not {value}");
+    }
+    Ok(())
+}
