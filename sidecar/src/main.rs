@@ -9,8 +9,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Parser, Subcommand};
-use coterie_core::config::{Config, Overrides, log_level};
 use coterie_core::timeline::Timeline;
+use coterie_core::config::{Collector, CollectorEndpoint, Config, Overrides, log_level};
 use coterie_sidecar::Node;
 use coterie_sidecar::base::versions::Versions;
 use coterie_sidecar::node::{Options, Sizes};
@@ -104,6 +104,13 @@ struct Run {
     /// `text` or `json`.
     #[arg(long, env = "COTERIE_LOG_FORMAT", default_value = "text", value_parser = ["text", "json"])]
     log_format: String,
+    /// Export traces to this receiver of OTLP over gRPC, such as `http://collector:4317`, or `off`. Empty:
+    /// OTEL_EXPORTER_OTLP_ENDPOINT decides.
+    #[arg(long, env = "COTERIE_TRACES_ENDPOINT", default_value = "")]
+    traces_endpoint: String,
+    /// The PEM file with the authorities of an `https` collector. Empty: /etc/ssl/certs/ca-certificates.crt.
+    #[arg(long, env = "COTERIE_TRACES_CA", default_value = "")]
+    traces_ca: String,
     /// Copy the `coterie` binary from beside this one to this path, for the application's containers.
     #[arg(long)]
     install_cli: Option<PathBuf>,
@@ -231,12 +238,22 @@ fn start_logging(level: &str, format: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns where to export traces. An unusable setting, which may be meant for another program, must not keep a member
+/// from starting.
+fn collector(run: &Run) -> Option<Collector> {
+    let chosen = CollectorEndpoint::choose(&run.traces_endpoint, &|name| std::env::var(name).ok());
+    let endpoint = chosen.inspect_err(|error| tracing::warn!(%error, "unusable setting, traces are off")).ok()??;
+    let ca = if run.traces_ca.is_empty() { "/etc/ssl/certs/ca-certificates.crt" } else { &run.traces_ca };
+    Some(Collector { endpoint, ca: ca.into() })
+}
+
 async fn run(run: Run) -> anyhow::Result<()> {
     start_logging(&run.log, &run.log_format)?;
     let config = Config {
         awaits_restore: run.await_restore,
         volume_id: run.volume_id.trim().to_owned(),
         min_timeline: run.min_timeline,
+        collector: collector(&run),
         ..run.source.read()?
     };
     for warning in &config.warnings {

@@ -28,6 +28,7 @@ use crate::cluster::readiness::Probes;
 use crate::cluster::{self, status, versions};
 use crate::services::api::backend::{Backend, Lifecycle};
 use crate::services::{admin, api, health, peer};
+use crate::transport::otlp;
 use crate::transport::reverse_links::ReverseLinks;
 use crate::transport::tls::Tls;
 
@@ -136,6 +137,7 @@ impl Node {
             tls: tls.clone(),
         };
         health::serve(sources, listeners, shutdown);
+        otlp::start(env, config, context.router().tracer(), shutdown);
         Ok(())
     }
 

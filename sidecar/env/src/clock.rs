@@ -9,4 +9,9 @@ pub trait Clock: Send + Sync + 'static {
     /// Returns the milliseconds since the Unix epoch. May step in either direction. It serves timestamps for people,
     /// and the replicated logical time, which is the maximum of the leaders' readings.
     fn wall_ms(&self) -> u64;
+
+    /// Returns the wall clock in nanoseconds, for spans.
+    fn wall_ns(&self) -> u64 {
+        self.wall_ms().saturating_mul(1_000_000)
+    }
 }

@@ -39,8 +39,12 @@ impl Clock for SystemClock {
     }
 
     fn wall_ms(&self) -> u64 {
+        self.wall_ns() / 1_000_000
+    }
+
+    fn wall_ns(&self) -> u64 {
         match std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH) {
-            Ok(since) => u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+            Ok(since) => u64::try_from(since.as_nanos()).unwrap_or(u64::MAX),
             Err(_) => 0,
         }
     }

@@ -193,3 +193,18 @@ pub const BACKUP_CHUNKS_IN_FLIGHT: usize = 2;
 pub const BACKUP_SILENCE_MS: u64 = 300_000;
 /// Records of primitives in one command of a restore, which then has about half a megabyte at most.
 pub const RESTORED_PRIMITIVES_PER_COMMAND: usize = 1_000;
+
+/// The finished spans that wait for their export, about 2 MiB at most. Further ones are dropped.
+pub const SPANS_QUEUED_MAX: usize = 8_192;
+/// The spans of one export, as in OpenTelemetry's SDKs.
+pub const SPAN_EXPORT_MAX: usize = 512;
+/// The pause after an export that was not full, so that spans share the next one.
+pub const SPAN_EXPORT_INTERVAL_MS: u64 = 100;
+/// The timeout of an export, as in OpenTelemetry's SDKs.
+pub const SPAN_EXPORT_MS_MAX: u64 = 10_000;
+/// The pause after a failed export.
+pub const SPAN_BACKOFF_MS: u64 = 1_000;
+/// How long a stopping process exports its last spans to a collector that works.
+pub const SPAN_FLUSH_MS_MAX: u64 = 200;
+/// The least time between two warnings about dropped spans.
+pub const SPAN_WARNING_INTERVAL_MS: u64 = 60_000;

@@ -12,4 +12,5 @@ pub(crate) mod retry;
 pub mod session_state;
 pub mod shutdown;
 pub mod state;
+pub mod traces;
 pub mod versions;

@@ -25,6 +25,7 @@ use crate::base::identity::{EphemeralIdentity, IdentityStore};
 use crate::base::partitions::Partitions;
 use crate::base::shutdown::Shutdown;
 use crate::base::state::SidecarState;
+use crate::base::traces::Tracer;
 use crate::base::versions::Versions;
 use crate::cluster::context::{self, ClusterContext};
 use crate::cluster::readiness::Probes;
@@ -94,7 +95,9 @@ pub(super) async fn assemble(
         names: config.partition_groups.keys().cloned().collect(),
         awaits_restore: config.awaits_restore,
     };
-    let router = Router::new(&env, name.clone(), declared, partitions.clone(), peers.clone(), cluster_view.clone());
+    let tracer = if config.collector.is_some() { Tracer::recording(&env) } else { Tracer::default() };
+    let router =
+        Router::new(&env, name.clone(), declared, partitions.clone(), peers.clone(), cluster_view.clone(), tracer);
     let management_client = Arc::new(ManagementClient::new(Run(run), router.clone()));
     let sessions = client::Sessions::new(client::SessionsParts {
         env: env.clone(),

@@ -26,6 +26,7 @@ use crate::base::lineage::{self, Lineage};
 use crate::base::partitions::Partitions;
 use crate::base::rejections::unexpected_reply;
 use crate::base::retry::{Backoff, is_transient, may_be_stale_request_id};
+use crate::base::traces::Tracer;
 use crate::routing::cluster_view::ClusterView;
 use crate::transport::client::Peers;
 
@@ -53,6 +54,7 @@ pub(super) struct Inner {
     pub(super) partitions: Partitions,
     pub(super) peers: Peers,
     pub(super) cluster_view: ClusterView,
+    tracer: Tracer,
     /// The primitives that this sidecar recorded and its cluster view may not show yet, with the revision of each
     /// record.
     recorded: Mutex<BTreeMap<PrimitiveAddress, Revision>>,
@@ -78,11 +80,17 @@ impl Router {
         partitions: Partitions,
         peers: Peers,
         cluster_view: ClusterView,
+        tracer: Tracer,
     ) -> Self {
         let ids = RequestIdGenerator::new(&*env.random, env.clock.wall_ms());
         let recorded = Mutex::default();
         let env = env.clone();
-        Self(Arc::new(Inner { env, own, ids, declared, partitions, peers, cluster_view, recorded }))
+        Self(Arc::new(Inner { env, own, ids, declared, partitions, peers, cluster_view, tracer, recorded }))
+    }
+
+    /// Returns the tracer of this sidecar's requests.
+    pub(crate) fn tracer(&self) -> &Tracer {
+        &self.0.tracer
     }
 
     /// Returns the partition groups that hold primitives, each with its number of partitions.
@@ -188,7 +196,8 @@ impl Router {
         let bodies: Vec<Bytes> = requests.iter().map(|request| request.encode().into()).collect();
         let answers = self
             .route_all(partition, deadline, bodies.len(), |member, budget, pending| {
-                self.try_writes(partition, member, pending.iter().map(|index| bodies[*index].clone()).collect(), budget)
+                let bodies = pending.iter().map(|index| bodies[*index].clone()).collect();
+                self.try_writes(partition, member, bodies, budget, deadline.span())
             })
             .await;
         if rarely(Point::LateReply) {
@@ -240,7 +249,7 @@ impl Router {
     ) -> Vec<Result<Read, Rejection>> {
         self.route_all(partition, deadline, queries.len(), |member, budget, pending| {
             let queries = pending.iter().map(|index| queries[*index].clone()).collect();
-            self.try_reads(partition, member, queries, kind, budget)
+            self.try_reads(partition, member, queries, kind, budget, deadline.span())
         })
         .await
     }

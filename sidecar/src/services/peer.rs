@@ -176,10 +176,13 @@ impl Service {
         };
         let answers = match self.local(request.partition) {
             Err(error) => vec![failed(error); request.bodies.len()],
-            Ok((_, local)) => {
+            Ok((id, local)) => {
+                let tracer = self.context.router().tracer();
+                let span = tracer.forwarded("propose", &request.span_contexts, &id, request.bodies.len());
                 let timeout = Duration::from_millis(request.timeout_ms);
-                let proposed = local.propose_all(request.bodies, timeout).await.into_iter();
-                let answers = proposed.map(|proposed| match proposed {
+                let proposed = local.propose_all(request.bodies, timeout).await;
+                span.finish(proposed.as_slice());
+                let answers = proposed.into_iter().map(|proposed| match proposed {
                     Ok((revision, outcome)) => answered(Answer::Outcome(command::encode(&outcome).into()), revision.0),
                     Err(error) => failed(error),
                 });
@@ -215,11 +218,14 @@ impl Service {
             peer::ReadKind::Stale => ReadKind::Stale,
             peer::ReadKind::Unspecified => return Err(invalid("kind: is not known to this version".to_owned()).into()),
         };
-        let (_, local) = self.local(request.partition)?;
+        let (id, local) = self.local(request.partition)?;
         if kind == ReadKind::Stale && !local.has_caught_up() {
             return Err(ProposeError::NotLeader(local.leadership().borrow().leader.clone()));
         }
-        local.read_all(&queries, kind, Duration::from_millis(request.timeout_ms)).await
+        let span = self.context.router().tracer().forwarded("read", &request.span_contexts, &id, queries.len());
+        let read = local.read_all(&queries, kind, Duration::from_millis(request.timeout_ms)).await;
+        span.finish(&read);
+        read
     }
 
     /// Handles one keep-alive. Without a leader lease, it waits up to `quorum_timeout` for a majority to confirm the

@@ -21,14 +21,13 @@ use coterie_core::config::{Address, Config, Security};
 use coterie_env::{Env, disk};
 use coterie_proto::issuer::issuer_client::IssuerClient;
 use coterie_proto::issuer::{IssueRequest, IssueResponse};
-use hyper_util::rt::TokioIo;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
+use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Endpoint, Uri};
+use tonic::transport::Uri;
 
 use crate::base::deadline::Deadline;
 use crate::base::limits;
@@ -167,23 +166,10 @@ impl IssuedCertificate {
         let token = String::from_utf8(read(&self.issuer.token)?).map_err(|error| error.to_string())?;
         let roots = roots(&read(&self.issuer.ca)?).map_err(|error| error.to_string())?;
         let (key, public_key) = key().map_err(|error| format!("generate a key: {error}"))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let mut tls = tls.map_err(|error| error.to_string())?.with_root_certificates(roots).with_no_client_auth();
-        tls.alpn_protocols = vec![b"h2".to_vec()];
-        let tls = tokio_rustls::TlsConnector::from(Arc::new(tls));
         let address: Address = self.issuer.address.parse()?;
-        let (env, to) = (self.env.clone(), address.to_string());
-        let connect = tower::service_fn(move |_: Uri| {
-            let (env, tls, address) = (env.clone(), tls.clone(), address.clone());
-            async move {
-                let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
-                let stream = env.network.connect(&address.to_string()).await?;
-                tls.connect(name, stream).await.map(TokioIo::new)
-            }
-        });
-        let channel = Endpoint::from_static("http://issuer.coterie.internal").connect_with_connector(connect).await;
-        let channel = channel.map_err(|error| format!("connect to the operator at {to}: {}", cause(&error)))?;
+        let origin = Uri::from_static("http://issuer.coterie.internal");
+        let channel = super::external::connect(&self.env, &address, origin, Some(roots)).await;
+        let channel = channel.map_err(|cause| format!("connect to the operator at {address}: {cause}"))?;
         let request = IssueRequest {
             namespace: self.issuer.namespace.clone(),
             cluster: self.cluster.clone(),
@@ -220,9 +206,4 @@ fn key() -> Result<(String, Vec<u8>), rustls::Error> {
     let public = rustls::crypto::ring::sign::any_ecdsa_type(&key)?.public_key().map(|key| key.to_vec());
     let pem = format!("-----BEGIN PRIVATE KEY-----\n{text}\n-----END PRIVATE KEY-----\n");
     public.map(|public| (pem, public)).ok_or_else(|| rustls::Error::General("the key has no public part".to_owned()))
-}
-
-/// Returns the innermost cause: the outer ones say only "transport error".
-fn cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), cause)
 }

@@ -12,10 +12,12 @@
 
 pub mod client;
 pub mod connection;
+mod external;
 pub mod fork;
 pub(crate) mod issued;
 pub(crate) mod link;
 mod order;
+pub(crate) mod otlp;
 pub mod reverse_links;
 mod route;
 mod shared_name;

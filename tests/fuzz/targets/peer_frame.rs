@@ -100,8 +100,19 @@ fn seeds() -> Vec<Vec<u8>> {
     let opening = || Some(peer::Opening { version: 4, newest: 5, from_node: 7, from_run: 8, side: 0, route: 0 });
     let payload = || bytes::Bytes::from_static(b"payload");
     let session = peer::SessionRef { partition: partition(), session: 3, heard: Vec::new() };
-    let propose = peer::ProposeRequest { partition: partition(), bodies: vec![payload(); 2], timeout_ms: 9 };
-    let query = peer::QueryRequest { partition: partition(), queries: vec![payload()], kind: 1, timeout_ms: 9 };
+    let propose = peer::ProposeRequest {
+        partition: partition(),
+        bodies: vec![payload(); 2],
+        timeout_ms: 9,
+        span_contexts: vec![7; 24].into(),
+    };
+    let query = peer::QueryRequest {
+        partition: partition(),
+        queries: vec![payload()],
+        kind: 1,
+        timeout_ms: 9,
+        span_contexts: vec![7; 24].into(),
+    };
     let bodies = [
         Body::Raft(peer::Raft { partition: partition(), to_node: 7, kind: 1, payload: payload() }),
         Body::Propose(propose),

@@ -14,6 +14,7 @@ pub mod builder;
 pub mod log_level;
 
 mod address;
+mod collector;
 mod defaults;
 mod error;
 mod file;
@@ -30,6 +31,7 @@ mod write;
 
 pub use address::{Address, check_name};
 pub use builder::{Builder, Timing};
+pub use collector::{Collector, CollectorEndpoint};
 pub use defaults::*;
 pub use error::{Error, Problem};
 pub use file::Overrides;

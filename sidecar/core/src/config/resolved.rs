@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::address::Address;
 use super::builder::{self, Timing};
+use super::collector::Collector;
 use super::defaults::{PARTITIONS_DEFAULT, V4_PARTITIONS_DEFAULT};
 use super::error::Problem;
 use crate::ids::{MemberName, PartitionGroupName};
@@ -55,6 +56,8 @@ pub struct Config {
     pub volume_id: String,
     /// The lowest timeline in which copied volumes continue. Raising it declares the data directory a copy.
     pub min_timeline: u32,
+    /// Where spans are exported; `None` if traces are off. Only the command line and the environment set it.
+    pub collector: Option<Collector>,
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<Problem>,
 }

@@ -49,6 +49,7 @@ pub(super) fn resolve(builder: &Builder) -> Result<Config, Vec<Problem>> {
         awaits_restore: false,
         volume_id: String::new(),
         min_timeline: 0,
+        collector: None,
         application,
         warnings: super::warnings::collect(builder),
         local,

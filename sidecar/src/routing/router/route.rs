@@ -12,6 +12,7 @@ use coterie_replication::{Partition, ProposeError, Read, ReadKind};
 use super::Router;
 use crate::base::deadline::Deadline;
 use crate::base::limits;
+use crate::base::traces::{SpanHandle, SpanOutcome};
 use crate::transport::CallError;
 use crate::transport::client::{rejection_of, to_wire};
 
@@ -195,18 +196,29 @@ impl Router {
         member: MemberName,
         bodies: Vec<Bytes>,
         budget: Duration,
+        parent: SpanHandle,
     ) -> Vec<AttemptResult<(Revision, Outcome)>> {
         let count = bodies.len();
         if member == self.0.own {
             let Some(local) = self.0.partitions.get(partition) else {
                 return all(count, || AttemptResult::NotLeader(None));
             };
-            let done = local.propose_all(bodies, budget).await.into_iter();
-            return done.map(|done| done.map_or_else(proposed, AttemptResult::Done)).collect();
+            let span = self.0.tracer.child("propose", parent, partition, count, None);
+            let done = local.propose_all(bodies, budget).await;
+            span.finish(done.as_slice());
+            return done.into_iter().map(|done| done.map_or_else(proposed, AttemptResult::Done)).collect();
         }
         let timeout_ms = u64::try_from(budget.as_millis()).unwrap_or(u64::MAX);
-        let request = peer::ProposeRequest { partition: Some(to_wire(partition)), bodies, timeout_ms };
-        let answers = match self.call(partition, &member, Body::Propose(request), budget).await {
+        let span = self.0.tracer.child("forward", parent, partition, count, Some(&member));
+        let request = peer::ProposeRequest {
+            partition: Some(to_wire(partition)),
+            bodies,
+            timeout_ms,
+            span_contexts: span.contexts(),
+        };
+        let response = self.call(partition, &member, Body::Propose(request), budget).await;
+        span.finish(&response);
+        let answers = match response {
             Ok(Body::Proposed(response)) => response.answers,
             Ok(_) => return all(count, || AttemptResult::Unknown(format!("{member} sent an unexpected response"))),
             Err(CallError::NeverSent(_)) => return all(count, || AttemptResult::NotLeader(None)),
@@ -236,6 +248,7 @@ impl Router {
         queries: Vec<Query>,
         kind: ReadKind,
         budget: Duration,
+        parent: SpanHandle,
     ) -> Vec<AttemptResult<Read>> {
         let local = self.0.partitions.get(partition);
         let may_answer = |local: &Partition| match kind {
@@ -246,26 +259,35 @@ impl Router {
             return all(queries.len(), || AttemptResult::NotLeader(None));
         }
         if let Some(local) = local.as_ref().filter(|local| may_answer(local)) {
-            return match local.read_all(&queries, kind, budget).await {
+            let span = self.0.tracer.child("read", parent, partition, queries.len(), None);
+            let read = local.read_all(&queries, kind, budget).await;
+            span.finish(&read);
+            return match read {
                 Ok(read) => read_results(read),
                 Err(error) => all(queries.len(), || as_read_result(proposed(error.clone()))),
             };
         }
         let since = tokio::time::Instant::now();
-        if let Some(local) = local.filter(|_| kind == ReadKind::Linearizable)
-            && let Some(read) = local.read_as_follower(&queries, budget / 2).await
-        {
-            return read_results(read);
+        if let Some(local) = local.filter(|_| kind == ReadKind::Linearizable) {
+            let span = self.0.tracer.child("read", parent, partition, queries.len(), None);
+            let read = local.read_as_follower(&queries, budget / 2).await;
+            // A follower that cannot serve the read has not failed: it forwards the read.
+            span.finish(&Ok::<_, Rejection>(()));
+            if let Some(read) = read {
+                return read_results(read);
+            }
         }
         let budget = budget.saturating_sub(since.elapsed());
-        let batch_results = self.query_member(partition, &member, &queries, kind, budget).await;
+        let batch_results = self.query_member(partition, &member, &queries, kind, budget, parent).await;
         if queries.len() == 1 || !batch_results.iter().all(is_too_large) {
             return batch_results;
         }
         // The batch is too large, but each read may fit alone.
         let mut results = Vec::with_capacity(queries.len());
         for query in &queries {
-            results.append(&mut self.query_member(partition, &member, std::slice::from_ref(query), kind, budget).await);
+            results.append(
+                &mut self.query_member(partition, &member, std::slice::from_ref(query), kind, budget, parent).await,
+            );
         }
         results
     }
@@ -277,6 +299,7 @@ impl Router {
         queries: &[Query],
         kind: ReadKind,
         budget: Duration,
+        parent: SpanHandle,
     ) -> Vec<AttemptResult<Read>> {
         let count = queries.len();
         let kind = match kind {
@@ -284,13 +307,17 @@ impl Router {
             ReadKind::Leased => peer::ReadKind::Leased,
             ReadKind::Stale => peer::ReadKind::Stale,
         };
+        let span = self.0.tracer.child("forward", parent, partition, count, Some(member));
         let request = peer::QueryRequest {
             partition: Some(to_wire(partition)),
             queries: queries.iter().map(|query| command::encode(query).into()).collect(),
             kind: kind.into(),
             timeout_ms: u64::try_from(budget.as_millis()).unwrap_or(u64::MAX),
+            span_contexts: span.contexts(),
         };
-        let Ok(Body::Queried(response)) = self.call(partition, member, Body::Query(request), budget).await else {
+        let response = self.call(partition, member, Body::Query(request), budget).await;
+        span.finish(&response);
+        let Ok(Body::Queried(response)) = response else {
             return all(count, || AttemptResult::NotLeader(None));
         };
         let peer::QueryResponse { result, revision, stale_ms } = response;
@@ -313,6 +340,15 @@ impl Router {
             }
             None => all(count, || AttemptResult::NotLeader(None)),
         }
+    }
+}
+
+impl SpanOutcome for CallError {
+    fn error_code(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::NeverSent(_) => "unreachable",
+            Self::Unanswered(_) => "unanswered",
+        })
     }
 }
 

@@ -1,5 +1,5 @@
-//! The metadata of a request: its client ID, its request ID and its timeout. gRPC metadata and HTTP headers use the same
-//! keys.
+//! The metadata of a request: its client ID, its request ID, its timeout and its trace. gRPC metadata and HTTP headers
+//! use the same keys.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use coterie_core::limits::{DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX};
@@ -7,6 +7,7 @@ use coterie_core::{Rejection, RequestId, numbers};
 use uuid::Uuid;
 
 use crate::base::rejections::invalid;
+use crate::base::traces::SpanContext;
 
 /// The header with the client instance's UUID (D11).
 pub const CLIENT_ID: HeaderName = HeaderName::from_static("coterie-client-id");
@@ -16,14 +17,18 @@ pub const REQUEST_ID: HeaderName = HeaderName::from_static("coterie-request-id")
 pub const TIMEOUT_MS: HeaderName = HeaderName::from_static("coterie-timeout-ms");
 /// gRPC's own header for the timeout.
 pub const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+/// The header of W3C Trace Context.
+pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
-/// The request ID and the timeout of one request.
+/// The request ID, the timeout and the trace of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestMetadata {
     /// `None` if the caller sent no ID; the sidecar then generates one.
     pub request: Option<RequestId>,
     /// From 1 to [`DEADLINE_MS_MAX`].
     pub timeout_ms: u64,
+    /// The caller's span, if the request belongs to a sampled trace.
+    pub trace: Option<SpanContext>,
 }
 
 /// Returns `invalid_argument` for a header or a query parameter that is not a whole number.
@@ -41,25 +46,31 @@ impl RequestMetadata {
     /// # Errors
     /// `invalid_argument`, naming the header.
     pub fn from_headers(headers: &HeaderMap) -> Result<Self, Rejection> {
-        Ok(Self { request: parse_request_id(headers)?, timeout_ms: timeout_ms(headers)? })
+        Ok(Self { request: parse_request_id(headers)?, timeout_ms: timeout_ms(headers)?, trace: trace(headers) })
     }
 
-    /// Parses the metadata from the fields of an operation on a stream.
+    /// Parses the IDs and the timeout from the fields of an operation on a stream.
     ///
     /// # Errors
     /// `invalid_argument`, naming the field.
     pub fn from_fields(client: &[u8], request: &[u8], timeout_ms: u64) -> Result<Self, Rejection> {
         let timeout_ms = if timeout_ms == 0 { DEADLINE_MS_DEFAULT } else { timeout_ms.min(DEADLINE_MS_MAX) };
         if client.is_empty() && request.is_empty() {
-            return Ok(Self { request: None, timeout_ms });
+            return Ok(Self { request: None, timeout_ms, trace: None });
         }
         let uuid = |field: &str, bytes: &[u8]| {
             let length = bytes.len();
             Uuid::from_slice(bytes).map_err(|_| invalid(field, format_args!("has {length} bytes; a UUID has 16")))
         };
         let (client, request) = (uuid("client_id", client)?, uuid("request_id", request)?);
-        Ok(Self { request: Some(validate_ids(["client_id", "request_id"], client, request)?), timeout_ms })
+        Ok(Self { request: Some(validate_ids(["client_id", "request_id"], client, request)?), timeout_ms, trace: None })
     }
+}
+
+/// A malformed `traceparent` is ignored, and so is a repeated one.
+fn trace(headers: &HeaderMap) -> Option<SpanContext> {
+    let mut values = headers.get_all(TRACEPARENT).into_iter();
+    SpanContext::from_traceparent(values.next()?.as_bytes()).filter(|_| values.next().is_none())
 }
 
 fn parse_request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Rejection> {
@@ -156,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_request_without_headers_gets_the_default_deadline_and_no_id() {
-        assert_eq!(read(&[]), Ok(RequestMetadata { request: None, timeout_ms: DEADLINE_MS_DEFAULT }));
+        assert_eq!(read(&[]), Ok(RequestMetadata { request: None, timeout_ms: DEADLINE_MS_DEFAULT, trace: None }));
     }
 
     #[test]

@@ -25,6 +25,7 @@ use crate::base::deadline::Deadline;
 use crate::base::limits::{ATTEMPT_MS_MAX, OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX};
 use crate::base::rejections::invalid;
 use crate::base::state::SidecarState;
+use crate::base::traces::{Span, SpanContext, Tracer};
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::backend::Backend;
 
@@ -209,6 +210,7 @@ impl Ops {
         class: OperationClass,
         serve: impl AsyncFnOnce(RequestMetadata, Deadline) -> Result<T>,
     ) -> Result<T> {
+        let span = self.tracer().request(op, call.as_ref().ok().and_then(|call| call.trace));
         let served = async {
             let call = call?;
             let admitted = match &self.permit {
@@ -216,10 +218,11 @@ impl Ops {
                 None => self.admit_request(call.timeout_ms)?,
             };
             self.check_state(class)?;
-            serve(call, admitted.deadline).await
+            serve(call, admitted.deadline.within(&span)).await
         };
         let started = Instant::now();
         let result = served.await;
+        span.finish(&result);
         self.count(op, started.elapsed(), &result);
         result
     }
@@ -304,6 +307,17 @@ impl Ops {
         self.caller(call, Deadline::after_ms(&self.backend().env, call.timeout_ms))
     }
 
+    pub(super) fn tracer(&self) -> &Tracer {
+        self.backend().router.tracer()
+    }
+
+    /// Starts the span of an operation of a stream, and makes it the parent of the caller's steps.
+    pub(super) fn start_span(&self, op: &'static str, trace: Option<SpanContext>, caller: &mut Caller) -> Span {
+        let span = self.tracer().request(op, trace);
+        caller.deadline = caller.deadline.within(&span);
+        span
+    }
+
     fn caller(&self, call: RequestMetadata, deadline: Deadline) -> Caller {
         let minted = call.request.is_none();
         Caller { request: call.request.unwrap_or_else(|| self.backend().router.mint()), minted, deadline }
@@ -328,7 +342,7 @@ impl Ops {
     fn half_deadline(&self, deadline: Deadline) -> Deadline {
         let env = &self.backend().env;
         let left_ms = u64::try_from(deadline.remaining(env).as_millis()).unwrap_or(u64::MAX);
-        Deadline::after_ms(env, ATTEMPT_MS_MAX.min(left_ms / 2))
+        deadline.reset(env, ATTEMPT_MS_MAX.min(left_ms / 2))
     }
 
     pub(super) fn watch_permit(&self) -> Result<OwnedSemaphorePermit> {

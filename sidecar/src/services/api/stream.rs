@@ -33,6 +33,7 @@ use super::ops::{Caller, OperationClass, Ops};
 use crate::applications::locks::LockGuard;
 use crate::base::limits::{EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_WINDOW, STREAM_WINDOW_BYTES};
 use crate::base::rejections::invalid;
+use crate::base::traces::{Span, SpanContext};
 use crate::routing::location::PrimitiveLocation;
 
 mod batching;
@@ -172,19 +173,33 @@ impl OperationStream {
         let bytes = operation.request.as_ref().map_or(0, value_bytes);
         self.window += 1;
         self.window_bytes += bytes;
-        if let Err(rejection) = self.try_start(operation, bytes) {
-            self.reject(id, bytes, "stream", rejection);
+        let trace = SpanContext::from_traceparent(operation.traceparent.as_bytes());
+        if let Err(rejection) = self.try_start(operation, bytes, trace) {
+            self.reject(id, bytes, "stream", trace, rejection);
         }
     }
 
     /// Completes an operation that could not start, and counts it under this label.
-    fn reject(&mut self, id: u64, bytes: usize, operation: &'static str, rejection: Rejection) {
+    fn reject(
+        &mut self,
+        id: u64,
+        bytes: usize,
+        operation: &'static str,
+        trace: Option<SpanContext>,
+        rejection: Rejection,
+    ) {
+        self.ops.tracer().request(operation, trace).finish(&rejection);
         self.complete(id, failure(&rejection), bytes);
         self.ops.count_unstarted(operation, rejection);
     }
 
-    fn try_start(&mut self, operation: v1::Operation, bytes: usize) -> Result<(), Rejection> {
-        let v1::Operation { id, timeout_ms, client_id, request_id, request } = operation;
+    fn try_start(
+        &mut self,
+        operation: v1::Operation,
+        bytes: usize,
+        trace: Option<SpanContext>,
+    ) -> Result<(), Rejection> {
+        let v1::Operation { id, timeout_ms, client_id, request_id, request, traceparent: _ } = operation;
         let request = request.ok_or_else(|| invalid("request", "is missing, or not known to this version"))?;
         if let Request::Cancel(v1::Cancel {}) = request {
             if let Some(cancel) = self.cancels.get(&id) {
@@ -193,7 +208,7 @@ impl OperationStream {
             self.window -= 1;
             return Ok(());
         }
-        let call = RequestMetadata::from_fields(&client_id, &request_id, timeout_ms)?;
+        let call = RequestMetadata { trace, ..RequestMetadata::from_fields(&client_id, &request_id, timeout_ms)? };
         let Some(request) = self.start_unary(id, bytes, call, request)? else { return Ok(()) };
         let class =
             if matches!(request, Request::Acquire(_)) { OperationClass::NewClaim } else { OperationClass::Ordinary };
@@ -207,11 +222,12 @@ impl OperationStream {
             request => request,
         };
         let (ops, started) = (self.ops.clone(), Instant::now());
-        let caller = self.ops.stream_caller(call);
+        let mut caller = self.ops.stream_caller(call);
         match request {
             Request::List(request) => {
                 let location = self.locations.find(&ops, PrimitiveKind::Map, &request.map, &request.partition_group)?;
-                self.run(id, bytes, "list_entries", Response::List, async move {
+                let span = ops.start_span("list_entries", trace, &mut caller);
+                self.run(id, bytes, "list_entries", span, Response::List, async move {
                     let _capacity = capacity;
                     (ops.list_entries_at(&caller, &location, request).await, ops)
                 });
@@ -219,13 +235,15 @@ impl OperationStream {
             Request::GetLock(request) => {
                 let location =
                     self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-                self.run(id, bytes, "get_lock", Response::GetLock, async move {
+                let span = ops.start_span("get_lock", trace, &mut caller);
+                self.run(id, bytes, "get_lock", span, Response::GetLock, async move {
                     let _capacity = capacity;
                     (ops.get_lock_at(&caller, &location, &request).await, ops)
                 });
             }
             Request::GetGroup(request) => {
-                self.run(id, bytes, "get", |group| Response::GetGroup(Box::new(group)), async move {
+                let span = ops.start_span("get", trace, &mut caller);
+                self.run(id, bytes, "get", span, |group| Response::GetGroup(Box::new(group)), async move {
                     let _capacity = capacity;
                     (ops.read_group(&caller, &request).await, ops)
                 })
@@ -233,7 +251,9 @@ impl OperationStream {
             Request::RenewLock(request) => {
                 let location =
                     self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
+                let span = ops.tracer().request("renew_lock", trace);
                 let renewed = ops.renew_lock_at(&location, &request);
+                span.finish(&renewed);
                 ops.count("renew_lock", started.elapsed(), &renewed);
                 self.complete(id, response(renewed, Response::RenewLock), bytes);
             }
@@ -242,7 +262,9 @@ impl OperationStream {
                     self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
                 self.run_after_batches(async move {
                     let _capacity = capacity;
+                    let span = ops.start_span("release_lock", trace, &mut caller);
                     let released = ops.release_lock_at(&caller, &location, &request).await;
+                    span.finish(&released);
                     ops.count("release_lock", started.elapsed(), &released);
                     Progress::LockReleased { id, response: response(released, Response::ReleaseLock) }
                 });
@@ -251,10 +273,11 @@ impl OperationStream {
                 let location =
                     self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
                 let cancelled = self.cancellable(id)?;
+                let span = ops.start_span("acquire", trace, &mut caller);
                 self.run_after_batches(async move {
                     let _capacity = capacity;
                     tokio::select! {
-                        update = acquire(ops, caller, location, id, request) => update,
+                        update = acquire(ops, caller, span, location, id, request) => update,
                         _ = cancelled => {
                             Progress::Completed { id, response: Response::Ended(v1::Ended {}), bytes }
                         }
@@ -266,7 +289,9 @@ impl OperationStream {
                 let permit = ops.watch_permit()?;
                 self.watch(id, bytes, async move {
                     let _capacity = capacity;
+                    let span = ops.start_span("watch_map", trace, &mut caller);
                     let opened = ops.watch_map_at(&caller, &location, request, permit).await;
+                    span.finish(&opened);
                     ops.count("watch_map", started.elapsed(), &opened);
                     Ok(opened?.map(WatchMessage::Map).boxed())
                 })?;
@@ -346,12 +371,14 @@ impl OperationStream {
         id: u64,
         bytes: usize,
         name: &'static str,
+        span: Span,
         of: fn(T) -> Response,
         serve: impl Future<Output = (Result<T, Rejection>, Ops)> + Send + 'static,
     ) {
         self.run_after_batches(async move {
             let started = Instant::now();
             let (result, ops) = serve.await;
+            span.finish(&result);
             ops.count(name, started.elapsed(), &result);
             Progress::Completed { id, response: response(result, of), bytes }
         });
@@ -539,6 +566,7 @@ impl Stream for OperationStream {
 async fn acquire(
     ops: Ops,
     caller: Caller,
+    span: Span,
     location: Arc<PrimitiveLocation>,
     id: u64,
     request: v1::AcquireRequest,
@@ -546,10 +574,12 @@ async fn acquire(
     let started = Instant::now();
     if request.ttl_ms > 0 {
         let acquired = ops.acquire_with_lease(&caller, &location, request).await;
+        span.finish(&acquired);
         ops.count("acquire", started.elapsed(), &acquired);
         return Progress::Completed { id, response: response(acquired, Response::Acquire), bytes: 0 };
     }
     let acquired = ops.acquire_guard(&caller, &location, request.wait_ms).await;
+    span.finish(&acquired);
     ops.count("acquire", started.elapsed(), &acquired);
     match acquired {
         Ok(guard) => Progress::LockAcquired { id, guard },

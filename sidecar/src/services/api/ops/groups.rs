@@ -277,7 +277,9 @@ impl Ops {
     /// Returns whether a local application leads. Works in every state: without a cluster, no member leads.
     pub async fn self_state(&self, call: ParsedMetadata, request: v1::SelfRequest) -> Result<v1::SelfResponse> {
         let started = Instant::now();
+        let span = self.tracer().request("self", call.as_ref().ok().and_then(|call| call.trace));
         let result = self.read_self_state(call, &request).await;
+        span.finish(&result);
         self.count("self", started.elapsed(), &result);
         result
     }

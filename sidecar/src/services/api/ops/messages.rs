@@ -13,6 +13,7 @@ use super::{OperationClass, Ops, Result};
 use crate::applications::messages::{Message, MessageStream, OutgoingMessage, ReceiverAddress, Recipient};
 use crate::base::limits::PEER_CONNECT_MS_MAX;
 use crate::base::rejections::invalid;
+use crate::base::traces::SpanContext;
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::ParsedMetadata;
 
@@ -94,9 +95,15 @@ impl Ops {
     }
 
     /// Replies to a message, as an operation of a stream. It never waits, so it needs no permit and no deadline.
-    pub(in crate::services::api) fn reply_at_once(&self, request: v1::ReplyRequest) -> Result<v1::ReplyResponse> {
+    pub(in crate::services::api) fn reply_at_once(
+        &self,
+        trace: Option<SpanContext>,
+        request: v1::ReplyRequest,
+    ) -> Result<v1::ReplyResponse> {
         let started = Instant::now();
+        let span = self.tracer().request(REPLY, trace);
         let replied = self.check_state(OperationClass::Ordinary).and_then(|()| self.send_reply(request));
+        span.finish(&replied);
         self.count(REPLY, started.elapsed(), &replied);
         replied
     }

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use coterie_core::command::{Command, Envelope, Query, Reply};
-use coterie_core::{PartitionId, Rejection, Revision};
+use coterie_core::{ErrorCode, PartitionId, Rejection, Revision};
 use coterie_proto::v1;
 use coterie_proto::v1::result::Response;
 use coterie_replication::ReadKind;
@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::encoding::{failure, response};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{PARTITION_BATCH_BYTES_MAX, PARTITION_BATCH_MAX};
+use crate::base::traces::{Span, SpanOutcome};
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::RequestMetadata;
 use crate::services::api::ops::entries::{self, EntryWrite};
@@ -35,6 +36,16 @@ pub(super) struct OperationTicket {
     pub(super) bytes: usize,
     pub(super) call: RequestMetadata,
     pub(super) _capacity: OperationPermit,
+}
+
+impl OperationTicket {
+    /// The operations of a batch must complete in order, because `spans` finishes in order.
+    fn complete(self, completion: Completion, spans: &Span) -> CompletedOperation {
+        if self.call.trace.is_some() {
+            spans.finish_next(&completion);
+        }
+        CompletedOperation { id: self.id, completion, bytes: self.bytes }
+    }
 }
 
 /// The result of one operation of a batch.
@@ -53,6 +64,13 @@ pub(super) enum Completion {
     Duplicate(BoxFuture<'static, Result<SubmittedTask, Rejection>>),
 }
 
+impl SpanOutcome for Completion {
+    fn error_code(&self) -> Option<&'static str> {
+        let Self::Response(Response::Failure(failure)) = self else { return None };
+        ErrorCode::from_label(&failure.code).map(|code| code.label())
+    }
+}
+
 /// What turns the result of a write into a [`Completion`].
 pub(super) enum PendingWrite {
     Entry { operation: &'static str, answer: fn(u64, u64) -> Response },
@@ -61,6 +79,13 @@ pub(super) enum PendingWrite {
 }
 
 impl PendingWrite {
+    fn operation(&self) -> &'static str {
+        match self {
+            Self::Entry { operation, .. } | Self::Settlement { operation, .. } => operation,
+            Self::Submission(_) => PendingSubmission::OPERATION,
+        }
+    }
+
     fn complete(
         self,
         ops: &Ops,
@@ -127,6 +152,13 @@ struct BatchedRead {
 }
 
 impl<T> Batch<T> {
+    /// Starts a span for each traced operation.
+    fn start_spans(&self, ops: &Ops, name: fn(&T) -> &'static str) -> Span {
+        let operations = self.operations.iter();
+        ops.tracer()
+            .requests(&mut operations.filter_map(|(ticket, operation)| Some((name(operation), ticket.call.trace?))))
+    }
+
     /// Adds an operation to the last batch of its partition, so that submissions keep their order, or to a new one.
     fn add(batches: &mut Vec<Self>, partition: &PartitionId, kind: ReadKind, ticket: OperationTicket, operation: T) {
         let timeout_ms = ticket.call.timeout_ms;
@@ -198,7 +230,8 @@ impl PendingBatches {
 }
 
 async fn write(ops: Ops, batch: Batch<BatchedWrite>) -> Vec<CompletedOperation> {
-    let deadline = Deadline::after_ms(&ops.backend().env, batch.timeout_ms);
+    let spans = batch.start_spans(&ops, |write| write.pending.operation());
+    let deadline = Deadline::after_ms(&ops.backend().env, batch.timeout_ms).within(&spans);
     let router = &ops.backend().router;
     let mut requests = Vec::with_capacity(batch.operations.len());
     let mut writes = Vec::with_capacity(batch.operations.len());
@@ -211,14 +244,15 @@ async fn write(ops: Ops, batch: Batch<BatchedWrite>) -> Vec<CompletedOperation> 
     let answers = router.write_all(&batch.partition, requests, deadline).await;
     // The operations of a batch share one reading of the clock.
     let latency = started.elapsed();
-    let done = writes.into_iter().zip(answers).map(|((OperationTicket { id, bytes, .. }, pending), written)| {
-        CompletedOperation { id, completion: pending.complete(&ops, written, deadline, latency), bytes }
+    let done = writes.into_iter().zip(answers).map(|((ticket, pending), written)| {
+        ticket.complete(pending.complete(&ops, written, deadline, latency), &spans)
     });
     done.collect()
 }
 
 async fn read(ops: Ops, batch: Batch<BatchedRead>) -> Vec<CompletedOperation> {
-    let deadline = Deadline::after_ms(&ops.backend().env, batch.timeout_ms);
+    let spans = batch.start_spans(&ops, |_| "get_entry");
+    let deadline = Deadline::after_ms(&ops.backend().env, batch.timeout_ms).within(&spans);
     let mut queries = Vec::with_capacity(batch.operations.len());
     let mut pending = Vec::with_capacity(batch.operations.len());
     for (ticket, BatchedRead { key, query }) in batch.operations {
@@ -229,10 +263,9 @@ async fn read(ops: Ops, batch: Batch<BatchedRead>) -> Vec<CompletedOperation> {
     let answers = ops.backend().router.read_all(&batch.partition, queries, batch.kind, deadline).await;
     let latency = started.elapsed();
     let done = pending.into_iter().zip(answers).map(|((ticket, key), answer)| {
-        let OperationTicket { id, bytes, .. } = ticket;
         let entry = entries::entry_response(key, answer);
         ops.count("get_entry", latency, &entry);
-        CompletedOperation { id, completion: Completion::Response(response(entry, Response::Get)), bytes }
+        ticket.complete(Completion::Response(response(entry, Response::Get)), &spans)
     });
     done.collect()
 }

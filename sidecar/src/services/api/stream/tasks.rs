@@ -37,7 +37,7 @@ impl OperationStream {
             Ok((command, pending)) => {
                 self.batches.add_write(&group.partition, ticket, command, PendingWrite::Submission(pending));
             }
-            Err(rejection) => self.reject(id, bytes, PendingSubmission::OPERATION, rejection),
+            Err(rejection) => self.reject(id, bytes, PendingSubmission::OPERATION, call.trace, rejection),
         }
     }
 
@@ -63,7 +63,7 @@ impl OperationStream {
                 let pending = PendingWrite::Settlement { operation, pending, answer };
                 self.batches.add_write(&group.partition, ticket, command, pending);
             }
-            Err(rejection) => self.reject(id, bytes, operation, rejection),
+            Err(rejection) => self.reject(id, bytes, operation, call.trace, rejection),
         }
     }
 

@@ -95,7 +95,7 @@ impl OperationStream {
             Request::Receive(request) => watch!(Receive, receive, request),
             Request::Reply(request) => {
                 self.coalescer.replied();
-                self.complete(id, response(ops.reply_at_once(request), Response::Reply), bytes);
+                self.complete(id, response(ops.reply_at_once(call.trace, request), Response::Reply), bytes);
             }
             Request::CreateGroup(request) => once!(CreateGroup, create, request),
             Request::ListGroups(request) => once!(ListGroups, list, request),
