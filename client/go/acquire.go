@@ -12,7 +12,9 @@ const enqueueMax = time.Minute
 
 // attempt sends one acquire request, and reports whether the sidecar may have received it. It uses an operations
 // stream, because a unary call ends within a minute, and cancelling one loses a grant that is already in flight.
-func (l *Lock) attempt(ctx context.Context, id writeID, wait time.Duration) (*wire.AcquireResponse, bool, *Error) {
+func (l *Lock) attempt(ctx context.Context, id writeID, wait time.Duration) (_ *wire.AcquireResponse, _ bool, failed *Error) {
+	span := l.client.startSpan(ctx, wire.Locks_Acquire_FullMethodName)
+	defer func() { span.finish(failed) }()
 	lifetime, end := context.WithCancel(context.Background())
 	opened := context.AfterFunc(ctx, end)
 	stream, err := l.client.operations.Stream(lifetime)
@@ -25,9 +27,10 @@ func (l *Lock) attempt(ctx context.Context, id writeID, wait time.Duration) (*wi
 		_ = stream.Send(&wire.OperationBatch{Operations: []*wire.Operation{operation}}) // Recv reports a broken stream
 	}
 	send(&wire.Operation{
-		TimeoutMs: sidecarTimeoutMs(capToDeadline(ctx, min(wait+defaultTimeout, enqueueMax))),
-		ClientId:  id.client[:],
-		RequestId: id.request[:],
+		TimeoutMs:   sidecarTimeoutMs(capToDeadline(ctx, min(wait+defaultTimeout, enqueueMax))),
+		ClientId:    id.client[:],
+		RequestId:   id.request[:],
+		Traceparent: span.traceparent,
 		Request: &wire.Operation_Acquire{Acquire: &wire.AcquireRequest{
 			Lock: l.name, PartitionGroup: l.partitionGroup, WaitMs: uint64(wait.Milliseconds()), TtlMs: uint64(lockTTL.Milliseconds()),
 		}},

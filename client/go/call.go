@@ -54,7 +54,7 @@ func cleanUp(ctx context.Context, release func(context.Context) error) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		limit += max(time.Until(deadline), 0)
 	}
-	detached, cancel := context.WithTimeout(context.Background(), limit)
+	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	result := make(chan error, 1)
 	go func() {
 		defer cancel()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -43,6 +44,7 @@ type Client struct {
 	maps       wire.MapsClient
 	locks      wire.LocksClient
 	operations wire.OperationsClient
+	tracing    atomic.Pointer[Tracer]
 }
 
 // FromEnv returns a client for this pod's sidecar, like [Dial]. The address is the socket path in COTERIE_SOCKET, else
@@ -72,7 +74,9 @@ func Dial(endpoint string) (*Client, error) {
 	} else {
 		return nil, invalid("must start with http:// or unix:")
 	}
+	client := new(Client)
 	options := []grpc.DialOption{
+		grpc.WithUnaryInterceptor(client.traceUnary),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
@@ -91,7 +95,7 @@ func Dial(endpoint string) (*Client, error) {
 	if err != nil {
 		return nil, invalid("is not a valid endpoint: " + err.Error())
 	}
-	return &Client{
+	*client = Client{
 		endpoint:   endpoint,
 		connection: connection,
 		groups:     wire.NewGroupsClient(connection),
@@ -100,7 +104,8 @@ func Dial(endpoint string) (*Client, error) {
 		maps:       wire.NewMapsClient(connection),
 		locks:      wire.NewLocksClient(connection),
 		operations: wire.NewOperationsClient(connection),
-	}, nil
+	}
+	return client, nil
 }
 
 // bearerToken is the API token that a sidecar may require.

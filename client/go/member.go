@@ -76,7 +76,9 @@ func (g *Group) Join(ctx context.Context, options JoinOptions) (*Member, error) 
 }
 
 // join makes one attempt.
-func (g *Group) join(ctx context.Context, options JoinOptions) (*Member, *Error) {
+func (g *Group) join(ctx context.Context, options JoinOptions) (_ *Member, failed *Error) {
+	span := g.client.startSpan(ctx, wire.Groups_JoinStream_FullMethodName)
+	defer func() { span.finish(failed) }()
 	id, done := g.client.ids.mint()
 	defer done()
 	lifetime, end := context.WithCancel(context.Background())
@@ -89,7 +91,7 @@ func (g *Group) join(ctx context.Context, options JoinOptions) (*Member, *Error)
 	}
 	deadline, _ := ctx.Deadline() // Join sets one
 	streamContext := withMetadata(lifetime, &id, "coterie-timeout-ms", fmt.Sprint(sidecarTimeoutMs(time.Until(deadline))))
-	stream, err := g.client.groups.JoinStream(streamContext, request)
+	stream, err := g.client.groups.JoinStream(span.inject(streamContext), request)
 	if err != nil {
 		end()
 		return nil, fromStatus(err, nil)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar
 
 from coterie._catalog import LockSummary, MapSummary, QueueSummary
 from coterie._connection import Connection
@@ -15,6 +15,9 @@ from coterie._map import PAGE, Map
 from coterie._queue import queue_from_wire
 from coterie._types import GroupInfo, group_from_wire
 from coterie.v1 import coterie_pb2 as v1
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import TracerProvider
 
 Page = TypeVar("Page", v1.ListGroupsResponse, v1.ListMapsResponse, v1.ListLocksResponse, v1.ListQueuesResponse)
 
@@ -30,20 +33,30 @@ class Client:
 
     Each call completes within `timeout` seconds, at most 60. Until then it is retried if that can help, and the cluster
     applies a write once.
+
+    With an OpenTelemetry `tracer_provider`, each request inside a span of the application gets a span, and the sidecar
+    continues the trace.
     """
 
-    def __init__(self, endpoint: str = DEFAULT_ENDPOINT, *, timeout: float = 5.0) -> None:
-        self._connection = Connection(endpoint, timeout)
+    def __init__(
+        self, endpoint: str = DEFAULT_ENDPOINT, *, timeout: float = 5.0, tracer_provider: TracerProvider | None = None
+    ) -> None:
+        self._connection = Connection(endpoint, timeout, tracer_provider)
 
     @classmethod
-    def from_env(cls, *, timeout: float = 5.0) -> Self:
+    def from_env(cls, *, timeout: float = 5.0, tracer_provider: TracerProvider | None = None) -> Self:
         """Creates a client for this pod's sidecar.
 
         The address is the socket path in `COTERIE_SOCKET`, else `COTERIE_ENDPOINT`, else `http://127.0.0.1:7300`.
         """
         if socket := os.environ.get("COTERIE_SOCKET"):
-            return cls("unix:" + socket.removeprefix("unix:"), timeout=timeout)
-        return cls(os.environ.get("COTERIE_ENDPOINT") or DEFAULT_ENDPOINT, timeout=timeout)
+            endpoint = "unix:" + socket.removeprefix("unix:")
+        else:
+            endpoint = os.environ.get("COTERIE_ENDPOINT") or DEFAULT_ENDPOINT
+        if tracer_provider is None:
+            # The constructor of a subclass may lack that parameter.
+            return cls(endpoint, timeout=timeout)
+        return cls(endpoint, timeout=timeout, tracer_provider=tracer_provider)
 
     @property
     def endpoint(self) -> str:

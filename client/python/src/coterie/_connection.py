@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
 import grpc
@@ -17,7 +17,11 @@ from coterie import _fork
 from coterie._error import Error, from_status
 from coterie._request_id import ClientIdSlots, RequestId
 from coterie._stream import Stream, detach
+from coterie._traces import UNTRACED, Span, start_span
 from coterie.v1 import coterie_pb2 as v1
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import TracerProvider
 
 A = TypeVar("A", bound=Message)
 T = TypeVar("T")
@@ -62,7 +66,7 @@ CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
 class Connection:
     """A connection to one sidecar. It connects on first use and reconnects automatically."""
 
-    def __init__(self, endpoint: str, timeout: float) -> None:
+    def __init__(self, endpoint: str, timeout: float, tracer_provider: TracerProvider | None = None) -> None:
         if not 0 < timeout <= TIMEOUT_MAX:
             raise ValueError(f"timeout: must be above 0 and at most {TIMEOUT_MAX:.0f} seconds, not {timeout}")
         self.endpoint = endpoint
@@ -71,6 +75,7 @@ class Connection:
         token = os.environ.get("COTERIE_TOKEN", "").strip()
         # The API token that a sidecar may require.
         self._auth_metadata = [("authorization", f"Bearer {token}")] if token else []
+        self._tracer = None if tracer_provider is None else tracer_provider.get_tracer("coterie")
         self._slots = ClientIdSlots()
         self._opened: grpc.aio.Channel | None = None
         self._closed = False
@@ -108,6 +113,10 @@ class Connection:
         """Returns a context with the ID of one write: the caller's, or a new one."""
         return self._slots.mint() if request is None else nullcontext(request)
 
+    def span(self, method: str) -> AbstractContextManager[Span]:
+        """Returns a context with the span of one request."""
+        return start_span(self._tracer, method)
+
     async def read(self, method: str, message: Message, answer: type[A], *, within: float | None = None) -> A:
         """Sends a read to `Service/Method`, and retries it for `within` seconds (default: the client's timeout)."""
         return await self.persist(lambda left: self._call(method, message, answer, None, left), within)
@@ -138,7 +147,9 @@ class Connection:
             await asyncio.sleep(delay)
             delay = min(delay * 2, BACKOFF_MAX)
 
-    def open(self, method: str, message: Message, answer: type[A], *, within: float | None = None) -> Stream[A]:
+    def open(
+        self, method: str, message: Message, answer: type[A], *, within: float | None = None, span: Span = UNTRACED
+    ) -> Stream[A]:
         """Opens a server stream, without retries.
 
         A join stream carries no request ID. The sidecar assigns one, because a join ends with its stream and is never
@@ -147,9 +158,8 @@ class Connection:
         path = f"/coterie.v1.{method}"
         encode = type(message).SerializeToString
         call = self._channel().unary_stream(path, request_serializer=encode, response_deserializer=answer.FromString)
-        return Stream(
-            call(message, metadata=self._auth_metadata), self.endpoint, self.timeout if within is None else within
-        )
+        metadata = self._auth_metadata + span.metadata
+        return Stream(call(message, metadata=metadata), self.endpoint, self.timeout if within is None else within)
 
     def operations(self) -> Stream[v1.ResultBatch]:
         """Opens an operations stream, without retries."""
@@ -204,10 +214,11 @@ class Connection:
         path = f"/coterie.v1.{method}"
         encode = type(message).SerializeToString
         call = self._channel().unary_unary(path, request_serializer=encode, response_deserializer=answer.FromString)
-        try:
-            response: A = await call(message, timeout=left, metadata=metadata)
-        except grpc.aio.AioRpcError as status:
-            raise from_status(status, self.endpoint, request) from None
+        with self.span(method) as span:
+            try:
+                response: A = await call(message, timeout=left, metadata=metadata + span.metadata)
+            except grpc.aio.AioRpcError as status:
+                raise from_status(status, self.endpoint, request) from None
         return response
 
     def _channel(self) -> grpc.aio.Channel:

@@ -19,6 +19,7 @@ from coterie._handle import Handle
 from coterie._map import Fence
 from coterie._request_id import RequestId
 from coterie._stream import Stream
+from coterie._traces import create_untraced_task
 from coterie._types import Consistency, Replication, Token, milliseconds, replication_from_wire
 from coterie.v1 import coterie_pb2 as v1
 
@@ -100,7 +101,7 @@ class Lock(Handle):
         the block ends with `token_unknown`: your work may have overlapped with the next holder's.
         """
         guard = await self._acquire(math.inf if wait is None else time.monotonic() + wait, ttl or TTL_DEFAULT)
-        renewing = asyncio.create_task(guard.keep())
+        renewing = create_untraced_task(guard.keep())
         try:
             yield guard
         except BaseException:
@@ -162,7 +163,6 @@ class Lock(Handle):
         It uses an operations stream, because a unary call ends within a minute, and cancelling one loses a grant that
         is already in flight.
         """
-        timeout = self.connection.timeout
         wait = min(max(until - time.monotonic(), 0), WAIT_MAX)
         acquire = v1.AcquireRequest(
             lock=self.name, partition_group=self.partition_group, wait_ms=milliseconds(wait), ttl_ms=milliseconds(ttl)
@@ -173,11 +173,20 @@ class Lock(Handle):
             request_id=request.request.bytes,
             acquire=acquire,
         )
+        with self.connection.span("Locks/Acquire") as span:
+            operation.traceparent = span.traceparent
+            result = await self._send(operation, request, wait + self.connection.timeout)
+            if result.HasField("failure"):
+                span.fail(result.failure.code)
+        return result
+
+    async def _send(self, operation: v1.Operation, request: RequestId, within: float) -> v1.Result:
+        """Sends an acquire on a stream of its own, and withdraws it unless its result arrives."""
         stream, sent = self.connection.operations(), False
         try:
             if sent := await stream.opened():
                 stream.send(v1.OperationBatch(operations=[operation]))
-            async with asyncio.timeout(wait + timeout):
+            async with asyncio.timeout(within):
                 batch = await stream.next()
             if batch is None:
                 raise Error("disconnected", "the sidecar ended the stream", "later")

@@ -22,6 +22,7 @@ from coterie._connection import Connection
 from coterie._error import Error
 from coterie._map import Fence
 from coterie._stream import Stream
+from coterie._traces import create_untraced_task
 from coterie._types import MemberId, MemberInfo, SessionState, Term, member_from_wire, session_state
 from coterie.v1 import coterie_pb2 as v1
 
@@ -78,26 +79,27 @@ class Member:
         """Joins, and keeps the membership until `leave`. Applications use `Group.join`."""
 
         async def attempt(left: float) -> tuple[Stream[v1.JoinStreamResponse], v1.JoinResponse]:
-            # A join ends with its stream, so retrying after a closed stream cannot leave a second member.
-            stream = connection.open("Groups/JoinStream", message, v1.JoinStreamResponse, within=left)
-            try:
-                async with asyncio.timeout(left):
-                    first = await stream.next()
-            except TimeoutError:
-                stream.close()
-                raise Error("deadline_exceeded", "the join got no response in time", "later") from None
-            except BaseException:
-                stream.close()
-                raise
-            if first is None:
-                raise Error("disconnected", "the stream ended before the join", "later")
+            with connection.span("Groups/JoinStream") as span:
+                # A join ends with its stream, so retrying after a closed stream cannot leave a second member.
+                stream = connection.open("Groups/JoinStream", message, v1.JoinStreamResponse, within=left, span=span)
+                try:
+                    async with asyncio.timeout(left):
+                        first = await stream.next()
+                except TimeoutError:
+                    stream.close()
+                    raise Error("deadline_exceeded", "the join got no response in time", "later") from None
+                except BaseException:
+                    stream.close()
+                    raise
+                if first is None:
+                    raise Error("disconnected", "the stream ended before the join", "later")
             return stream, first.joined
 
         stream, joined = await connection.persist(attempt)
         member = cls(connection, message, stream)
         member.info = member_from_wire(joined.member)
         member._leadership = replace(member._leadership, term=Term(joined.group.term))
-        member._tasks = [asyncio.create_task(member._listen()), asyncio.create_task(member._poll_self())]
+        member._tasks = [create_untraced_task(member._listen()), create_untraced_task(member._poll_self())]
         return member
 
     @property

@@ -1,0 +1,66 @@
+"""The OpenTelemetry spans of requests. OpenTelemetry is imported only by a client that has a tracer provider."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import Coroutine, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from coterie._error import Error
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import Tracer
+
+T = TypeVar("T")
+
+
+class Span:
+    """The span of one request. Its `traceparent` is empty if the request is not traced."""
+
+    def __init__(self, traceparent: str = "") -> None:
+        self.traceparent = traceparent
+        self.metadata = [("traceparent", traceparent)] if traceparent else []
+        self.error_code = ""
+
+    def fail(self, code: str) -> None:
+        """Records an error. Only its code is kept, because the message may quote a key."""
+        if self.traceparent:
+            self.error_code = code
+
+
+UNTRACED = Span()
+_NO_SPAN = nullcontext(UNTRACED)
+
+
+def start_span(tracer: Tracer | None, method: str) -> AbstractContextManager[Span]:
+    """Returns a context with the span of a request to `Service/Method`, if the application is inside a span."""
+    return _NO_SPAN if tracer is None else _record(tracer, method)
+
+
+def create_untraced_task(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    """Starts background work outside the caller's trace, which its requests would otherwise extend without end."""
+    return asyncio.create_task(work, context=contextvars.Context())
+
+
+@contextmanager
+def _record(tracer: Tracer, method: str) -> Iterator[Span]:
+    from opentelemetry import trace  # noqa: PLC0415
+
+    if not trace.get_current_span().get_span_context().is_valid:
+        yield UNTRACED
+        return
+    recorded = tracer.start_span(f"coterie.v1.{method}", kind=trace.SpanKind.CLIENT)
+    own = recorded.get_span_context()
+    span = Span(f"00-{own.trace_id:032x}-{own.span_id:016x}-{own.trace_flags:02x}")
+    try:
+        yield span
+    except BaseException as error:
+        span.fail(error.code if isinstance(error, Error) else type(error).__name__)
+        raise
+    finally:
+        if span.error_code:
+            recorded.set_attribute("error.type", span.error_code)
+            recorded.set_status(trace.StatusCode.ERROR, span.error_code)
+        recorded.end()
