@@ -10,6 +10,7 @@ pub use self::status::{ClusterStatus, Member, PodProblem};
 use crate::bootstrap::Bootstrap;
 use crate::maintenance::MaintenanceWindow;
 use crate::opaque::{Amounts, ClaimTemplate, PodTemplate};
+use crate::traces::Traces;
 
 /// The smallest volume of a member: sixteen log segments. A nearly empty log keeps seven (four before compaction copies
 /// live records, two for a segment's worth of copies, one preallocated), and a member rejects writes with fewer than
@@ -316,6 +317,9 @@ pub struct Sidecar {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
     pub allowed_origins: Vec<String>,
+    /// Exports OpenTelemetry traces from members and client sidecars. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traces: Option<Traces>,
 }
 
 /// Requests and limits.
@@ -461,6 +465,7 @@ mod defaults {
                 timing: None,
                 allowed_hosts: Vec::new(),
                 allowed_origins: Vec::new(),
+                traces: None,
             }
         }
     }

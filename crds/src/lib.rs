@@ -24,6 +24,7 @@ pub mod partition_group;
 pub mod reason;
 pub mod recovery;
 pub mod scheduled_backup;
+pub mod traces;
 pub mod upgrade;
 
 pub use backup::{Backup, BackupSpec, BackupStatus};

@@ -53,6 +53,7 @@ pub struct LocalCluster {
     _temporary: Option<tempfile::TempDir>,
     sidecar: PathBuf,
     log_level: Option<String>,
+    variables: Vec<(String, String)>,
     authority: Authority,
     declared: Vec<Member>,
     members: Mutex<Vec<Arc<LocalMember>>>,
@@ -94,6 +95,7 @@ impl LocalCluster {
             _temporary: temporary,
             sidecar,
             log_level: None,
+            variables: Vec::new(),
             authority,
             declared,
             processes: Mutex::new(members.iter().map(|_| None).collect()),
@@ -129,6 +131,11 @@ impl LocalCluster {
         locked(&self.members).push(Arc::new(member));
         locked(&self.processes).push(None);
         Ok(index)
+    }
+
+    /// Sets an environment variable of members that start afterwards.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.variables.push((name.to_owned(), value.to_owned()));
     }
 
     /// Sets the log level of members that start afterwards. `None`: they inherit `COTERIE_LOG`.
@@ -196,7 +203,13 @@ impl LocalCluster {
 
     /// Starts a member like [`LocalCluster::spawn`], with another sidecar binary.
     pub fn spawn_with(&self, index: usize, sidecar: &Path) -> Result<(), Error> {
-        let process = Process::spawn(sidecar, self.log_level.as_deref(), self.member(index), self.reaper.clone())?;
+        let process = Process::spawn(
+            sidecar,
+            self.log_level.as_deref(),
+            &self.variables,
+            self.member(index),
+            self.reaper.clone(),
+        )?;
         locked(&self.processes)[index] = Some(process);
         Ok(())
     }

@@ -26,6 +26,7 @@ impl Process {
     pub(super) fn spawn(
         sidecar: &Path,
         log_level: Option<&str>,
+        variables: &[(String, String)],
         member: Arc<LocalMember>,
         reaper: Arc<Reaper>,
     ) -> Result<Self, Error> {
@@ -34,14 +35,15 @@ impl Process {
         let stderr = log.try_clone().map_err(failed)?;
         let mut command = Command::new(sidecar);
         command.arg("run").arg("--config").arg(member.config_file());
-        // Only the configuration file configures the sidecar. It keeps the log level, and the token that this process
-        // sends.
+        // Only the configuration file configures the sidecar. It keeps the log level, the export of traces, and the
+        // token that this process sends.
         let inherited = std::env::vars_os().map(|(name, _)| name);
-        let is_kept = |name: &OsString| name == "COTERIE_LOG" || name == "COTERIE_TOKEN";
+        let kept = ["COTERIE_LOG", "COTERIE_TOKEN", "COTERIE_TRACES_ENDPOINT", "COTERIE_TRACES_CA"];
+        let is_kept = |name: &OsString| kept.iter().any(|kept| name == kept);
         for name in inherited.filter(|name| name.to_string_lossy().starts_with("COTERIE_") && !is_kept(name)) {
             command.env_remove(name);
         }
-        command.envs(log_level.map(|level| ("COTERIE_LOG", level)));
+        command.envs(log_level.map(|level| ("COTERIE_LOG", level))).envs(variables.iter().cloned());
         // In its own process group, the sidecar does not get Ctrl-C. The launcher does, and stops it gracefully.
         command.process_group(0).stdin(Stdio::null()).stdout(log).stderr(stderr);
         let child = command.spawn().map_err(failed)?;

@@ -1,4 +1,4 @@
-//! Sends the API token with each request.
+//! Sends the API token and the trace context with each request.
 
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
@@ -8,7 +8,7 @@ use tonic::transport::Channel;
 /// A channel to the sidecar that adds the API token to each request.
 pub(crate) type AuthChannel = InterceptedService<Channel, BearerToken>;
 
-/// Adds the `authorization` header, if a token is configured.
+/// Adds the `authorization` header, if a token is configured, and `traceparent`, if the call is traced.
 #[derive(Clone, Debug)]
 pub(crate) struct BearerToken(pub(crate) Option<AsciiMetadataValue>);
 
@@ -17,6 +17,7 @@ impl Interceptor for BearerToken {
         if let Some(token) = &self.0 {
             request.metadata_mut().insert("authorization", token.clone());
         }
+        crate::traces::inject(&mut request);
         Ok(request)
     }
 }

@@ -21,6 +21,7 @@ use crate::client_id_slots::ClientIdSlots;
 use crate::error::{CallKind, Error};
 use crate::operations::Operations;
 use crate::request_id::RequestId;
+use crate::traces::CallSpan;
 
 /// The sidecar's default address.
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7300";
@@ -227,11 +228,16 @@ impl Client {
 
     /// Waits for a response, or until a server stream is open, at most for the client's timeout.
     pub(crate) fn response<A>(&self, call: impl Call<A>, kind: CallKind) -> impl Future<Output = Result<A, Error>> {
+        let (span, call) = CallSpan::around(call);
         // An `async fn` would store the large `call` twice.
-        tokio::time::timeout(self.options.timeout, call).map(move |result| match result {
-            Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(self.error(&status, kind)),
-            Err(_) => Err(Error::timeout(kind)),
+        tokio::time::timeout(self.options.timeout, call).map(move |result| {
+            let result = match result {
+                Ok(Ok(response)) => Ok(response.into_inner()),
+                Ok(Err(status)) => Err(self.error(&status, kind)),
+                Err(_) => Err(Error::timeout(kind)),
+            };
+            span.finish(result.as_ref().err().map(Error::code));
+            result
         })
     }
 

@@ -40,6 +40,9 @@
 //! The SDK reads `COTERIE_TOKEN` and, in [`Client::from_env`], `COTERIE_SOCKET` and `COTERIE_ENDPOINT`. It reads no
 //! other configuration. It measures leases with a clock that keeps running while the machine is suspended; see
 //! [`Deadline`].
+//!
+//! With the feature `opentelemetry`, each call inside a span of the application gets a span from the global tracer
+//! provider of `opentelemetry` 0.33, and the sidecar continues the trace.
 
 pub use catalog::{ListOptions, LockSummary, LookAlikeNames, MapSummary, QueueSummary};
 pub use clock::Deadline;
@@ -90,6 +93,8 @@ mod reconnect;
 mod request_id;
 mod resume;
 mod status;
+#[cfg_attr(not(feature = "opentelemetry"), path = "traces_off.rs")]
+mod traces;
 mod types;
 mod view;
 mod watch;

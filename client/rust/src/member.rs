@@ -65,7 +65,9 @@ impl Group {
             return joining.await;
         }
         // A lease outlives its call. The task reads the response even if the caller is gone, and then drops the member.
-        tokio::spawn(joining).await.map_err(|error| Error::Disconnected { message: error.to_string() })?
+        tokio::spawn(crate::traces::in_current_trace(joining))
+            .await
+            .map_err(|error| Error::Disconnected { message: error.to_string() })?
     }
 }
 

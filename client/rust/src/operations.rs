@@ -33,6 +33,7 @@ use crate::backoff::Backoff;
 use crate::client_id_slots::{ClientIdSlots, InFlightId};
 use crate::error::{CallKind, Error, NO_RESPONSE, Refusal, Retry};
 use crate::request_id::RequestId;
+use crate::traces::CallSpan;
 use state::{Permit, StreamBroken, StreamState};
 
 mod driver;
@@ -124,6 +125,17 @@ pub(crate) enum Outcome {
     NotSent,
     /// The operation was sent, and no response arrived in time.
     TimedOut,
+}
+
+impl Outcome {
+    fn error_code(&self) -> Option<&str> {
+        match self {
+            Self::Response(Response::Failure(failure), _) => Some(&failure.code),
+            Self::Response(..) => None,
+            Self::Broken(_) => Some("disconnected"),
+            Self::NotSent | Self::TimedOut => Some("deadline_exceeded"),
+        }
+    }
 }
 
 impl Operations {
@@ -304,9 +316,12 @@ impl Operations {
             operation.client_id = Bytes::copy_from_slice(self.0.slots.client_id_for(request).as_bytes());
             operation.request_id = Bytes::copy_from_slice(request.0.as_bytes());
         }
+        let span = CallSpan::for_operation(&mut operation);
         let (id, receiver) = self.0.shared.push(operation, send_by, permit);
         let mut pending = PendingOperation { operations: self, id, receiver: Some(receiver), undo };
-        pending.outcome(send_by, deadline).await
+        let outcome = pending.outcome(send_by, deadline).await;
+        span.finish(outcome.error_code());
+        outcome
     }
 
     /// Builds the error for a call that ran out of time. `uncertain` says why a sent attempt has no known outcome.

@@ -13,6 +13,7 @@
 pub mod harness;
 #[cfg(test)]
 mod table;
+pub mod traces;
 pub mod wait;
 pub mod wire;
 

@@ -24,6 +24,7 @@
 //! | `exit: 75` | The block's last command exits with this status rather than 0. |
 //! | `file: NAME` | The block is not run, but written to an executable file for later commands. |
 //! | `prints: PATTERN` | The snippet prints such a line. May be repeated. |
+//! | `span: a > b (code)` | The collector receives a span with these ancestors and errors. May be repeated. The page gets a collector in `OTEL_EXPORTER_OTLP_ENDPOINT`, and a cluster whose first member forwards every request. |
 //!
 //! A page runs once for each language, from top to bottom, each time on a fresh cluster like that of `coterie up`.
 //!

@@ -46,7 +46,7 @@ pub struct Block {
 }
 
 const MARKERS: &[&str] =
-    &["run", "tested-by", "page-tested-by", "varies", "terminal", "eventually", "exit", "file", "prints"];
+    &["run", "tested-by", "page-tested-by", "varies", "terminal", "eventually", "exit", "file", "prints", "span"];
 
 impl Page {
     /// Reads every Markdown file of the repository.

@@ -8,7 +8,10 @@ use std::{env, fs};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use coterie_cli::local::LocalCluster;
+use coterie_conformance::harness;
+use coterie_conformance::traces::{Collector, prepare_forwarding_cluster};
 use tempfile::TempDir;
+use tokio::runtime::Runtime;
 
 use crate::page::{Block, Language, Page};
 use crate::pattern::{ELLIPSIS, Variables, normalize};
@@ -26,13 +29,13 @@ const SAVE_EXPORTS: &str = "trap 'export -p > ~/exports.new; mv ~/exports.new ~/
 
 /// Runs the shell blocks of `page`.
 pub fn run_shell(page: &Page) -> Result<()> {
-    let mut runner = Runner::start()?;
+    let mut runner = Runner::start(page)?;
     page.steps(Language::Shell).try_for_each(|block| runner.shell_block(block).with_context(|| location(page, block)))
 }
 
 /// Runs the snippets of `page` in one language. `command_line` returns the program and arguments for a snippet's name.
 pub fn run_snippets(page: &Page, language: Language, command_line: impl Fn(&str) -> Vec<OsString>) -> Result<()> {
-    let mut runner = Runner::start()?;
+    let mut runner = Runner::start(page)?;
     page.snippets(language).try_for_each(|(name, block)| {
         runner.snippet(block, &command_line(&name)).with_context(|| location(page, block))
     })
@@ -50,12 +53,23 @@ struct Runner {
     ports: Vec<u16>,
     home: TempDir,
     cluster: LocalCluster,
+    collector: Option<Collector>,
+    runtime: Runtime,
 }
 
 impl Runner {
-    fn start() -> Result<Self> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let cluster = runtime.block_on(LocalCluster::start(DOCUMENTED_PORTS.len()))?;
+    fn start(page: &Page) -> Result<Self> {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let is_traced = page.blocks.iter().any(|block| block.marker("span").is_some());
+        let collector = runtime.block_on(async { is_traced.then(|| Collector::start(None)) });
+        let cluster = match &collector {
+            Some(collector) => {
+                let cluster = prepare_forwarding_cluster(&collector.endpoint);
+                runtime.block_on(harness::start(&cluster, 0..cluster.members().len()));
+                cluster
+            }
+            None => runtime.block_on(LocalCluster::start(DOCUMENTED_PORTS.len()))?,
+        };
         let (mut variables, mut ports) = (Variables::default(), Vec::new());
         for (index, port) in DOCUMENTED_PORTS.into_iter().enumerate() {
             let member = cluster.member(index);
@@ -68,7 +82,7 @@ impl Runner {
         fs::write(home.path().join(".curlrc"), CURL_CONFIGURATION)?;
         fs::write(home.path().join("exports"), "")?;
         fs::create_dir(home.path().join("work"))?;
-        Ok(Self { terminals: BTreeMap::new(), variables, ports, home, cluster })
+        Ok(Self { terminals: BTreeMap::new(), variables, ports, home, cluster, collector, runtime })
     }
 
     fn shell_block(&mut self, block: &Block) -> Result<()> {
@@ -122,7 +136,13 @@ impl Runner {
             result = self.run_to_end(command_line, expected, status);
             (result.is_ok() || block.marker("eventually").is_none()).then_some(())
         });
-        result
+        result?;
+        if let Some(collector) = &self.collector {
+            for chain in block.marker_values("span") {
+                self.runtime.block_on(collector.expect(chain));
+            }
+        }
+        Ok(())
     }
 
     fn run_to_end(&mut self, command_line: &[OsString], expected: &[String], expected_status: i32) -> Result<()> {
@@ -151,6 +171,7 @@ impl Runner {
             .env("HOME", self.home.path())
             .env("PATH", env::join_paths([binaries].into_iter().chain(env::split_paths(&path)))?)
             .env("COTERIE_ENDPOINT", self.cluster.endpoint(0))
+            .envs(self.collector.iter().map(|collector| ("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.endpoint)))
             .env("COTERIE_ADMIN_MEMBER", admin.member)
             .env("COTERIE_ADMIN_IDENTITY", admin.identity);
         Terminal::spawn(command)
@@ -197,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_wrong_output_a_failed_command_and_an_error_response_each_fail_a_block() -> Result<()> {
-        let mut runner = Runner::start()?;
+        let mut runner = Runner::start(&Page::parse("page.md", ""))?;
         let mut run =
             |block| runner.shell_block(&Page::parse("page.md", &format!("```console\n{block}\n```")).blocks[0]);
         run("$ export WORD=one\n$ echo $WORD\none")?;

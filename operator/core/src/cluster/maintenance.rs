@@ -71,6 +71,7 @@ fn spec_hash(cluster: &ValidatedCluster, observed: &ObservedState) -> String {
         log_level,
         allowed_hosts,
         allowed_origins,
+        traces_endpoint,
     } = &cluster.sidecar;
     let mut fields = json!([
         [
@@ -93,6 +94,9 @@ fn spec_hash(cluster: &ValidatedCluster, observed: &ObservedState) -> String {
         cluster.issuer.address,
         observed.stateful_set.as_ref().and_then(|set| set.restarted_at.as_ref()),
     ]);
+    if let Some(endpoint) = traces_endpoint {
+        fields = json!([fields, {"traces": endpoint.to_string()}]);
+    }
     fields.sort_all_objects();
     configuration::hash(&fields.to_string())
 }

@@ -239,6 +239,10 @@ fn sidecar(cluster: &ValidatedCluster, member: &str) -> Map<String, Value> {
     if let Some(version) = cluster.sidecar.max_machine_version {
         array(&mut container, "env").push(json!({"name": "COTERIE_MAX_MACHINE_VERSION", "value": version.to_string()}));
     }
+    // An older sidecar ignores a variable, but would reject an option or a key.
+    if let Some(endpoint) = &cluster.sidecar.traces_endpoint {
+        array(&mut container, "env").push(json!({"name": "COTERIE_TRACES_ENDPOINT", "value": endpoint.to_string()}));
+    }
     if let Some(policy) = &cluster.sidecar.image_pull_policy {
         container.insert("imagePullPolicy".to_owned(), policy.clone().into());
     }

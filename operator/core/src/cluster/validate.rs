@@ -186,6 +186,8 @@ pub struct Container {
     pub allowed_hosts: Vec<String>,
     /// The origins that the API accepts.
     pub allowed_origins: Vec<String>,
+    /// The collector that receives traces.
+    pub traces_endpoint: Option<config::CollectorEndpoint>,
 }
 
 impl ValidatedCluster {
@@ -334,7 +336,7 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
     let template = template.as_ref().and_then(|template| split(template, &mut problems));
     let windows = MaintenanceWindows::parse(maintenance_windows, &mut problems);
     let timing = timing(sidecar.timing);
-    let sidecar = container(sidecar, settings);
+    let sidecar = container(sidecar, settings, &mut problems);
     if !problems.is_empty() {
         return Err(Error { problems });
     }
@@ -397,7 +399,7 @@ fn timing(configured: Option<Timing>) -> config::Timing {
     }
 }
 
-fn container(sidecar: &Sidecar, settings: &OperatorSettings) -> Container {
+fn container(sidecar: &Sidecar, settings: &OperatorSettings, problems: &mut Vec<String>) -> Container {
     // The timing goes into the configuration file.
     let Sidecar {
         image,
@@ -408,7 +410,11 @@ fn container(sidecar: &Sidecar, settings: &OperatorSettings) -> Container {
         timing: _,
         allowed_hosts,
         allowed_origins,
+        traces,
     } = sidecar;
+    let traces_endpoint = traces.as_ref().and_then(|traces| {
+        traces.endpoint.parse().map_err(|cause| problems.push(format!("spec.sidecar.traces.endpoint: {cause}"))).ok()
+    });
     Container {
         image: image.clone().unwrap_or_else(|| settings.sidecar_image.clone()),
         is_default_image: image.is_none(),
@@ -421,6 +427,7 @@ fn container(sidecar: &Sidecar, settings: &OperatorSettings) -> Container {
         log_level: log_level.clone(),
         allowed_hosts: allowed_hosts.clone(),
         allowed_origins: allowed_origins.clone(),
+        traces_endpoint,
     }
 }
 

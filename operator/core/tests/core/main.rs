@@ -18,5 +18,6 @@ mod rollout;
 mod samples;
 mod schedule;
 mod status;
+mod traces;
 mod upgrade;
 mod warnings;

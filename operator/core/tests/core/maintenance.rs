@@ -62,6 +62,7 @@ fn a_change_of_the_spec_and_its_reversal_never_wait() {
         json!({"template": {"spec": {"containers": [{"name": "app"}]}}}),
         json!({"sidecar": {"image": "other"}}),
         json!({"sidecar": {"logLevel": "debug"}}),
+        json!({"sidecar": {"traces": {"endpoint": "collector:4317"}}}),
         json!({"security": {"apiTokenSecret": "token"}}),
         json!({"dataMembers": 10}),
         json!({"defaultPartitionGroup": "data"}),

@@ -82,6 +82,8 @@ pub trait Wire: Primitives + Queues + Messaging + Clone + 'static {
     fn with_request_id(&self, client: Uuid, request: Uuid) -> Self;
     /// Returns a copy whose calls have this deadline.
     fn with_deadline(&self, deadline: Duration) -> Self;
+    /// Returns a client that sends this trace context.
+    fn with_traceparent(&self, traceparent: &str) -> Self;
     /// Returns a copy that addresses another partition group (D15).
     fn in_partition_group(&self, name: &str) -> Self;
 

@@ -24,6 +24,7 @@ pub struct Grpc<const STREAMED: bool = false> {
     channel: Transport,
     identity: Option<(Uuid, Uuid)>,
     deadline: Duration,
+    traceparent: Option<String>,
     partition_group: String,
 }
 
@@ -34,6 +35,9 @@ impl<const STREAMED: bool> Grpc<STREAMED> {
 
     fn stream_request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
+        if let Some(traceparent) = &self.traceparent {
+            request.metadata_mut().insert("traceparent", traceparent.parse().expect("test headers are ASCII"));
+        }
         if let Some((client, id)) = self.identity {
             let mut put = |key: &'static str, id: Uuid| {
                 request.metadata_mut().insert(key, id.to_string().parse().expect("a UUID is ASCII"));
@@ -95,6 +99,7 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
         Self {
             channel: if STREAMED { Transport::Streamed } else { Transport::Unary }(endpoint.connect_lazy()),
             identity: None,
+            traceparent: None,
             deadline: Duration::from_secs(10),
             partition_group: String::new(),
         }
@@ -102,6 +107,10 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
 
     fn with_request_id(&self, client: Uuid, request: Uuid) -> Self {
         Self { identity: Some((client, request)), ..self.clone() }
+    }
+
+    fn with_traceparent(&self, traceparent: &str) -> Self {
+        Self { traceparent: Some(traceparent.to_owned()), ..self.clone() }
     }
 
     fn with_deadline(&self, deadline: Duration) -> Self {

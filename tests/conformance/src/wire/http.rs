@@ -25,6 +25,7 @@ pub struct Http {
     endpoint: String,
     identity: Option<(Uuid, Uuid)>,
     deadline: Duration,
+    traceparent: Option<String>,
     partition_group: String,
 }
 
@@ -39,6 +40,9 @@ impl Http {
             name => format!("{separator}partition-group={name}"),
         };
         let mut request = self.client.request(method, format!("{}/v1/{path}{query}", self.endpoint));
+        if let Some(traceparent) = &self.traceparent {
+            request = request.header("traceparent", traceparent);
+        }
         if let Some((client, id)) = self.identity {
             request =
                 request.header("coterie-client-id", client.to_string()).header("coterie-request-id", id.to_string());
@@ -139,11 +143,15 @@ impl Wire for Http {
     fn connect(endpoint: &str) -> Self {
         let client = coterie_workloads::http::client();
         let (identity, deadline, partition_group) = (None, Duration::from_secs(10), String::new());
-        Self { client, endpoint: endpoint.to_owned(), identity, deadline, partition_group }
+        Self { client, endpoint: endpoint.to_owned(), identity, deadline, traceparent: None, partition_group }
     }
 
     fn with_request_id(&self, client: Uuid, request: Uuid) -> Self {
         Self { identity: Some((client, request)), ..self.clone() }
+    }
+
+    fn with_traceparent(&self, traceparent: &str) -> Self {
+        Self { traceparent: Some(traceparent.to_owned()), ..self.clone() }
     }
 
     fn with_deadline(&self, deadline: Duration) -> Self {

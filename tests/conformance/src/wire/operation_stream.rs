@@ -126,6 +126,7 @@ async fn send_as_operation(
         header(name).map_or(Bytes::new(), |id| Bytes::copy_from_slice(id.parse::<Uuid>().expect("a UUID").as_bytes()))
     };
     operation.id = 1;
+    operation.traceparent = header("traceparent").unwrap_or_default().to_owned();
     operation.timeout_ms = header("coterie-timeout-ms").map_or(0, |ms| ms.parse().expect("a number"));
     (operation.client_id, operation.request_id) = (id("coterie-client-id"), id("coterie-request-id"));
     // A streamed acquire waits for all of `wait_ms`, but a unary call waits only until its deadline.

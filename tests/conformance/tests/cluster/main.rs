@@ -18,3 +18,4 @@ mod replication;
 mod snapshots;
 mod stream_batches;
 mod tasks;
+mod traces;
