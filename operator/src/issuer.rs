@@ -101,12 +101,13 @@ impl Issuer for IssuerService {
         let mut response = IssueResponse {
             authorities: certificates.trusted(),
             voters: issue::voters(status),
+            timeline: issue::timeline(&status["timeline"]),
             ask_again_ms: u64::try_from(renewal_interval(issue_policy.certificate_seconds) * 1000).unwrap_or_default(),
             ..IssueResponse::default()
         };
         if wants_volume && role == names::MEMBER_ROLE_NAME {
             response.volume_id = self.claim_uid(&requester).await?;
-            response.min_timeline = issue::min_timeline(spec);
+            response.min_timeline = issue::timeline(&spec["minTimeline"]);
         }
         if phase.should_issue(i64::try_from(held_until_s).unwrap_or(0), now, issue_policy.certificate_seconds) {
             let validity = Validity::new(now, issue_policy.certificate_seconds);

@@ -9,8 +9,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Parser, Subcommand};
-use coterie_core::timeline::Timeline;
 use coterie_core::config::{Collector, CollectorEndpoint, Config, Overrides, log_level};
+use coterie_core::timeline::Timeline;
 use coterie_sidecar::Node;
 use coterie_sidecar::base::versions::Versions;
 use coterie_sidecar::node::{Options, Sizes};

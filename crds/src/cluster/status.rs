@@ -59,6 +59,9 @@ pub struct ClusterStatus {
     /// The active machine version. It is absent until a sidecar reports it, which the first release does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine_version: Option<i64>,
+    /// The latest timeline that a backup or copied volumes were restored into. Absent without a restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<i64>,
     /// The image that the Cluster's sidecars get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sidecar: Option<SidecarStatus>,

@@ -74,9 +74,9 @@ pub fn voters(status: &Value) -> Vec<String> {
     voters.filter_map(|member| member["name"].as_str().map(str::to_owned)).collect()
 }
 
-/// Returns the lowest timeline in which copied volumes continue, from an unvalidated spec.
-pub fn min_timeline(spec: &Value) -> u32 {
-    spec["minTimeline"].as_u64().and_then(|number| number.try_into().ok()).unwrap_or_default()
+/// Returns the timeline in an unvalidated field, or 0.
+pub fn timeline(field: &Value) -> u32 {
+    field.as_u64().and_then(|number| number.try_into().ok()).unwrap_or_default()
 }
 
 /// Returns whether pods of `namespace` may be clients of a Cluster that allows `namespaces` besides its own.

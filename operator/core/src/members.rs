@@ -41,6 +41,8 @@ pub struct MemberReport {
     pub machine_version: Option<u32>,
     /// Whether the cluster serves nothing until a restore finishes. Earlier releases do not report it.
     pub awaits_restore: Option<bool>,
+    /// The timeline; 0 unless the cluster was restored.
+    pub timeline: u32,
 }
 
 /// A member, as it appears in a report.
@@ -297,6 +299,11 @@ impl MembersView {
     /// Returns whether the cluster waits for a restore, as the management group's leader reports it.
     pub fn awaits_restore(&self) -> Option<bool> {
         self.leader_report()?.awaits_restore
+    }
+
+    /// Returns the timeline of a restored cluster.
+    pub fn timeline(&self) -> Option<u32> {
+        Some(self.leader_report()?.timeline).filter(|timeline| *timeline > 0)
     }
 
     /// Returns the only partition group, which is the default while none is recorded.

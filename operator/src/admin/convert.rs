@@ -45,6 +45,7 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         now_ms,
         default_partition_group,
         awaits_restore,
+        timeline,
         machine_version,
     } = response;
     MemberReport {
@@ -54,6 +55,7 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         members: members.into_iter().map(member).collect(),
         groups: partition_groups.into_iter().map(group).collect(),
         awaits_restore,
+        timeline,
         leading_applications,
         default_group: Some(default_partition_group).filter(|name| !name.is_empty()),
         machine_version: Some(machine_version).filter(|version| *version > 0),

@@ -94,8 +94,9 @@ async fn continue_management_group(
         .voters
         .into_iter()
         .map(|voter| Target { node: NodeId(voter.node_id), member: MemberName(voter.member) });
-    let choose =
-        |machine: &Machine| Timeline::after(machine.registry().ended_generations).max(Timeline(volume.min_timeline));
+    let used = context.0.issued.as_ref().map(|issued| issued.timeline()).unwrap_or_default();
+    let lowest = used.next().max(Timeline(volume.min_timeline));
+    let choose = |machine: &Machine| Timeline::after(machine.registry().ended_generations).max(lowest);
     let options = context.replica_options(store, &PartitionId::system(), 0);
     let Timeline(timeline) = continue_replica(options, voters.collect(), &choose).await?;
     let cluster_id = coterie_env::random::uuid_v7(&*context.env().random, context.env().clock.wall_ms());

@@ -5,6 +5,7 @@ use std::time::Duration;
 use coterie_core::command::RegistryOp;
 use coterie_core::config::protocol_label;
 use coterie_core::registry::{PartitionGroupRecord, Protocol};
+use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, MemberName, PartitionGroupName, PartitionId, Rejection, placement};
 use coterie_proto::admin;
 use coterie_proto::admin::admin_server::Admin;
@@ -262,6 +263,7 @@ impl Admin for Service {
             certificate_expires_s: self.context.certificate_expires_s().unwrap_or_default(),
             default_partition_group: default_group.unwrap_or_default().0,
             machine_version: records.as_ref().map_or(0, |view| view.machine_version),
+            timeline: records.as_ref().map_or(0, |view| Timeline::of(view.revision).0),
             awaits_restore: records
                 .as_ref()
                 .map(|view| cluster::groups::awaited_restore(&self.context, view).is_some()),

@@ -10,7 +10,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,13 +18,14 @@ use base64::Engine as _;
 use coterie_core::MemberName;
 use coterie_core::config::builder::Issuer;
 use coterie_core::config::{Address, Config, Security};
+use coterie_core::timeline::Timeline;
+use coterie_env::thread::run_on_thread;
 use coterie_env::{Env, disk};
 use coterie_proto::issuer::issuer_client::IssuerClient;
 use coterie_proto::issuer::{IssueRequest, IssueResponse};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
-use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Uri;
@@ -47,6 +48,7 @@ pub(crate) struct IssuedCertificate {
     expires_s: AtomicU64,
     /// The management group's voters, as the operator last reported them.
     voters: Mutex<Option<Vec<MemberName>>>,
+    timeline: AtomicU32,
 }
 
 impl IssuedCertificate {
@@ -60,6 +62,7 @@ impl IssuedCertificate {
             folder: data_directory.join("certificate"),
             expires_s: AtomicU64::new(0),
             voters: Mutex::default(),
+            timeline: AtomicU32::default(),
         };
         // A damaged certificate is requested again.
         let stored_expiry = issued.stored_expiry().filter(|_| Tls::open(env, issued.files()).is_ok());
@@ -85,6 +88,11 @@ impl IssuedCertificate {
     /// Returns the management group's current voters as the operator reports them. They may differ from its founders.
     pub(crate) fn voters(&self) -> Vec<MemberName> {
         self.voters.lock().expect("no panic while the lock is held").clone().unwrap_or_default()
+    }
+
+    /// Returns the latest timeline in which the operator has seen this Cluster.
+    pub(crate) fn timeline(&self) -> Timeline {
+        Timeline(self.timeline.load(Ordering::Acquire))
     }
 
     /// Waits for the first certificate. On an empty data directory it also waits for the operator to report the voters,
@@ -143,17 +151,13 @@ impl IssuedCertificate {
         let IssueResponse { certificate, expires_s, authorities, ask_again_ms, .. } = response;
         let pair = (!certificate.is_empty()).then(|| format!("{EXPIRES}{expires_s}\n{certificate}{key}"));
         let (env, folder, to) = (self.env.clone(), self.folder.clone(), self.pair());
-        let (done, written) = oneshot::channel();
-        let write = move || {
+        let write = async move {
             env.disk.create_dir_all(&folder)?;
             disk::replace(&*env.disk, &folder.join("ca.crt"), authorities.as_bytes())?;
             pair.map_or(Ok(false), |pair| disk::replace(&*env.disk, &to, pair.as_bytes()).map(|()| true))
         };
-        let written = async move {
-            self.env.spawn.dedicated("certificate", Box::pin(async move { drop(done.send(write())) }));
-            written.await.map_err(io::Error::other)?
-        };
-        let is_new = written.await.map_err(|error: io::Error| format!("store the certificate: {error}"))?;
+        let written = run_on_thread(&self.env, "certificate", write);
+        let is_new = written.await.flatten().map_err(|error: io::Error| format!("store the certificate: {error}"))?;
         if is_new {
             self.expires_s.store(expires_s, Ordering::Release);
         }
@@ -182,6 +186,7 @@ impl IssuedCertificate {
         let response = response.map_err(|status| status.message().to_owned())?.into_inner();
         let voters = response.voters.iter().cloned().map(MemberName).collect();
         *self.voters.lock().expect("no panic while the lock is held") = Some(voters);
+        self.timeline.store(response.timeline, Ordering::Release);
         Ok((key, response))
     }
 

@@ -71,7 +71,7 @@ mod tests {
 
     use super::*;
 
-    const PAGES: [&str; 16] = [
+    const PAGES: [&str; 17] = [
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
         "docs/operations/backups-on-kubernetes.md",

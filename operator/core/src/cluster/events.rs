@@ -77,6 +77,10 @@ pub fn events(previous: &ClusterStatus, next: &ClusterStatus) -> Vec<Event> {
         let note = format!("{leader} leads the management group in term {term}");
         events.push(Event::normal(Reason::LeaderChanged, note));
     }
+    if let Some(timeline) = next.timeline.filter(|_| next.timeline > previous.timeline) {
+        let note = format!("restored data continues in timeline {timeline}, with higher terms, tokens and revisions");
+        events.push(Event::normal(Reason::TimelineChanged, note));
+    }
     if next.data_losses > previous.data_losses {
         let note = "partitions of the management group or of the profiles lost some or all acknowledged writes: no complete replica was left";
         events.push(Event::warning(Reason::DataLost, note));

@@ -71,6 +71,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         // The count keeps its last value while no member responds.
         data_losses: data_losses(cluster, observed).max(previous.data_losses),
         machine_version: observed.view.machine_version().map(i64::from).or(previous.machine_version),
+        timeline: observed.view.timeline().map(i64::from).max(previous.timeline),
         sidecar: Some(upgrade::sidecar_status(cluster, previous)),
         outdated_clients: upgrade::outdated_clients(cluster, observed),
         maintenance: maintenance::status(cluster, observed, now),
