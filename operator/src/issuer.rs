@@ -83,7 +83,7 @@ impl IssuerService {
 #[tonic::async_trait]
 impl Issuer for IssuerService {
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<IssueResponse>, Status> {
-        let IssueRequest { namespace, cluster, token, public_key, held_until_s, wants_volume } = request.into_inner();
+        let IssueRequest { namespace, cluster, token, public_key, held_until_s } = request.into_inner();
         if token.len() > BYTES_MAX || public_key.len() > BYTES_MAX {
             return Err(Status::invalid_argument(format!("the token or the key has more than {BYTES_MAX} bytes")));
         }
@@ -105,7 +105,7 @@ impl Issuer for IssuerService {
             ask_again_ms: u64::try_from(renewal_interval(issue_policy.certificate_seconds) * 1000).unwrap_or_default(),
             ..IssueResponse::default()
         };
-        if wants_volume && role == names::MEMBER_ROLE_NAME {
+        if role == names::MEMBER_ROLE_NAME {
             response.volume_id = self.claim_uid(&requester).await?;
             response.min_timeline = issue::timeline(&spec["minTimeline"]);
         }

@@ -106,7 +106,9 @@ impl IdentityStore for Storage {
     }
 
     fn copy(&self) -> Option<peer::StoredReplica> {
-        self.origin.copy().map(|_| self.management)
+        self.origin.copy()?;
+        // A former voter cannot continue the group, even if it has not deleted its replica yet.
+        Some(self.data_dir.identity().formation.map(|_| self.management).unwrap_or_default())
     }
 
     fn continuation(&self) -> Option<Continuation> {

@@ -334,6 +334,15 @@ spec:
                 x-kubernetes-validations:
                 - message: "spec.managementVoters must be 1, 3 or 5: an even number survives no more failures than the odd number below it; use 1, 3 or 5"
                   rule: self in [1, 3, 5]
+              minTimeline:
+                description: >-
+                  The lowest timeline in which copied volumes continue. Raising it while no
+                  member runs declares the volumes copies.
+                format: int32
+                maximum: 1023.0
+                minimum: 0.0
+                nullable: true
+                type: integer
               paused:
                 default: false
                 description: |-
@@ -519,6 +528,20 @@ spec:
                     - slow
                     nullable: true
                     type: string
+                  traces:
+                    description: Exports OpenTelemetry traces from members and client sidecars. Off by default.
+                    nullable: true
+                    properties:
+                      endpoint:
+                        description: |-
+                          The collector's receiver of OTLP over gRPC, for example `http://collector.monitoring:4317`. With `https`, the
+                          sidecar trusts the public authorities of its image.
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                    required:
+                    - endpoint
+                    type: object
                 type: object
                 x-kubernetes-validations:
                 - message: "spec.sidecar.timing is immutable: members rely on each other's timers, so all would have to stop before one starts with another timing; make a new Cluster with the other timing"
@@ -974,6 +997,13 @@ spec:
                 type: object
               term:
                 description: The term of the management group's leader.
+                format: int64
+                nullable: true
+                type: integer
+              timeline:
+                description: >-
+                  The latest timeline that a backup or copied volumes were restored into. Absent
+                  without a restore.
                 format: int64
                 nullable: true
                 type: integer

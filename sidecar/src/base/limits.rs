@@ -43,6 +43,9 @@ pub const SENDERS_KEPT: usize = 2_048;
 pub const CERTIFICATE_WAIT_MS: u64 = 90_000;
 /// How long a new pod waits for the operator to identify its volume, before it assumes that of its predecessor.
 pub const VOLUME_WAIT_MS: u64 = 5_000;
+/// How often a member may start between the copy of its volume and that of a peer's. When the copies continue, its start
+/// counter jumps by twice as much, which tells the two apart.
+pub const STARTS_BETWEEN_COPIES_MAX: u64 = 128;
 /// How long the operator may take to answer a certificate request.
 pub const CERTIFICATE_REQUEST_MS_MAX: u64 = 30_000;
 /// The first backoff between certificate requests.

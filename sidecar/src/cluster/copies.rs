@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use coterie_core::machine::Machine;
 use coterie_core::timeline::Timeline;
-use coterie_core::{MemberName, NodeId, PartitionId};
+use coterie_core::{MemberName, PartitionId};
 use coterie_proto::peer;
 use coterie_replication::{Target, continue_replica, discard_replica, storage_key};
 use coterie_store::data_dir::{Continuation, Volume};
@@ -65,14 +65,25 @@ pub(super) async fn settle(context: &ClusterContext) -> bool {
     false
 }
 
+/// Records what the operator has said about this running member's volume.
+pub(super) fn record_volume(context: &ClusterContext) {
+    if let Some((store, volume)) =
+        context.store().zip(context.0.issued.as_ref().and_then(|issued| issued.take_volume()))
+    {
+        store.origin.refresh(volume);
+    }
+}
+
 fn decide(context: &ClusterContext, store: &Storage) -> Decision {
     // Only a member that has settled serves the registry, and this one may not know the present voters.
-    if !voters::is_voter(context) && context.cluster_view().view().is_ok() {
+    if !voters::is_voter(context)
+        && context.cluster_view().view().is_ok_and(|view| Some(view.cluster_id) == context.identity().cluster_id)
+    {
         return Decision::Rejoin;
     }
     let mut voters = BTreeSet::from_iter(voters::known_voters(context, &context.identity(), store.has_log()));
-    // A copy from before the cluster grew must not continue alone.
-    voters.extend(context.0.issued.iter().flat_map(|issued| issued.voters()));
+    // A copy from before the cluster grew must not continue alone. Only an operator keeps the founders current.
+    voters.extend(context.0.issued.iter().flat_map(|_| context.founders()));
     voters.iter().for_each(|member| context.dial_as_configured(member));
     let (monitor, now_ms) = (context.peer_monitor(), context.env().clock.monotonic_ms());
     let has_sent_hellos = monitor.rounds() > 0;
@@ -89,18 +100,15 @@ async fn continue_management_group(
     store: &Storage,
     volume: &Volume,
 ) -> io::Result<Continuation> {
-    let formation = context.identity().formation.ok_or_else(|| io::Error::other("it records no voters"))?;
-    let voters = formation
-        .voters
-        .into_iter()
-        .map(|voter| Target { node: NodeId(voter.node_id), member: MemberName(voter.member) });
+    let former_cluster_id = context.identity().cluster_id.ok_or_else(|| io::Error::other("it has no cluster ID"))?;
+    let voters = voters::recorded_directories(context, store);
     let used = context.0.issued.as_ref().map(|issued| issued.timeline()).unwrap_or_default();
     let lowest = used.next().max(Timeline(volume.min_timeline));
     let choose = |machine: &Machine| Timeline::after(machine.registry().ended_generations).max(lowest);
     let options = context.replica_options(store, &PartitionId::system(), 0);
-    let Timeline(timeline) = continue_replica(options, voters.collect(), &choose).await?;
+    let Timeline(timeline) = continue_replica(options, voters, &choose).await?;
     let cluster_id = coterie_env::random::uuid_v7(&*context.env().random, context.env().clock.wall_ms());
-    Ok(Continuation { former_cluster_id: formation.cluster_id, cluster_id, timeline })
+    Ok(Continuation { former_cluster_id, cluster_id, timeline })
 }
 
 /// Brings a closed Raft replica into the cluster's timeline, if it is a copy from an earlier one.

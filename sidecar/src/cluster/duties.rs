@@ -34,6 +34,7 @@ pub(super) async fn run(context: ClusterContext) {
         // The leader's configuration may lack a group that others host (S88), so every member declares its own groups.
         declare_partition_groups(&context).await;
         clients::stay_registered(&context, &mut has_warned_of_name).await;
+        super::copies::record_volume(&context);
         leaders.step(&context).await;
         if let Ok(view) = context.cluster_view().view() {
             learn_addresses(&context, &view.registry);

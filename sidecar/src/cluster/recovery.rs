@@ -9,8 +9,6 @@
 //!
 //! Empty directories then replace the lost ones, one at a time (`replacement.rs`).
 
-use std::collections::BTreeMap;
-
 use coterie_core::{ErrorCode, NodeId, PartitionGroupName, PartitionId, Rejection};
 use coterie_proto::admin::{HeldReplica, RecoverRequest, RecoveredPartition, SurveyResponse, Voter, Voters};
 use coterie_replication::{Membership, RaftLogPosition, last_log_position, storage_key};
@@ -68,14 +66,8 @@ fn voters(membership: &Membership) -> Vec<Voters> {
 
 /// Returns the management group's voters as the data directory records them.
 fn recorded_voters(context: &ClusterContext, store: &Storage) -> Voters {
-    let identity = store.data_dir.identity();
-    let formed = identity.formation.iter().flat_map(|formation| &formation.voters);
-    let mut known: BTreeMap<&str, u64> = formed.map(|voter| (voter.member.as_str(), voter.node_id)).collect();
-    known.extend(identity.peers.iter().map(|(member, peer)| (member.as_str(), peer.node_id)));
-    known.insert(&identity.member, identity.node_id);
-    let listed = super::voters::known_voters(context, &identity, true).into_iter();
-    let voter = |member: &str| known.get(member).map(|node_id| Voter { member: member.to_owned(), node_id: *node_id });
-    Voters { voters: listed.filter_map(|member| voter(&member.0)).collect() }
+    let recorded = super::voters::recorded_directories(context, store).into_iter();
+    Voters { voters: recorded.map(|voter| Voter { member: voter.member.0, node_id: voter.node.0 }).collect() }
 }
 
 /// Marks data directories as lost and recovers the named partitions. The caller must repeat the request for a replica

@@ -8,8 +8,11 @@
 //!
 //! Every voter stores the list durably, so that the voters find each other when all of them start at once.
 
+use std::collections::BTreeMap;
+
 use coterie_core::registry::{ClusterRegistry, Protocol, is_newer_data_dir};
 use coterie_core::{MemberName, NodeId, PartitionId};
+use coterie_replication::Target;
 use coterie_store::data_dir::{self, Formation, Identity, Voter};
 
 use crate::base::identity::IdentityStore as _;
@@ -61,6 +64,17 @@ pub(super) fn known_voters(context: &ClusterContext, own: &Identity, has_log: bo
         }
     }
     formation.voters.iter().map(|voter| MemberName(voter.member.clone())).collect()
+}
+
+/// Returns the recorded voters, each on the latest data directory that this member knows of.
+pub(super) fn recorded_directories(context: &ClusterContext, store: &Storage) -> Vec<Target> {
+    let identity = store.data_dir.identity();
+    let formed = identity.formation.iter().flat_map(|formation| &formation.voters);
+    let mut known: BTreeMap<&str, u64> = formed.map(|voter| (voter.member.as_str(), voter.node_id)).collect();
+    known.extend(identity.peers.iter().map(|(member, peer)| (member.as_str(), peer.node_id)));
+    known.insert(&identity.member, identity.node_id);
+    let voter = |member: MemberName| Some(Target { node: NodeId(*known.get(member.as_str())?), member });
+    known_voters(context, &identity, true).into_iter().filter_map(voter).collect()
 }
 
 /// Returns whether this member waits for the voters that it recorded last. The group may have moved away from them.

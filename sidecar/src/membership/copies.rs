@@ -2,7 +2,7 @@
 //!
 //! | its peers | decision |
 //! |---|---|
-//! | one has continued its cluster | follow that one |
+//! | one has continued its cluster | follow that one, unless this member has done so before from the same copy |
 //! | half of the voters are on their original volumes, and accept it | rejoin: every quorum includes one of them |
 //! | a voter has not answered | wait: it may have the newest copy, or an original |
 //! | any is on its original volume | wait for a person, because continuing would discard what that one has |
@@ -20,6 +20,7 @@ use coterie_store::data_dir::Continuation;
 
 use super::identity_check::{cluster_id, is_empty_directory};
 use super::peer_monitor::PeerState;
+use crate::base::limits;
 
 /// What to do with a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,8 +41,16 @@ pub(crate) fn decide(
     voters: &BTreeSet<MemberName>,
     peers: &BTreeMap<MemberName, PeerState>,
 ) -> Decision {
-    if let Some(continuation) = peers.values().find_map(|state| continuation(own, &state.identity)) {
-        return Decision::Follow(continuation);
+    if let Some((state, continuation)) =
+        peers.values().find_map(|state| Some((state, continuation(own, &state.identity)?)))
+    {
+        if state.known_starts <= own.start_counter + limits::STARTS_BETWEEN_COPIES_MAX {
+            return Decision::Follow(continuation);
+        }
+        let peer = &state.identity.member;
+        return Decision::Wait(format!(
+            "{peer} is from an earlier restore of it; restore that volume too, or empty this one"
+        ));
     }
     let is_of_cluster = |peer: &peer::Identity| peer.cluster_id == own.cluster_id;
     let originals =
@@ -71,7 +80,9 @@ pub(crate) fn decide(
             capped.member
         ));
     }
-    match newest(voters.iter().filter_map(|name| Some((name, identity(name)?.copy?)))) {
+    // Any member may have become a voter after this copy was taken.
+    let members = voters.iter().chain(peers.keys());
+    match newest(members.filter_map(|name| Some((name, identity(name).filter(|peer| is_of_cluster(peer))?.copy?)))) {
         Some(name) if name.0 == own.member => Decision::Continue,
         Some(name) => Decision::Wait(format!("{name} has the newest copy, and continues the cluster")),
         None => Decision::Wait("no voter has a copy of the management group".to_owned()),
@@ -132,6 +143,7 @@ mod tests {
         for (peers, expected) in [
             (vec![copy("a", 1, 90), copy("c", 2, 50)], "Continue"),
             (vec![copy("a", 2, 50), copy("c", 2, 50)], "a has the newest copy"),
+            (vec![copy("a", 1, 1), copy("c", 1, 1), copy("d", 3, 60)], "d has the newest copy"),
             (vec![copy("a", 1, 1), empty], "Continue"),
             (vec![copy("a", 1, 1)], "not heard of yet: c;"),
             (vec![copy("a", 1, 1), foreign], "not heard of yet: c;"),
@@ -140,7 +152,7 @@ mod tests {
             (vec![copy("a", 1, 1), peer::Identity { machine_version: 5, ..copy("c", 1, 1) }], "remove the cap of c"),
             (vec![original("a")], "not heard of yet: c;"),
             (vec![original("a"), original("c")], "Rejoin"),
-            (vec![successor], "former_cluster_id: 7, cluster_id: 8, timeline: 3"),
+            (vec![successor.clone()], "former_cluster_id: 7, cluster_id: 8, timeline: 3"),
         ] {
             let peers =
                 peers.into_iter().map(|peer| (MemberName(peer.member.clone()), PeerState::accepted(peer))).collect();
@@ -148,5 +160,9 @@ mod tests {
                 format!("{:?}", decide(&copy("b", 2, 50), &["a", "b", "c"].map(MemberName::from).into(), &peers));
             assert!(decision.contains(expected), "{decision}, not {expected}");
         }
+        let mut earlier = PeerState::accepted(successor);
+        earlier.known_starts = 2 * limits::STARTS_BETWEEN_COPIES_MAX;
+        let decision = decide(&copy("b", 2, 50), &["b".into()].into(), &[("c".into(), earlier)].into());
+        assert!(matches!(decision, Decision::Wait(reason) if reason.contains("earlier restore")));
     }
 }

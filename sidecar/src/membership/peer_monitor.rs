@@ -36,6 +36,8 @@ pub struct PeerState {
     pub refused: Option<Rejection>,
     /// Whether this run of the peer accepts this member's data directory.
     pub accepts: bool,
+    /// The start counter that the peer has recorded for this data directory; 0 if it has none.
+    pub known_starts: u64,
     /// Whether the connection that carried its hello is open. `None` if the peer has only answered hellos.
     open: Option<Arc<AtomicBool>>,
 }
@@ -369,6 +371,8 @@ impl PeerMonitor {
                 Rejection::new(ErrorCode::Internal, format!("record the identity of {}: {error}", from.member))
             })?;
         }
+        let known_starts =
+            hello.known.iter().find(|known| known.node_id == own.node_id).map_or(0, |it| it.start_counter);
         match verdict {
             Ok(_) => {
                 let before = peers.get(&name).filter(|state| state.identity.run == from.run);
@@ -378,13 +382,21 @@ impl PeerMonitor {
                     self.0.next_round.notify_one();
                 }
                 let open = open.or_else(|| before.and_then(|state| state.open.clone()));
-                let new = PeerState { identity: from.clone(), heard_ms: now_ms, refused: None, accepts, open };
+                let new =
+                    PeerState { identity: from.clone(), heard_ms: now_ms, refused: None, accepts, known_starts, open };
                 peers.insert(name, new);
             }
             Err(rejection) => {
                 if !peers.get(&name).is_some_and(|state| state.alive(now_ms)) {
                     let refused = Some(rejection.clone());
-                    let new = PeerState { identity: from.clone(), heard_ms: now_ms, refused, accepts: false, open };
+                    let new = PeerState {
+                        identity: from.clone(),
+                        heard_ms: now_ms,
+                        refused,
+                        accepts: false,
+                        known_starts,
+                        open,
+                    };
                     let before = peers.insert(name, new);
                     // Copies differ from their peers until all have continued.
                     let is_expected = from.copy.is_some() || self.0.identity_store.copy().is_some();
@@ -467,7 +479,7 @@ impl PeerState {
     /// Returns the state of a peer that is accepted and accepts this member, but has been silent since.
     #[cfg(test)]
     pub(super) fn accepted(identity: peer::Identity) -> Self {
-        Self { identity, heard_ms: 0, refused: None, accepts: true, open: None }
+        Self { identity, heard_ms: 0, refused: None, accepts: true, known_starts: 0, open: None }
     }
 
     /// Returns whether this member and the peer accept each other's data directory.

@@ -5,8 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use coterie_store::data_dir::{self, Continuation, DataDir, Origin, Volume};
 
-/// A later copy of a peer's volume may know more starts of this member than its own copy does. This many are covered.
-const STARTS_BETWEEN_COPIES_MAX: u64 = 256;
+use crate::base::limits;
 
 /// The origin of an open data directory.
 pub(crate) struct OriginTracker {
@@ -26,7 +25,7 @@ impl OriginTracker {
         {
             data_dir.update(|identity| {
                 identity.cluster_id = Some(cluster_id);
-                identity.start_counter += STARTS_BETWEEN_COPIES_MAX;
+                identity.start_counter += 2 * limits::STARTS_BETWEEN_COPIES_MAX;
                 if let Some(formation) = &mut identity.formation {
                     formation.cluster_id = cluster_id;
                     formation.voters.iter_mut().for_each(|voter| voter.address.clear());
@@ -37,19 +36,27 @@ impl OriginTracker {
     }
 
     /// Compares the present volume with the recorded one. Call it before the first hello.
-    pub(crate) fn check(&self, mut present: Volume) {
+    pub(crate) fn check(&self, present: Volume) {
         let recorded = &self.recorded.volume;
-        if present.id.is_empty() {
-            present.id.clone_from(&recorded.id);
-        }
-        present.min_timeline = present.min_timeline.max(recorded.min_timeline);
-        let has_moved = !recorded.id.is_empty() && recorded.id != present.id;
+        let (present, has_moved) = merge(recorded, present);
         if (has_moved || present.min_timeline > recorded.min_timeline) && self.data_dir.identity().cluster_id.is_some()
         {
             let min_timeline = present.min_timeline;
             tracing::warn!(from = recorded.id, to = present.id, min_timeline, "data directory is a copy");
             *self.copied_to() = Some(present);
         } else if present != *recorded {
+            self.record(present);
+        }
+    }
+
+    /// Records the volume of a member that serves, so that a later start does not take it for a copy.
+    pub(crate) fn refresh(&self, present: Volume) {
+        let Ok(Origin { volume: recorded, .. }) = self.data_dir.read_origin() else { return };
+        let (present, has_moved) = merge(&recorded, present);
+        if has_moved {
+            tracing::error!(from = recorded.id, to = present.id, "member has started on an unrecognized copy");
+        }
+        if present != recorded {
             self.record(present);
         }
     }
@@ -72,7 +79,7 @@ impl OriginTracker {
     }
 
     fn record(&self, volume: Volume) {
-        // A full volume must not keep a member from starting. The next start tries again.
+        // A full volume must not keep a member from starting.
         if let Err(error) = self.data_dir.write_origin(&Origin { volume, continuation: self.recorded.continuation }) {
             tracing::warn!(%error, "recording the volume's identity failed");
         }
@@ -81,4 +88,11 @@ impl OriginTracker {
     fn copied_to(&self) -> MutexGuard<'_, Option<Volume>> {
         self.copied_to.lock().expect("no panic while the lock is held")
     }
+}
+
+/// Completes what is said about the present volume from the record. Also returns whether it is another volume.
+fn merge(recorded: &Volume, present: Volume) -> (Volume, bool) {
+    let id = if present.id.is_empty() { recorded.id.clone() } else { present.id };
+    let has_moved = !recorded.id.is_empty() && recorded.id != id;
+    (Volume { id, min_timeline: present.min_timeline.max(recorded.min_timeline), pod: present.pod }, has_moved)
 }

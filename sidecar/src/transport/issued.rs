@@ -23,6 +23,7 @@ use coterie_env::thread::run_on_thread;
 use coterie_env::{Env, disk};
 use coterie_proto::issuer::issuer_client::IssuerClient;
 use coterie_proto::issuer::{IssueRequest, IssueResponse};
+use coterie_store::data_dir::Volume;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -49,6 +50,8 @@ pub(crate) struct IssuedCertificate {
     /// The management group's voters, as the operator last reported them.
     voters: Mutex<Option<Vec<MemberName>>>,
     timeline: AtomicU32,
+    /// What the last renewal said about the volume, until it is taken.
+    volume: Mutex<Option<Volume>>,
 }
 
 impl IssuedCertificate {
@@ -63,6 +66,7 @@ impl IssuedCertificate {
             expires_s: AtomicU64::new(0),
             voters: Mutex::default(),
             timeline: AtomicU32::default(),
+            volume: Mutex::default(),
         };
         // A damaged certificate is requested again.
         let stored_expiry = issued.stored_expiry().filter(|_| Tls::open(env, issued.files()).is_ok());
@@ -146,8 +150,8 @@ impl IssuedCertificate {
     /// Requests a certificate and stores it. Returns the milliseconds until the next request.
     async fn renew(&self) -> Result<u64, String> {
         let limit = Duration::from_millis(limits::CERTIFICATE_REQUEST_MS_MAX);
-        let (key, response) =
-            timeout(limit, self.request(false)).await.map_err(|_| "the operator does not answer")??;
+        let (key, response) = timeout(limit, self.request()).await.map_err(|_| "the operator does not answer")??;
+        *self.volume.lock().expect("no panic while the lock is held") = Some(self.volume_in(&response));
         let IssueResponse { certificate, expires_s, authorities, ask_again_ms, .. } = response;
         let pair = (!certificate.is_empty()).then(|| format!("{EXPIRES}{expires_s}\n{certificate}{key}"));
         let (env, folder, to) = (self.env.clone(), self.folder.clone(), self.pair());
@@ -165,7 +169,7 @@ impl IssuedCertificate {
     }
 
     /// Generates a key, calls the operator and notes the voters. Returns the key as PEM, and the response.
-    async fn request(&self, wants_volume: bool) -> Result<(String, IssueResponse), String> {
+    async fn request(&self) -> Result<(String, IssueResponse), String> {
         let read = |path: &str| self.env.disk.read(Path::new(path)).map_err(|error| format!("read {path}: {error}"));
         let token = String::from_utf8(read(&self.issuer.token)?).map_err(|error| error.to_string())?;
         let roots = roots(&read(&self.issuer.ca)?).map_err(|error| error.to_string())?;
@@ -180,7 +184,6 @@ impl IssuedCertificate {
             token: token.trim().to_owned(),
             public_key: public_key.into(),
             held_until_s: self.expires_s().unwrap_or_default(),
-            wants_volume,
         };
         let response = IssuerClient::new(channel).issue(request).await;
         let response = response.map_err(|status| status.message().to_owned())?.into_inner();

@@ -41,7 +41,7 @@ pub(super) fn check(
     }
     if let Some(successor) = successor {
         let message = format!(
-            "the other members have continued from copied volumes; to join them with this volume, set the minimum timeline to {} and restart {}",
+            "the other members have continued from copied volumes; to join them with this volume, set the minimum timeline to {} and restart {}, on Kubernetes by deleting its pod",
             successor.timeline, own.member
         );
         return Some(Rejection::new(ErrorCode::DirectoryReplaced, message));

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
+use coterie_proto::issuer::IssueResponse;
 use coterie_store::data_dir::{Pod, Volume};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -21,8 +22,7 @@ use crate::base::limits;
 impl IssuedCertificate {
     /// Returns the volume of this pod, by the table above.
     pub(crate) async fn identify_volume(&self, recorded: &Volume) -> io::Result<Volume> {
-        let token = self.env.disk.read(Path::new(&self.issuer.token)).unwrap_or_default();
-        let pod = pod_of(&token).unwrap_or_default();
+        let pod = self.pod();
         if !pod.uid.is_empty() && pod == recorded.pod {
             return Ok(recorded.clone());
         }
@@ -31,7 +31,7 @@ impl IssuedCertificate {
         let mut why = "the operator does not answer".to_owned();
         let ask = async {
             loop {
-                match self.request(true).await {
+                match self.request().await {
                     Ok((_, response)) => return response,
                     Err(failure) if is_elsewhere && failure != why => {
                         tracing::warn!(why = failure, "volume may be a copy, waiting for the operator");
@@ -43,13 +43,26 @@ impl IssuedCertificate {
             }
         };
         match timeout(Duration::from_millis(wait_ms), ask).await {
-            Ok(response) => Ok(Volume { id: response.volume_id, min_timeline: response.min_timeline, pod }),
+            Ok(response) => Ok(self.volume_in(&response)),
             Err(_) if is_elsewhere => Err(io::Error::other(why)),
             Err(_) => {
                 tracing::warn!(why, "volume not identified, assuming that it is no copy");
                 Ok(recorded.clone())
             }
         }
+    }
+
+    /// Returns what the operator has said about the volume since the last call.
+    pub(crate) fn take_volume(&self) -> Option<Volume> {
+        self.volume.lock().expect("no panic while the lock is held").take()
+    }
+
+    pub(super) fn volume_in(&self, response: &IssueResponse) -> Volume {
+        Volume { id: response.volume_id.clone(), min_timeline: response.min_timeline, pod: self.pod() }
+    }
+
+    fn pod(&self) -> Pod {
+        self.env.disk.read(Path::new(&self.issuer.token)).ok().and_then(|token| pod_of(&token)).unwrap_or_default()
     }
 }
 
