@@ -1,5 +1,7 @@
 //! `coterie backup`, `coterie inspect` and `coterie restore`.
 
+use std::num::NonZeroUsize;
+
 use anyhow::{Context as _, Result, anyhow, ensure};
 use coterie_backup::{Contents, Restore};
 use coterie_core::timeline::Timeline;
@@ -16,6 +18,9 @@ mod store;
 pub use args::{BackupArgs, InspectArgs, RestoreArgs};
 use store::{Location, Store};
 
+/// Kubernetes cuts a termination message at 4,096 bytes, and a character takes up to six in JSON.
+const WARNING_CHARS_MAX: usize = 500;
+
 /// Runs `coterie backup`.
 pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
     let BackupArgs { destination, keep, series, encryption, access, .. } = args;
@@ -27,6 +32,11 @@ pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
     let status = members.status().await?;
     let name = name.unwrap_or_else(|| names::backup(status.now_ms, &status.cluster_id, series.as_deref()));
     let path = store.path(&name);
+    if series.is_some()
+        && let Err(error) = store.delete_abandoned(&name).await
+    {
+        log(format_args!("warning: delete the partial files of earlier runs: {error:#}"));
+    }
     let write = async {
         let mut upload = store.create(&name).await?;
         let mut shutdown = Signals::listen(&SHUTDOWN)?;
@@ -45,15 +55,31 @@ pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
     if let Err(error) = record_timeline(&store, contents.timeline()).await {
         log(format_args!("warning: create {}: {error:#}", store.path(&names::timeline(contents.timeline()))));
     }
-    if let Some(keep) = keep {
-        let files = store.list().await.context("list the earlier backups")?;
-        for old in names::expired(files.keys(), &name, keep) {
-            store.delete(old).await.with_context(|| format!("delete {}", store.path(old)))?;
-            format.progress(format_args!("deleted {}", store.path(old)))?;
+    let mut warnings: Vec<String> = Vec::new();
+    if let Some(keep) = keep
+        && let Err(error) = prune(&store, &name, keep, format).await
+    {
+        // The operator learns the name of the file only from a success.
+        if access.summary_file.is_none() {
+            return Err(error);
         }
+        log(format_args!("warning: {error:#}"));
+        warnings.push(format!("{error:#}").chars().take(WARNING_CHARS_MAX).collect());
     }
     let (bytes, timeline) = (contents.bytes.to_string(), contents.timeline().0);
-    access.write_summary(&json!({"file": name, "cluster_id": status.cluster_id, "timeline": timeline, "bytes": bytes}))
+    access.write_summary(&json!({
+        "file": name, "cluster_id": status.cluster_id, "timeline": timeline, "bytes": bytes, "warnings": warnings,
+    }))
+}
+
+/// Deletes the backups that exceed `keep`.
+async fn prune(store: &Store, taken: &str, keep: NonZeroUsize, format: Format) -> Result<()> {
+    let files = store.list().await.context("list the earlier backups")?;
+    for old in names::expired(files.keys(), taken, keep) {
+        store.delete(old).await.with_context(|| format!("delete {}", store.path(old)))?;
+        format.progress(format_args!("deleted {}", store.path(old)))?;
+    }
+    Ok(())
 }
 
 /// Runs `coterie inspect`.

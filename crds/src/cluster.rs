@@ -58,6 +58,8 @@ fn log_filter_rule() -> String {
         .message("metadata.name becomes part of host names: it must begin with a letter and have at most 48 lower-case letters, digits or `-`; choose another name"),
     validation = Rule::new("has(self.status) || self.spec.managementVoters <= self.spec.replicas")
         .message("spec.managementVoters must not be more than spec.replicas: raise spec.replicas (3 by default), or set spec.managementVoters to 1 or 3"),
+    validation = Rule::new("has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || (has(oldSelf.status) && has(oldSelf.status.restore))")
+        .message("spec.bootstrap cannot be removed before the restore has finished: the Cluster would start empty; wait for the condition Restored"),
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -69,8 +71,8 @@ fn log_filter_rule() -> String {
         .message("spec.profiles is immutable: the default partition group would change, and a group name could get one leader in the old one and another in the new one; make a new Cluster with the other profiles"),
     validation = Rule::new("has(self.volumeClaimTemplates) == has(oldSelf.volumeClaimTemplates) && (!has(self.volumeClaimTemplates) || self.volumeClaimTemplates == oldSelf.volumeClaimTemplates)")
         .message("spec.volumeClaimTemplates is immutable, as in a StatefulSet: edit the claims themselves, or create the Cluster again on its retained volumes"),
-    validation = Rule::new("has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)")
-        .message("spec.bootstrap is immutable: only a new Cluster starts from a backup; delete the Cluster and create it again"),
+    validation = Rule::new("!has(self.bootstrap) || (has(oldSelf.bootstrap) && self.bootstrap == oldSelf.bootstrap)")
+        .message("spec.bootstrap cannot be added or changed: only a new Cluster starts from a backup; delete the Cluster and create it again"),
 )]
 pub struct ClusterSpec {
     /// The number of pods, from 1 to 1000. The first `dataMembers` pods store data, and `managementVoters` of those
@@ -141,7 +143,8 @@ pub struct ClusterSpec {
     #[schemars(range(min = 1))]
     pub progress_deadline_seconds: Option<i32>,
 
-    /// The data that a new Cluster starts with. By default it starts empty. Immutable.
+    /// The data that a new Cluster starts with. By default it starts empty. It cannot be added or changed. Remove it
+    /// once the condition Restored is true, which replaces the pods once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 

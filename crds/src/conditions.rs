@@ -180,7 +180,7 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     PartitionGroup NameConflict: true [&[NameConflict]] false [&[NoConflict]];
     PartitionGroup DeletionBlocked: true [&[HoldsData, ClusterNotReady]] false [&[NotAsked]];
 
-    Backup Complete: true [&[BackupCompleted]] false [&[BackupPending, BackupRunning, BackupFailed, Hibernated]];
+    Backup Complete: true [&[BackupCompleted]] false [&[BackupPending, BackupRunning, BackupFailed, BackupCopied, Hibernated]];
     Backup Ready: true [] false [&[InvalidSpec]] unknown [&[ReconcileFailed]];
 
     ScheduledBackup Ready:

@@ -182,11 +182,13 @@ reasons! {
         "Check the application's data: writes that only the lost members held are gone.";
 
     // Backups and restores.
-    BackupPending => "The Backup waits for its Cluster.", "Wait. If it lasts, check the Cluster that the message names.";
+    BackupPending => "The Backup waits for its Cluster, or for its Job to be admitted.", "Wait. If it lasts, check the Cluster or the quota that the message names.";
     BackupRunning => "A Job takes the backup.", "Wait. If its pod does not start, correct what the message quotes.";
     BackupCompleted => "The backup's file is complete.", NOTHING;
     BackupFailed => "A Backup has failed, and is not repeated. A schedule reports this until a later Backup completes.",
         "Correct what the message quotes, and [take another backup](../operations/backups-on-kubernetes.md).";
+    BackupCopied => "A tool such as Velero has created the Backup again without its status, so it is skipped.",
+        "Delete it. To restore the earlier file, set `storage` and `file` in `spec.bootstrap.backup`.";
     BackupCreated => "A schedule has created a Backup.", NOTHING;
     Scheduled => "Backups start on schedule, and the last one has not failed.", NOTHING;
     Suspended => "`spec.suspend` is true, so no backup starts.", "Set the ScheduledBackup's `spec.suspend` to false.";

@@ -72,7 +72,9 @@ fn rejected_cases() -> Vec<(&'static str, Option<Value>, Value, &'static str)> {
         (BACKUP, Some(json!({})), json!({"spec": {"timeoutSeconds": 5}}), "a Backup runs once"),
         (SCHEDULE, None, json!({"metadata": {"name": "a".repeat(64)}}), "becomes a label"),
         (SCHEDULE, Some(json!({})), json!({"spec": {"clusterRef": {"name": "b"}}}), "retention counts the backups"),
-        (CLUSTER, Some(json!({})), source(json!({"name": "a"})), "spec.bootstrap is immutable"),
+        (CLUSTER, Some(json!({})), source(json!({"name": "a"})), "cannot be added or changed"),
+        (CLUSTER, Some(source(json!({"name": "a"}))), source(json!({"name": "b"})), "cannot be added or changed"),
+        (CLUSTER, Some(source(json!({"name": "a"}))), json!({}), "cannot be removed before the restore"),
         (CLUSTER, None, source(json!({"name": "a", "file": "a.backup"})), "must name one backup"),
         (CLUSTER, None, source(json!({"storage": {"url": "s3://b"}, "file": "latest"})), "ends in .backup"),
         (CLUSTER, None, json!({"metadata": {"name": long}}), "metadata.name becomes part of host names"),
@@ -255,6 +257,11 @@ fn valid_objects_and_safe_changes_are_accepted() {
     let cases = [
         (BACKUP, None, json!({"spec": {"storage": {"url": "S3://backups/a b/", "credentialsSecret": "s3"}}})),
         (CLUSTER, None, json!({"spec": {"bootstrap": {"backup": {"storage": {"claimName": "a", "path": "/b..c"}}}}})),
+        (
+            CLUSTER,
+            Some(json!({"spec": {"bootstrap": {"backup": {"name": "a"}}}, "status": {"restore": {"clusterId": "c"}}})),
+            json!({}),
+        ),
         (CLUSTER, None, json!({})),
         (CLUSTER, Some(json!({"spec": {"storage": {"size": "9Ti"}}})), json!({"spec": {"storage": {"size": "1Gi"}}})),
         (CLUSTER, None, json!({"spec": {"sidecar": {"logLevel": "WARN,openraft=debug"}}})),

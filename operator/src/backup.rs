@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_crds::{Backup, Cluster, ScheduledBackup};
-use coterie_operator_core::backup::{BackupInput, decide, event, outcome};
+use coterie_operator_core::backup::{BackupInput, decide, event, forbidden, outcome};
 use coterie_operator_core::cluster::job_state::JobState;
 use coterie_operator_core::cluster::{ObservedState, OperatorSettings, ValidatedCluster, validate};
 use coterie_operator_core::names;
@@ -64,12 +64,16 @@ pub(crate) async fn reconcile(
     if let Some(new_job) = new_job
         && let Err(error) = job::create(client, owner, new_job).await
     {
-        // Only a person can correct a Job that is invalid or forbidden.
-        if !matches!(&error, job::Error::Create(cause) if is_status(cause, &[400, 403, 422])) {
+        let has_status = |codes: &[u16]| matches!(&error, job::Error::Create(cause) if is_status(cause, codes));
+        if has_status(&[403]) {
+            next = forbidden(backup, &status::causes(&error), Timestamp::now());
+        } else if has_status(&[400, 422]) {
+            // Only a person can correct a Job that is invalid.
+            let rejected = JobState::Failed { cause: status::causes(&error), at: Timestamp::now() };
+            (_, next) = decide(backup, BackupInput { job: &rejected, ..input }, Timestamp::now());
+        } else {
             return Err(error.into());
         }
-        let rejected = JobState::Failed { cause: status::causes(&error), at: Timestamp::now() };
-        (_, next) = decide(backup, BackupInput { job: &rejected, ..input }, Timestamp::now());
     }
     if let Some((cluster, _)) = cluster.filter(|_| next.start_time.is_some()) {
         Box::pin(job::certify(client, owner, &cluster.owner())).await?;

@@ -30,6 +30,7 @@ pub struct BackupArgs {
     #[arg(long, value_name = "COUNT", value_parser = parse_count)]
     pub(super) keep: Option<NonZeroUsize>,
     /// Adds this word to the backup's name. --keep counts each series apart, so schedules can share a directory.
+    /// Runs of one series must not overlap: each deletes the partial files of the others.
     #[arg(long, value_name = "NAME", value_parser = parse_series)]
     pub(super) series: Option<String>,
     #[command(flatten)]
@@ -118,7 +119,7 @@ pub(super) struct DirectAccess {
     identity: Option<PathBuf>,
     /// Gets a short result as JSON after a success. The operator reads it as the termination message of its Job.
     #[arg(long, hide = true)]
-    summary_file: Option<PathBuf>,
+    pub(super) summary_file: Option<PathBuf>,
 }
 
 const NO_ACCESS: &str = "--member and --identity are required; for a Cluster on Kubernetes, give --namespace instead";

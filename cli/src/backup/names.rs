@@ -8,6 +8,8 @@ use coterie_core::timeline::Timeline;
 use jiff::Timestamp;
 
 const SUFFIX: &str = ".backup";
+/// A file that is being written has its final name, random letters and digits, and this suffix.
+pub(super) const PARTIAL_SUFFIX: &str = ".partial";
 const TIMELINE_PREFIX: &str = "timeline-";
 /// The time in a name, with every digit as 0.
 const TIME_PATTERN: &str = "00000000T000000.000Z";
@@ -59,6 +61,12 @@ pub(super) fn expired<'a>(files: impl Iterator<Item = &'a String>, taken: &str, 
     siblings
 }
 
+/// Returns whether `name` is a partial file of the same cluster and series as `next`.
+pub(super) fn is_partial_sibling(name: &str, next: &str) -> bool {
+    let end = name.strip_suffix(PARTIAL_SUFFIX).and_then(|draft| draft.rfind(SUFFIX));
+    end.and_then(|end| origin(&name[..end + SUFFIX.len()])).is_some_and(|it| origin(next) == Some(it))
+}
+
 /// Returns the name of the file that marks a timeline as used.
 pub(super) fn timeline(timeline: Timeline) -> String {
     format!("{TIMELINE_PREFIX}{timeline}")
@@ -82,6 +90,15 @@ mod tests {
         let files = [&newer, &older, &taken, &named, &backup(0, "0199-aaaabbbbdddd", None), &timeline(Timeline(1))];
         let expired = |keep| expired(files.into_iter(), &taken, NonZeroUsize::new(keep).expect("it is not zero"));
         assert_eq!([1, 2, 3].map(expired), [vec![&older, &newer], vec![&older], vec![]]);
+    }
+
+    #[test]
+    fn only_partial_files_of_the_same_cluster_and_series_are_abandoned() {
+        let next = backup(1, "1f", Some("a"));
+        let origins = [("1f", Some("a")), ("2e", Some("a")), ("1f", Some("a.backup")), ("1f", None)];
+        let files = origins.map(|(cluster, series)| backup(0, cluster, series) + "x7Yz01.partial");
+        assert_eq!(files.map(|name| is_partial_sibling(&name, &next)), [true, false, false, false]);
+        assert!(!is_partial_sibling(&backup(0, "1f", Some("a")), &next));
     }
 
     #[test]

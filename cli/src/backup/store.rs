@@ -126,8 +126,10 @@ impl Store {
                 let target = std::path::absolute(directory.join(name))?;
                 ensure!(!target.exists(), EXISTS);
                 std::fs::create_dir_all(directory)?;
-                let draft =
-                    tempfile::Builder::new().prefix(name).suffix(".partial").tempfile_in(directory.join("."))?;
+                let draft = tempfile::Builder::new()
+                    .prefix(name)
+                    .suffix(names::PARTIAL_SUFFIX)
+                    .tempfile_in(directory.join("."))?;
                 let (file, draft) = draft.into_parts();
                 Ok(Upload::File { file: File::from_std(file), draft, target, unsynced_bytes: 0 })
             }
@@ -153,6 +155,19 @@ impl Store {
                 .map(drop)
                 .map_err(flatten),
         }
+    }
+
+    /// Deletes what killed runs of the same cluster and series as `next` have left. A bucket has no partial files.
+    pub(super) async fn delete_abandoned(&self, next: &str) -> Result<()> {
+        if matches!(self, Self::Directory(directory) if directory.join(".").is_dir()) {
+            let files = self.list().await?;
+            for name in files.keys() {
+                if names::is_partial_sibling(name, next) {
+                    self.delete(name).await.with_context(|| self.path(name))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<()> {

@@ -62,8 +62,9 @@ pub(super) async fn run(source: Source, options: RestoreOptions, outer: &Options
     let (mut cluster, others) =
         read_manifest(&kubectl, &path).await.with_context(|| format!("--filename {}", path.display()))?;
     if let Some(name) = backup["name"].as_str() {
-        // The field is immutable, so a mistyped name must not get there.
-        kubectl.beside(&cluster).json(&["get", &format!("{BACKUPS}/{name}")]).await?;
+        // The field cannot be changed, so a mistyped name or a failed Backup must not get there.
+        let found = kubectl.beside(&cluster).json(&["get", &format!("{BACKUPS}/{name}")]).await?;
+        check_restorable(&found)?;
     }
     cluster["spec"]["bootstrap"] = json!({"backup": backup});
     let cluster = kubectl.send("create", &cluster).await.context("create a new Cluster for the backup")?;
@@ -83,6 +84,17 @@ pub(super) async fn run(source: Source, options: RestoreOptions, outer: &Options
         "cluster_id": status["clusterId"], "timeline": status["timeline"], "message": restored["message"],
     });
     Ok(format.result(format_args!("Cluster {name} {message}"), &json)?)
+}
+
+fn check_restorable(backup: &Value) -> Result<()> {
+    let status = &backup["status"];
+    ensure!(
+        status["completionTime"].is_null() || status["file"].is_string(),
+        "the Backup {} has ended without a file ({}); name another Backup, or a file's URL",
+        object::name(backup),
+        printable(text(&status["phase"]))
+    );
+    Ok(())
 }
 
 fn failure(cluster: &Value) -> Option<&Value> {
@@ -108,6 +120,13 @@ async fn read_manifest(kubectl: &Kubectl, path: &Path) -> Result<(Value, Vec<Val
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backup_that_has_ended_without_a_file_is_refused() {
+        let statuses =
+            [Value::Null, json!({"completionTime": "t", "file": "a.backup"}), json!({"completionTime": "t"})];
+        assert_eq!(statuses.map(|status| check_restorable(&json!({"status": status})).is_ok()), [true, true, false]);
+    }
 
     #[test]
     fn a_backup_is_given_by_name_by_file_or_as_the_latest_of_a_directory() {

@@ -1,6 +1,7 @@
 """What is not traced. The snippet of docs/guides/traces.md checks whole traces."""
 
 import asyncio
+import contextvars
 import subprocess
 import sys
 
@@ -9,6 +10,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 import coterie
+from coterie._traces import create_untraced_task
 
 
 def test_the_sdk_imports_no_opentelemetry_of_its_own_accord() -> None:
@@ -28,3 +30,13 @@ async def test_calls_outside_a_span_and_background_calls_get_no_span(endpoints: 
                 while member.leadership == first:
                     await asyncio.sleep(0.01)
                 assert [span.name for span in exporter.get_finished_spans()] == ["coterie.v1.Groups/JoinStream"]
+
+
+async def test_without_a_tracer_background_work_inherits_the_callers_context() -> None:
+    tenant = contextvars.ContextVar("tenant", default="")
+    tenant.set("shop")
+
+    async def read() -> str:
+        return tenant.get()
+
+    assert await create_untraced_task(None, read()) == "shop"

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  Pending ── the Cluster serves ──▶ Running ── the Job ends ──▶ Completed or Failed
-//!     ├────── the Cluster is hibernated ──▶ Skipped
+//!     ├────── the Cluster is hibernated, or the Backup is a copy ──▶ Skipped
 //!     └────── timeoutSeconds pass ──▶ Failed
 //! ```
 
@@ -17,7 +17,11 @@ use crate::cluster::job::{self, JobRequest};
 use crate::cluster::job_state::{JobState, TIMED_OUT};
 use crate::cluster::{ObservedState, ValidatedCluster};
 use crate::condition::{self, ConditionUpdate, Event};
+use crate::names;
 use crate::ownership::Owner;
+
+/// Velero puts this label on the objects that it restores. By default it drops their status.
+const VELERO_LABEL: &str = "velero.io/restore-name";
 
 /// What a Backup depends on.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +49,10 @@ pub fn decide(backup: &Backup, input: BackupInput<'_>, now: Timestamp) -> (Optio
         JobState::Absent if status.start_time.is_some() => {
             (Reason::BackupFailed, format!("the Job {name} was deleted"))
         }
+        JobState::Absent if is_copy(backup) => {
+            let message = "this is a copy of an earlier Backup, and does not run again; to restore the earlier file, set storage and file in spec.bootstrap.backup";
+            (Reason::BackupCopied, message.to_owned())
+        }
         JobState::Absent => match new_job(backup, input, now) {
             Ok(new) => {
                 job = Some(new);
@@ -62,14 +70,47 @@ pub fn decide(backup: &Backup, input: BackupInput<'_>, now: Timestamp) -> (Optio
         JobState::Succeeded(summary) => {
             (status.file, status.size_bytes) = (Some(summary.file.clone()), summary.bytes);
             (status.cluster_id, status.timeline) = (Some(summary.cluster_id.clone()), Some(summary.timeline));
-            (Reason::BackupCompleted, format!("wrote {}", summary.file))
+            let wrote = vec![format!("wrote {}", summary.file)];
+            (Reason::BackupCompleted, [wrote, summary.warnings.clone()].concat().join("; warning: "))
         }
     };
+    (job, with_condition(backup, status, reason, message, now))
+}
+
+/// Returns the status of a Backup whose Job the API server has forbidden. A quota may have room later.
+pub fn forbidden(backup: &Backup, cause: &str, now: Timestamp) -> BackupStatus {
+    let (reason, message) = match may_wait(backup, now) {
+        true => (Reason::BackupPending, format!("the backup waits until its Job is admitted: {cause}")),
+        false => (Reason::BackupFailed, format!("the Job was not admitted within timeoutSeconds: {cause}")),
+    };
+    with_condition(backup, backup.status.clone().unwrap_or_default(), reason, message, now)
+}
+
+/// Returns whether a tool has created the Backup again. Running it would put today's data under an old name.
+fn is_copy(backup: &Backup) -> bool {
+    let has_label = |label: &str| backup.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(label));
+    let is_unowned = backup.metadata.owner_references.as_ref().is_none_or(Vec::is_empty);
+    has_label(VELERO_LABEL) || (has_label(names::SCHEDULE_LABEL) && is_unowned)
+}
+
+fn may_wait(backup: &Backup, now: Timestamp) -> bool {
+    let age_seconds = backup.metadata.creation_timestamp.as_ref().map_or(0, |it| now.as_second() - it.0.as_second());
+    age_seconds < i64::from(backup.spec.timeout_seconds.unwrap_or(job::TIMEOUT_SECONDS))
+}
+
+/// Sets the condition Complete, and the phase and the time that follow from it.
+fn with_condition(
+    backup: &Backup,
+    mut status: BackupStatus,
+    reason: Reason,
+    message: String,
+    now: Timestamp,
+) -> BackupStatus {
     let (phase, time) = match reason {
         Reason::BackupPending => ("Pending", None),
         Reason::BackupRunning => ("Running", Some(&mut status.start_time)),
         Reason::BackupCompleted => ("Completed", Some(&mut status.completion_time)),
-        Reason::Hibernated => ("Skipped", Some(&mut status.completion_time)),
+        Reason::Hibernated | Reason::BackupCopied => ("Skipped", Some(&mut status.completion_time)),
         _ => ("Failed", Some(&mut status.completion_time)),
     };
     if let Some(time) = time {
@@ -78,15 +119,14 @@ pub fn decide(backup: &Backup, input: BackupInput<'_>, now: Timestamp) -> (Optio
     let update = ConditionUpdate::new(ConditionType::Complete, reason == Reason::BackupCompleted, reason, message);
     let observed_generation = backup.metadata.generation;
     let conditions = condition::conditions(vec![update], &status.conditions, observed_generation, now);
-    (job, BackupStatus { phase: phase.to_owned(), observed_generation, conditions, ..status })
+    BackupStatus { phase: phase.to_owned(), observed_generation, conditions, ..status }
 }
 
 /// Returns the Job, or why there is none.
 fn new_job(backup: &Backup, input: BackupInput<'_>, now: Timestamp) -> Result<Value, (Reason, String)> {
     let (name, storage, timeout_seconds) =
         (&backup.spec.cluster_ref.name, &backup.spec.storage, backup.spec.timeout_seconds);
-    let age_seconds = backup.metadata.creation_timestamp.as_ref().map_or(0, |it| now.as_second() - it.0.as_second());
-    let waiting = |cause: &str| match age_seconds < timeout_seconds.unwrap_or(job::TIMEOUT_SECONDS).into() {
+    let waiting = |cause: &str| match may_wait(backup, now) {
         true => (Reason::BackupPending, format!("the backup waits for the Cluster `{name}`: {cause}")),
         false => (Reason::BackupFailed, format!("the Cluster `{name}` did not serve within timeoutSeconds: {cause}")),
     };
@@ -125,6 +165,7 @@ pub fn event(backup: &Backup, next: &BackupStatus) -> Option<Event> {
     let complete = condition::find(&next.conditions, ConditionType::Complete).filter(|_| is_new)?;
     Some(match Reason::parse(&complete.reason)? {
         reason @ (Reason::BackupFailed | Reason::Hibernated) => Event::warning(reason, &complete.message),
+        reason if complete.message.contains("; warning: ") => Event::warning(reason, &complete.message),
         reason => Event::normal(reason, &complete.message),
     })
 }

@@ -105,7 +105,7 @@ fn active_schedule(spec: &ScheduledBackupSpec, cluster: Option<&Cluster>) -> Res
 /// Judges a schedule by the newest Backup that has completed or failed.
 fn health(newest_first: &[&Backup]) -> ConditionUpdate {
     let mut outcomes = newest_first.iter().filter_map(|backup| Some((name(backup), outcome(backup)?)));
-    match outcomes.find(|(_, outcome)| outcome.reason != Reason::Hibernated) {
+    match outcomes.find(|(_, outcome)| outcome.reason != Reason::Hibernated && outcome.reason != Reason::BackupCopied) {
         Some((name, outcome)) if outcome.reason == Reason::BackupFailed => {
             ready(Reason::BackupFailed, format!("the Backup {name} failed: {}", outcome.message))
         }

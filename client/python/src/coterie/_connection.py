@@ -75,7 +75,7 @@ class Connection:
         token = os.environ.get("COTERIE_TOKEN", "").strip()
         # The API token that a sidecar may require.
         self._auth_metadata = [("authorization", f"Bearer {token}")] if token else []
-        self._tracer = None if tracer_provider is None else tracer_provider.get_tracer("coterie")
+        self.tracer = None if tracer_provider is None else tracer_provider.get_tracer("coterie")
         self._slots = ClientIdSlots()
         self._opened: grpc.aio.Channel | None = None
         self._closed = False
@@ -115,7 +115,7 @@ class Connection:
 
     def span(self, method: str) -> AbstractContextManager[Span]:
         """Returns a context with the span of one request."""
-        return start_span(self._tracer, method)
+        return start_span(self.tracer, method)
 
     async def read(self, method: str, message: Message, answer: type[A], *, within: float | None = None) -> A:
         """Sends a read to `Service/Method`, and retries it for `within` seconds (default: the client's timeout)."""

@@ -101,7 +101,7 @@ class Lock(Handle):
         the block ends with `token_unknown`: your work may have overlapped with the next holder's.
         """
         guard = await self._acquire(math.inf if wait is None else time.monotonic() + wait, ttl or TTL_DEFAULT)
-        renewing = create_untraced_task(guard.keep())
+        renewing = create_untraced_task(self.connection.tracer, guard.keep())
         try:
             yield guard
         except BaseException:

@@ -99,7 +99,10 @@ class Member:
         member = cls(connection, message, stream)
         member.info = member_from_wire(joined.member)
         member._leadership = replace(member._leadership, term=Term(joined.group.term))
-        member._tasks = [create_untraced_task(member._listen()), create_untraced_task(member._poll_self())]
+        member._tasks = [
+            create_untraced_task(connection.tracer, member._listen()),
+            create_untraced_task(connection.tracer, member._poll_self()),
+        ]
         return member
 
     @property

@@ -39,9 +39,9 @@ def start_span(tracer: Tracer | None, method: str) -> AbstractContextManager[Spa
     return _NO_SPAN if tracer is None else _record(tracer, method)
 
 
-def create_untraced_task(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+def create_untraced_task(tracer: Tracer | None, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Starts background work outside the caller's trace, which its requests would otherwise extend without end."""
-    return asyncio.create_task(work, context=contextvars.Context())
+    return asyncio.create_task(work, context=None if tracer is None else contextvars.Context())
 
 
 @contextmanager

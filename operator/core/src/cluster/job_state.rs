@@ -42,7 +42,7 @@ pub struct JobSummary {
     pub timeline: i64,
     /// The size of a backup that was taken.
     pub bytes: Option<i64>,
-    /// The warnings of a restore.
+    /// The command's warnings.
     pub warnings: Vec<String>,
 }
 

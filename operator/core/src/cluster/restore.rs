@@ -7,6 +7,7 @@
 //! ```
 //!
 //! A Job starts only while the members report that they await a restore. So a lost status never restores over data.
+//! A Job that fails or disappears after the members have committed the restore also leads to Restored.
 
 use coterie_crds::ClusterStatus;
 use coterie_crds::backup::BackupStorage;
@@ -25,6 +26,8 @@ use crate::condition::{self, ConditionUpdate};
 
 /// How long a failed Job stays before the next one. Each attempt reads the whole backup.
 const RETRY_SECONDS: i64 = 300;
+/// The start of the message while the Cluster is not ready for a Job.
+const WAITING: &str = "the restore waits for the Cluster";
 
 /// A change of the Job that restores.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,7 +57,7 @@ pub fn decide(
     now: Timestamp,
 ) -> Option<RestoreDecision> {
     let (source, state) = (cluster.bootstrap.as_ref()?, &observed.restore.job);
-    if let Some(status) = previous.restore.clone().or_else(|| outcome(observed)) {
+    if let Some(status) = previous.restore.clone().or_else(|| outcome(observed, previous)) {
         // The Job has the only copy of its result until the status is stored.
         let job = (previous.restore.is_some() && *state != JobState::Absent).then_some(JobChange::Delete);
         return Some(RestoreDecision { job, condition: finished(&status, observed), status: Some(status) });
@@ -92,7 +95,7 @@ fn failed(message: impl Into<String>) -> ConditionUpdate {
 }
 
 /// Returns the outcome once the Cluster has data.
-fn outcome(observed: &ObservedState) -> Option<RestoreStatus> {
+fn outcome(observed: &ObservedState, previous: &ClusterStatus) -> Option<RestoreStatus> {
     match observed.restore.job.clone() {
         JobState::Succeeded(JobSummary { file, cluster_id, timeline, warnings, bytes: _ }) => {
             Some(RestoreStatus { cluster_id, file: Some(file), timeline: Some(timeline), warnings })
@@ -101,9 +104,27 @@ fn outcome(observed: &ObservedState) -> Option<RestoreStatus> {
         JobState::Starting(_) | JobState::Running => None,
         JobState::Absent | JobState::Failed { .. } => {
             let cluster_id = observed.view.cluster_id().filter(|_| observed.view.awaits_restore() == Some(false))?;
-            Some(RestoreStatus { cluster_id: cluster_id.to_owned(), ..RestoreStatus::default() })
+            let warning = match &observed.restore.job {
+                JobState::Failed { cause, .. } => Some(format!("the Job failed after the restore: {cause}")),
+                _ => has_awaited(previous).then(|| "the Job was deleted before its result was read".to_owned()),
+            };
+            let (timeline, warning) = observed.view.timeline().map(i64::from).zip(warning).unzip();
+            Some(RestoreStatus {
+                cluster_id: cluster_id.to_owned(),
+                file: None,
+                timeline,
+                warnings: Vec::from_iter(warning),
+            })
         }
     }
+}
+
+/// Returns whether the status shows that the members have awaited a restore. Their timeline does not: retained volumes
+/// may have one from an earlier restore. Over such volumes the condition never gets past [`WAITING`].
+fn has_awaited(previous: &ClusterStatus) -> bool {
+    let find = |kind| condition::find(&previous.conditions, kind);
+    find(ConditionType::Available).is_some_and(|it| it.reason == Reason::Restoring)
+        || find(ConditionType::Restored).is_some_and(|it| it.status == "False" && !it.message.starts_with(WAITING))
 }
 
 fn finished(status: &RestoreStatus, observed: &ObservedState) -> ConditionUpdate {
@@ -112,8 +133,9 @@ fn finished(status: &RestoreStatus, observed: &ObservedState) -> ConditionUpdate
             "the members have lost their volumes, and spec.bootstrap.backup may be outdated, so it is not restored again: delete the Cluster, and create it with the backup that you want",
         );
     }
-    let (reason, message) = match status.file.as_ref().zip(status.timeline) {
-        Some((file, timeline)) => {
+    let (reason, message) = match status.timeline {
+        Some(timeline) => {
+            let file = status.file.as_deref().unwrap_or("the backup");
             let restored = vec![format!("restored {file} as timeline {timeline}")];
             (Reason::Restored, [restored, status.warnings.clone()].concat().join("; warning: "))
         }
@@ -128,7 +150,7 @@ fn next_job(
     source: &BackupSource,
     observed: &ObservedState,
 ) -> Result<Value, ConditionUpdate> {
-    let waiting = |cause: &str| restoring(format!("the restore waits for the Cluster: {cause}"));
+    let waiting = |cause: &str| restoring(format!("{WAITING}: {cause}"));
     if cluster.paused || cluster.hibernated {
         return Err(waiting("it is paused or hibernated"));
     }
@@ -136,7 +158,7 @@ fn next_job(
     if observed.view.awaits_restore() != Some(true) {
         return Err(waiting("the members have not reported that they await it; an older image never does"));
     }
-    let (storage, file) = locate(source, observed)?;
+    let (storage, file) = locate(cluster, source, observed)?;
     let missing = missing_members(cluster, observed);
     if !missing.is_empty() {
         return Err(waiting(&format!("members have not joined yet ({})", missing.join(", "))));
@@ -154,6 +176,7 @@ fn next_job(
 
 /// Returns the backup's storage, and its file unless that is the latest one.
 fn locate<'a>(
+    cluster: &ValidatedCluster,
     source: &'a BackupSource,
     observed: &'a ObservedState,
 ) -> Result<(&'a BackupStorage, Option<&'a str>), ConditionUpdate> {
@@ -161,12 +184,15 @@ fn locate<'a>(
         return Ok((storage, source.file.as_deref()));
     }
     let name = source.name.as_deref().unwrap_or_default();
-    let fix = "create the Cluster again with another spec.bootstrap.backup";
+    let fix = "create the Cluster again with another Backup, or with storage and file in spec.bootstrap.backup";
     let backup = observed.restore.backup.as_ref();
     let backup = backup.ok_or_else(|| failed(format!("there is no Backup `{name}` in this namespace; {fix}")))?;
     match backup.status.as_ref().filter(|status| status.completion_time.is_some()).map(|status| &status.file) {
         Some(Some(file)) => Ok((&backup.spec.storage, Some(file))),
         Some(None) => Err(failed(format!("the Backup `{name}` has ended without a file; {fix}"))),
+        None if backup.spec.cluster_ref.name == cluster.name => {
+            Err(failed(format!("the Backup `{name}` has no file, and waits for this same Cluster; {fix}")))
+        }
         None => Err(restoring(format!("the restore waits for the Backup `{name}` to complete"))),
     }
 }

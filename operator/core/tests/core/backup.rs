@@ -1,7 +1,7 @@
 //! Backups, their Jobs and their schedules.
 
 use coterie_crds::{Backup, BackupStatus, ScheduledBackup};
-use coterie_operator_core::backup::{BackupInput, decide};
+use coterie_operator_core::backup::{BackupInput, decide, event, forbidden};
 use coterie_operator_core::cluster::job_state::{JobState, JobSummary};
 use coterie_operator_core::scheduled_backup::{self, ScheduleDecision};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -86,7 +86,8 @@ fn a_schedule_that_cannot_run_says_why() {
 fn a_backup_deletes_files_only_for_its_schedule_and_expands_no_variable() {
     assert!(arguments(&created(1)).contains(r#""--series=hourly","--keep=2""#));
     let (mut unowned, mut elsewhere) = (created(1), created(1));
-    (unowned.metadata.owner_references, elsewhere.spec.storage.url) = (None, Some("s3://c/$(KEY)".to_owned()));
+    (unowned.metadata.owner_references, unowned.metadata.labels) = (None, None);
+    elsewhere.spec.storage.url = Some("s3://c/$(KEY)".to_owned());
     assert!(!arguments(&unowned).contains("--keep") && !arguments(&elsewhere).contains("--keep"));
     assert!(arguments(&elsewhere).ends_with(r#""s3://c/$$(KEY)/"]"#));
 }
@@ -115,4 +116,35 @@ fn a_failed_job_has_the_commands_last_message_or_the_fix() {
         let state = JobState::new(&job, Some(&pod));
         assert!(matches!(&state, JobState::Failed { cause, .. } if cause.starts_with(expected)), "{state:?}");
     }
+}
+
+#[test]
+fn a_copy_of_a_backup_does_not_run_again() {
+    let (mut unowned, mut restored) = (created(1), created(1));
+    unowned.metadata.owner_references = None;
+    restored.metadata.labels = from_value(json!({"velero.io/restore-name": "r"})).unwrap();
+    for copy in [unowned, restored] {
+        let (job, status) = step(&copy, json!({}), &JobState::Absent);
+        assert_eq!((job, status.phase.as_str()), (None, "Skipped"));
+    }
+}
+
+#[test]
+fn a_backup_with_a_warning_completes_and_publishes_it() {
+    let summary =
+        JobSummary { file: "a.backup".to_owned(), warnings: vec!["denied".to_owned()], ..JobSummary::default() };
+    let status = step(&created(1), json!({}), &JobState::Succeeded(summary)).1;
+    assert_eq!(status.phase, "Completed");
+    assert_eq!(event(&created(1), &status).unwrap().note, "wrote a.backup; warning: denied");
+}
+
+#[test]
+fn a_forbidden_job_is_tried_again_until_the_timeout() {
+    let mut backup = created(1);
+    backup.metadata.creation_timestamp = Some(Time(time(0)));
+    let [early, late] = [HOUR - 1, HOUR].map(|second| forbidden(&backup, "exceeded quota", time(second)));
+    assert_eq!((early.phase.as_str(), late.phase.as_str()), ("Pending", "Failed"));
+    assert!(early.conditions[0].message.ends_with("exceeded quota"));
+    backup.status = Some(early);
+    assert!(step(&backup, json!({}), &JobState::Absent).0.is_some());
 }

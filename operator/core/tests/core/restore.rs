@@ -15,7 +15,8 @@ fn spec() -> Value {
 
 fn members(id: &str, awaits_restore: Option<bool>) -> ObservedState {
     let report = member_report(vec![group(SYSTEM, vec![partition(Some("orders-1"), 2)])]);
-    let report = MemberReport { awaits_restore, cluster_id: id.to_owned(), ..report };
+    let timeline = u32::from(awaits_restore == Some(false));
+    let report = MemberReport { awaits_restore, timeline, cluster_id: id.to_owned(), ..report };
     ObservedState {
         view: MembersView::new(pods(3).into_iter().map(|pod| (pod, Ok(report.clone()))).collect()),
         ..observed()
@@ -73,4 +74,38 @@ fn before_the_restore_a_new_spec_replaces_all_pods_and_no_default_is_recorded() 
     observed.pods.values_mut().for_each(|pod| (pod.revision, pod.is_sidecar_ready) = ("old".to_owned(), false));
     let desired = plan(&validated(spec()), &observed);
     assert_eq!((desired.set.evict, desired.default_group), (pods(3), None));
+}
+
+#[test]
+fn a_job_that_fails_or_disappears_after_the_commit_has_restored() {
+    let started = status_after(&ClusterStatus::default(), spec(), &members("c1", Some(true)), 0);
+    let mut observed = members("c1", Some(false));
+    observed.restore.job = JobState::Running;
+    let committed = status_after(&started, spec(), &observed, 1);
+    let failed = JobState::Failed { cause: "evicted".to_owned(), at: time(0) };
+    for (job, cause) in [(failed, "evicted"), (JobState::Absent, "deleted")] {
+        observed.restore.job = job;
+        let status = status_after(&committed, spec(), &observed, 2);
+        assert_eq!(condition(&status, "Restored"), ("True", "Restored"));
+        assert!(status.restore.unwrap().warnings[0].contains(cause));
+    }
+}
+
+#[test]
+fn volumes_from_an_earlier_restore_do_not_count_as_restored() {
+    let starting = status_after(&ClusterStatus::default(), spec(), &members("c1", None), 0);
+    let status = status_after(&starting, spec(), &members("c1", Some(false)), 1);
+    assert_eq!(condition(&status, "Restored"), ("True", "DataPresent"));
+}
+
+#[test]
+fn a_restore_waits_only_for_a_backup_of_another_cluster() {
+    for (cluster, reason) in [("orders", "RestoreFailed"), ("other", "Restoring")] {
+        let mut observed = members("c1", Some(true));
+        let backup = json!({"clusterRef": {"name": cluster}, "storage": {"url": "s3://b"}});
+        observed.restore.backup = serde_json::from_value(json!({"metadata": {"name": "a"}, "spec": backup})).unwrap();
+        let spec = json!({"bootstrap": {"backup": {"name": "a"}}});
+        let status = status_after(&ClusterStatus::default(), spec, &observed, 0);
+        assert_eq!(condition(&status, "Restored"), ("False", reason));
+    }
 }

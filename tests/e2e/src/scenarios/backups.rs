@@ -35,7 +35,7 @@ pub(super) fn scheduled_backups(context: &Context<'_>) -> Result<()> {
     );
     context.kube.run(&["delete", SCHEDULES, "--all"])?;
     shell(context, "kubectl coterie hibernate orders")?;
-    fails(context, "kubectl coterie backup --to pvc://backups", "is hibernated")?;
+    fails(context, "kubectl coterie backup --name skipped --to pvc://backups", "is hibernated")?;
     context.kube.run(&["delete", CLUSTERS, CLUSTER])?;
 
     context.step(&page.run(context, "Restore a Backup")?);
@@ -131,9 +131,12 @@ fn check_restored_once(context: &Context<'_>) -> Result<()> {
     let api = Api::open(kube, &pod)?;
     api.request("GET", ENTRY, None)?.ok()?;
     api.request("PUT", LATER_ENTRY, Some(&json!("value")))?.ok()?;
+    kube.patch(CLUSTERS, TRIAL, &json!({"spec": {"bootstrap": null}}))?;
     kube.run(&["delete", CLUSTERS, TRIAL, "--cascade=foreground"])?;
     let manifest = crate::environment::repository()?.join("examples/manifests/cluster-trial.yaml");
-    let again = format!("kubectl coterie restore before-upgrade --timeout 3m -f '{}'", manifest.display());
+    let skipped = format!("kubectl coterie restore skipped -f '{}'", manifest.display());
+    fails(context, &skipped, "without a file (Skipped)")?;
+    let again = format!("kubectl coterie restore before-upgrade --timeline 1 --timeout 3m -f '{}'", manifest.display());
     fails(context, &again, "already hold data")?;
     Api::open(kube, &pod)?.request("GET", LATER_ENTRY, None)?.ok().map(drop)
 }
