@@ -55,7 +55,9 @@ spec:
             description: "The desired state of a Cluster: a set of sidecars, their management group, and the pods that they run in."
             properties:
               bootstrap:
-                description: The data that a new Cluster starts with. By default it starts empty. Immutable.
+                description: |-
+                  The data that a new Cluster starts with. By default it starts empty. It cannot be added or changed. Remove it
+                  once the condition Restored is true, which replaces the pods once.
                 nullable: true
                 properties:
                   backup:
@@ -700,10 +702,8 @@ spec:
                 has(self.volumeClaimTemplates) == has(oldSelf.volumeClaimTemplates) &&
                 (!has(self.volumeClaimTemplates) || self.volumeClaimTemplates ==
                 oldSelf.volumeClaimTemplates)
-            - message: "spec.bootstrap is immutable: only a new Cluster starts from a backup; delete the Cluster and create it again"
-              rule: >-
-                has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) ||
-                self.bootstrap == oldSelf.bootstrap)
+            - message: "spec.bootstrap cannot be added or changed: only a new Cluster starts from a backup; delete the Cluster and create it again"
+              rule: "!has(self.bootstrap) || (has(oldSelf.bootstrap) && self.bootstrap == oldSelf.bootstrap)"
           status:
             description: The observed state of a Cluster.
             nullable: true
@@ -1019,6 +1019,10 @@ spec:
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: "spec.managementVoters must not be more than spec.replicas: raise spec.replicas (3 by default), or set spec.managementVoters to 1 or 3"
           rule: has(self.status) || self.spec.managementVoters <= self.spec.replicas
+        - message: "spec.bootstrap cannot be removed before the restore has finished: the Cluster would start empty; wait for the condition Restored"
+          rule: >-
+            has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) ||
+            (has(oldSelf.status) && has(oldSelf.status.restore))
     served: true
     storage: true
     subresources:

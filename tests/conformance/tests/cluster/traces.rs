@@ -1,7 +1,7 @@
 //! The spans that sidecars export. The snippets of docs/guides/traces.md test those of the SDKs.
 
 use coterie_cli::local::{LocalCluster, PARTITION_GROUP, Plan};
-use coterie_conformance::harness::{connect, start};
+use coterie_conformance::harness::{connect, run_alone, start};
 use coterie_conformance::traces::{Collector, MEMORY_GROUP, attribute, prepare_forwarding_cluster};
 use coterie_conformance::wire::JoinParams;
 use coterie_conformance::wire::primitives::{acquire, get, put};
@@ -185,7 +185,7 @@ fn a_failing_collector_is_logged_once_and_gets_spans_over_tls_when_it_is_back() 
 
 #[test]
 fn a_collector_that_never_answers_holds_up_neither_requests_nor_the_stop() {
-    run(async {
+    run_alone(async {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("listen");
         let cluster = start_one_member(&[(ENDPOINT, &silent.local_addr().expect("bound").to_string())]).await;
         put_over_http(&cluster, 0, &traceparent(1)).await;
