@@ -34,9 +34,9 @@ struct Cli {
 #[derive(Subcommand)]
 enum Action {
     /// Run until SIGTERM or SIGINT.
-    Run(Run),
+    Run(Box<Run>),
     /// Check a configuration file, and print every problem with its line and key.
-    Check(ConfigSource),
+    Check(Box<ConfigSource>),
     /// Transfer a running sidecar's leaderships and end its group memberships; returns when that is done.
     Drain {
         /// The running sidecar's Unix socket.
@@ -164,7 +164,7 @@ fn main() -> ExitCode {
     let done = runtime.context("start the runtime").and_then(|runtime| {
         runtime.block_on(async {
             match cli.command {
-                Action::Run(run) => self::run(run).await,
+                Action::Run(run) => self::run(*run).await,
                 Action::Check(source) => check(&source),
                 Action::Drain { socket, auth } => drain(&socket, auth.token.as_deref()).await,
             }

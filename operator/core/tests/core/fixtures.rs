@@ -97,6 +97,7 @@ pub fn member_report(groups: Vec<Group>) -> MemberReport {
         default_group: None,
         machine_version: None,
         awaits_restore: None,
+        timeline: 0,
     }
 }
 

@@ -70,13 +70,16 @@ fn check_copy(context: &Context<'_>, original: &Fixture<'_>, restored: &Context<
 
 /// Copies a claim's directory to a free volume of the same node, and claims that in `restored`.
 fn copy_volume(claim: &Value, restored: &Context<'_>) -> Result<()> {
+    restored.environment.ensure_volumes()?;
     let volumes = restored.kube.list("persistentvolumes", "")?;
     let source = volumes
         .iter()
         .find(|volume| volume["metadata"]["name"] == claim["spec"]["volumeName"])
         .context("the claim has no volume")?;
     let is_alike = |volume: &&Value| {
-        ["nodeAffinity", "storageClassName", "capacity"].iter().all(|key| volume["spec"][key] == source["spec"][key])
+        // Other scenarios leave volumes of a few hundred MiB.
+        volume["spec"]["capacity"]["storage"].as_str().is_some_and(|size| size.ends_with("Gi"))
+            && ["nodeAffinity", "storageClassName"].iter().all(|key| volume["spec"][key] == source["spec"][key])
     };
     let target = volumes
         .iter()
