@@ -64,6 +64,11 @@ CRDS = {
     "(!has(self.volumeClaimTemplates) || self.volumeClaimTemplates == oldSelf.volumeClaimTemplates)": (
         "The release lacks that field."
     ),
+    "Cluster.spec: new rule !has(self.bootstrap) || (has(oldSelf.bootstrap) && self.bootstrap == oldSelf.bootstrap)": (
+        "The release lacks that field."
+    ),
+    "Cluster: new rule has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || "
+    "(has(oldSelf.status) && has(oldSelf.status.restore))": "The release lacks that field.",
     "Cluster.spec.sidecar.logLevel: new rule self.matches('(?i)(^|,) *(off|error|warn|info|debug|trace|[0-5]) *(,|$)') ? "
     "self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|[a-z0-9_:]+)? *(,|$))*$') : "
     "self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')": (

@@ -24,6 +24,8 @@ forget_sdk() {
     if grep -qs '//127.0.0.1/coterie' "$clone"; then rm -rf "${clone%.info}"{,.info,.lock}; fi
   done
 }
+# Go caches its index of a module by path, and this version's files differ from run to run.
+export GODEBUG=goindex=0
 trap 'stop_all; forget_sdk' EXIT
 forget_sdk
 
