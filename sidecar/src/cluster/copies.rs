@@ -83,7 +83,9 @@ fn decide(context: &ClusterContext, store: &Storage) -> Decision {
     }
     let mut voters = BTreeSet::from_iter(voters::known_voters(context, &context.identity(), store.has_log()));
     // A copy from before the cluster grew must not continue alone. Only an operator keeps the founders current.
-    voters.extend(context.0.issued.iter().flat_map(|_| context.founders()));
+    if context.0.issued.is_some() {
+        voters.extend(context.founders());
+    }
     voters.iter().for_each(|member| context.dial_as_configured(member));
     let (monitor, now_ms) = (context.peer_monitor(), context.env().clock.monotonic_ms());
     let has_sent_hellos = monitor.rounds() > 0;

@@ -21,12 +21,12 @@ pub(crate) fn awaited_restore(context: &ClusterContext, view: &RegistryView) -> 
     // Only the management group's replicas know `restoring`. The others see generations that are ahead of the revision.
     let has_begun = view.registry.partition_groups.is_empty()
         && Timeline::of_generation(view.registry.ended_generations) > Timeline::of(view.revision)
-        && context.partitions().get(&coterie_core::PartitionId::system()).is_none();
+        && context.management_replica().is_none();
     if view.registry.restoring.is_some() || has_begun {
         return Some("a restore has not finished; if it has failed, run `coterie restore` again");
     }
-    let is_new = Timeline::of(view.revision) == Timeline::default() && view.registry.partition_groups.is_empty();
-    (context.config().awaits_restore && is_new).then_some("the cluster waits for a backup; run `coterie restore`")
+    (context.config().awaits_restore && view.is_new())
+        .then_some("the cluster waits for a backup; run `coterie restore`")
 }
 
 /// Returns a configured partition group that has not been created yet.

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::registry::ClusterRegistry;
+use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection, Revision};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -33,6 +34,11 @@ pub struct RegistryView {
 }
 
 impl RegistryView {
+    /// Returns whether the cluster has no partition group, and was never restored.
+    pub(crate) fn is_new(&self) -> bool {
+        self.registry.partition_groups.is_empty() && Timeline::of(self.revision) == Timeline::default()
+    }
+
     /// Returns the generation of a partition, or `None` if it does not exist.
     pub fn generation(&self, partition: &PartitionId) -> Option<u64> {
         self.registry.partition(partition).map(|(group, partition)| group.generation_of(partition))

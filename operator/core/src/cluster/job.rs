@@ -1,7 +1,7 @@
 //! Builds the Job that runs `coterie backup` or `coterie restore` against a Cluster.
 //!
-//! The Job's pod has an administrator's certificate. So whoever requests it chooses no image or command. Every key of
-//! `credentialsSecret` becomes a variable, so whoever can write that Secret chooses the environment.
+//! The Job's pod has an administrator's certificate. So the requesting user chooses no image or command. Every key of
+//! `credentialsSecret` becomes a variable, so a user who can write that Secret chooses the environment.
 
 use coterie_crds::backup::BackupStorage;
 use serde_json::{Value, json};

@@ -11,7 +11,6 @@
 
 use coterie_core::command::{Query, QueryResult, RegistryOp, Reply};
 use coterie_core::registry::{PrimitiveAddress, PrimitiveRecord, Protocol, ReplicationOptions};
-use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Primitive, Rejection, Revision, placement, routing};
 use coterie_replication::ReadKind;
 
@@ -37,10 +36,7 @@ impl Router {
                     format!("partition group {wanted} is declared, but not formed yet; nothing was applied"),
                 ),
                 // A 404 would read as a missing key, and advises against a retry.
-                _ if declared.awaits_restore
-                    && view.registry.partition_groups.is_empty()
-                    && Timeline::of(view.revision) == Timeline::default() =>
-                {
+                _ if declared.awaits_restore && view.is_new() => {
                     Rejection::new(ErrorCode::NoQuorum, "the cluster waits for a backup; nothing was applied")
                 }
                 _ => rejection,
