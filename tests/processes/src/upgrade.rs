@@ -118,8 +118,7 @@ impl Upgrade<'_> {
         self.check_started(0, "this build").await?;
 
         println!("{}", writers.finish().await?);
-        // The earlier release renews locks for 0 ms while it stops. Overlapping holds are still checked.
-        self.clients.history().observations().holds.iter_mut().for_each(|hold| hold.had_zero_ttl = false);
+        self.clients.excuse_first_release();
         println!("{}", self.clients.finish().await?);
         Ok(())
     }

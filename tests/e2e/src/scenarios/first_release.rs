@@ -106,6 +106,7 @@ fn upgrade_and_go_back(
 
     context.installation.install(&["sidecar.image.tag="])?;
     wait_image(context, CLUSTER, new)?;
+    clients.excuse_first_release();
     patch_spec(context, json!({"sidecar": {"maxMachineVersion": null}}))?;
     fixture.wait_ready()?;
     wait_upgraded(context, new)?;
