@@ -68,6 +68,10 @@ impl Members {
 /// Converts a member's error, without the details that tonic adds.
 pub fn member_error(status: Status) -> anyhow::Error {
     match std::iter::successors(std::error::Error::source(&status), |cause| cause.source()).last() {
+        // What rustls says of a peer that answers without TLS.
+        Some(cause) if cause.to_string().contains("InvalidContentType") => {
+            anyhow!("the member does not speak TLS; this command needs the peer port of a cluster with mutual TLS")
+        }
         Some(cause) => anyhow!("the connection failed: {cause}"),
         None if status.code() == Code::Unimplemented && status.message().is_empty() => {
             anyhow!("the member does not support this command; upgrade it")

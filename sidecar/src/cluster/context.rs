@@ -76,9 +76,8 @@ impl ClusterContext {
         self.0.failed.send_replace(Some(ExitReason::Failed(failure)));
     }
 
-    /// Makes the process drop its state and restart.
+    /// Makes the process restart, without what it holds in memory. The caller logs why.
     pub(crate) fn restart(&self, why: &str) {
-        tracing::warn!(why, "sidecar drops its state and restarts");
         self.0.failed.send_replace(Some(ExitReason::Restart(why.to_owned())));
     }
 

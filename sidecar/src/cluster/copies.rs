@@ -58,7 +58,9 @@ pub(super) async fn settle(context: &ClusterContext) -> bool {
     };
     match continued.and_then(|it| store.origin.record_continuation(volume, it).map(|()| it)) {
         Ok(Continuation { cluster_id, timeline, .. }) => {
-            context.restart(&format!("copied volumes continue as cluster {cluster_id:032x} in timeline {timeline}"));
+            let why = format!("copied volumes continue as cluster {cluster_id:032x} in timeline {timeline}");
+            tracing::warn!(why, "sidecar restarts with the data of the copies");
+            context.restart(&why);
         }
         Err(error) => context.fail(format!("continue from the copied volume: {:#}", anyhow::Error::from(error))),
     }

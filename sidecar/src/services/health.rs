@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use coterie_core::timeline::Timeline;
 use coterie_env::Listener;
 
 use crate::applications::presence::Presences;
@@ -69,9 +70,11 @@ fn answer(result: Result<(), String>) -> Response {
 async fn scrape(State(sources): State<Sources>) -> Response {
     let status = status::collect(&sources.context);
     let unreachable_members = status::unreachable_hosts(&sources.context, &status.partition_groups).len();
+    let view = sources.context.cluster_view().view().ok();
     let scrape = metrics::Scrape {
         status: &status,
-        machine_version: sources.context.cluster_view().view().ok().map(|view| view.machine_version),
+        machine_version: view.as_ref().map(|view| view.machine_version),
+        timeline: view.map(|view| Timeline::of(view.revision).0),
         supported_machine_version: sources.context.versions().machine,
         led: LedPartitions::collect(sources.context.partitions(), sources.context.name()),
         requests: &sources.counters,

@@ -279,6 +279,7 @@ fn restart(context: &ClusterContext, why: &str) {
             tracing::error!(%error, "writing the data loss note failed, data_losses will miss this loss");
         }
     }
+    tracing::warn!(why, "sidecar drops its state and restarts");
     context.restart(why);
 }
 

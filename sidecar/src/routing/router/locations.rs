@@ -31,14 +31,14 @@ impl Router {
             let default = routing::default_group(&view.registry, declared.default.as_ref());
             let wanted = requested.as_ref().or(default).or(declared.names.first());
             match wanted.filter(|wanted| declared.names.contains(wanted)) {
-                Some(wanted) if !view.registry.partition_groups.contains_key(wanted) => Rejection::new(
-                    ErrorCode::NoQuorum,
-                    format!("partition group {wanted} is declared, but not formed yet; nothing was applied"),
-                ),
                 // A 404 would read as a missing key, and advises against a retry.
                 _ if declared.awaits_restore && view.is_new() => {
                     Rejection::new(ErrorCode::NoQuorum, "the cluster waits for a backup; nothing was applied")
                 }
+                Some(wanted) if !view.registry.partition_groups.contains_key(wanted) => Rejection::new(
+                    ErrorCode::NoQuorum,
+                    format!("partition group {wanted} is declared, but not formed yet; nothing was applied"),
+                ),
                 _ => rejection,
             }
         })?;

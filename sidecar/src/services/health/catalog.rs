@@ -44,6 +44,8 @@ metrics! {
         "The cluster's active machine version. Absent until this sidecar has found its cluster.";
     SUPPORTED_MACHINE_VERSION = gauge "coterie_supported_machine_version" []
         "The newest machine version that this sidecar supports, after any cap.";
+    TIMELINE = gauge "coterie_timeline" []
+        "The cluster's timeline: 0 unless it was restored from a backup or from copied volumes. Absent until this sidecar has found its cluster.";
     PARTITION_LEADER = gauge "coterie_partition_leader" ["partition_group", "partition"]
         "1 if this member leads the partition and has a quorum.";
     HAS_QUORUM = gauge "coterie_has_quorum" []

@@ -22,6 +22,7 @@ pub(super) struct Scrape<'a> {
     pub(super) status: &'a StatusResponse,
     pub(super) machine_version: Option<u32>,
     pub(super) supported_machine_version: u32,
+    pub(super) timeline: Option<u32>,
     pub(super) led: LedPartitions,
     pub(super) requests: &'a RequestCounters,
     pub(super) latencies: &'a Latencies,
@@ -44,6 +45,7 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
     text.family(&catalog::BUILD_INFO, [([status.version.as_str()], 1)]);
     text.single(&catalog::MACHINE_VERSION, scrape.machine_version.map(u64::from));
     text.single(&catalog::SUPPORTED_MACHINE_VERSION, Some(scrape.supported_machine_version.into()));
+    text.single(&catalog::TIMELINE, scrape.timeline.map(u64::from));
     text.partitions(&catalog::PARTITION_LEADER, status, |it| u64::from(it.leader == status.member && it.has_quorum));
     let partitions = status.partition_groups.iter().flat_map(|group| &group.partitions);
     text.single(&catalog::HAS_QUORUM, Some(partitions.map(|it| u64::from(it.has_quorum)).min().unwrap_or(0)));
@@ -242,6 +244,7 @@ mod tests {
             status: &status,
             machine_version: Some(3),
             supported_machine_version: 4,
+            timeline: Some(2),
             led: LedPartitions {
                 queues: vec![("data".into(), QueueId { group: "g".into(), queue: "mail".into() }, queue)],
                 groups: vec![("data".into(), crew)],
@@ -275,6 +278,7 @@ mod tests {
             "coterie_memory_resident_bytes 90",
             "coterie_machine_version 3",
             "coterie_supported_machine_version 4",
+            "coterie_timeline 2",
             "coterie_sessions 2",
             "coterie_memory_data_bytes 70",
             "coterie_memory_budget_bytes 100",

@@ -121,6 +121,15 @@ fn partitions_in_memory_are_restored_on_every_replica() {
 }
 
 #[test]
+fn a_backup_through_a_port_without_tls_names_the_fix() {
+    run(async {
+        let (directory, cluster) = (tempfile::tempdir().expect("a directory"), start_one().await);
+        let command = r#"address=${API#http://}; coterie backup a.backup --member "${address%/v1}""#;
+        Terminal(&cluster, directory.path()).prints(1, command, "a cluster with mutual TLS").await;
+    });
+}
+
+#[test]
 fn a_backup_that_is_cut_or_damaged_is_refused_by_name_and_changes_nothing() {
     run(async {
         let (directory, cluster) = (tempfile::tempdir().expect("a directory"), start_one().await);
