@@ -25,9 +25,11 @@
 set -euo pipefail
 
 FROM=${COTERIE_KUBE_FROM:-source} ROUTER=2.1.0
+# Without cgroupsPerQOS, the kubelet can panic in its code for resizing pods, which Coterie does not use
+# (https://github.com/kubernetes/kubernetes/issues/137993). That feature can be switched off up to Kubernetes 1.34.
 case $FROM in
-  source) K8S=1.35.4 ETCD=3.6.16 HELM=3.21.1 COREDNS=1.15.0 ;;
-  conda) K8S=1.34.3 ETCD=3.4.16 HELM=3.19.0 COREDNS=1.8.4 ;;
+  source) K8S=1.35.4 ETCD=3.6.16 HELM=3.21.1 COREDNS=1.15.0 KUBELET_GATES='' ;;
+  conda) K8S=1.34.3 ETCD=3.4.16 HELM=3.19.0 COREDNS=1.8.4 KUBELET_GATES='InPlacePodVerticalScaling: false' ;;
   *) echo "kube: COTERIE_KUBE_FROM is '$FROM'; choose source or conda" >&2; exit 2 ;;
 esac
 CACHE=${COTERIE_KUBE_CACHE:-$HOME/.cache/coterie-kube}
@@ -320,6 +322,7 @@ clusterDNS: [$API]
 clusterDomain: cluster.local
 cgroupDriver: cgroupfs
 cgroupsPerQOS: false
+featureGates: {$KUBELET_GATES}
 enforceNodeAllocatable: []
 failCgroupV1: false
 failSwapOn: false
