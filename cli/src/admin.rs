@@ -126,6 +126,10 @@ impl AdminAccess {
     }
 
     fn endpoint(&self, address: &str) -> anyhow::Result<Endpoint> {
+        anyhow::ensure!(
+            !address.to_ascii_lowercase().starts_with("http://"),
+            "--member is a URL without TLS, as the application API has; give a member's peer address as `host:port`"
+        );
         let file = |name: &str| {
             let path = self.identity.join(name);
             std::fs::read(&path).with_context(|| format!("read {}", path.display()))

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use coterie_backup::{Contents, Restore};
 use coterie_core::timeline::Timeline;
+use coterie_core::validate;
 use serde_json::json;
 
 use crate::output::{Format, log};
@@ -153,6 +154,8 @@ async fn claim_timeline(store: &Store, restore: &Restore<'_>) -> Result<Timeline
     if let Some(unfinished) = restore.unfinished_timeline().filter(|unfinished| unfinished.next() == timeline) {
         return Ok(unfinished);
     }
+    // No --timeline helps if the backup itself is of the last one.
+    validate::timeline(Timeline::MAX, restore.timeline_min())?;
     ensure!(
         timeline <= Timeline::MAX,
         "all {} timelines are used; pass --timeline to reuse that of a trial",

@@ -71,11 +71,13 @@ fn partitions(status: &Status) -> String {
     ]);
     for group in &status.partition_groups {
         for partition in &group.partitions {
+            // Without a quorum, the last known leader may be dead.
+            let leader = partition.leader.as_deref().filter(|_| partition.has_quorum);
             partitions.add_row(vec![
                 format!("{}/{}", group.name, partition.index),
                 group.kind.clone(),
                 group.state.clone(),
-                or_dash(partition.leader.as_deref().unwrap_or_default()).to_owned(),
+                or_dash(leader.unwrap_or_default()).to_owned(),
                 partition.term.to_string(),
                 yes_no(partition.has_quorum).to_owned(),
                 partition.replicas.join(","),
@@ -190,6 +192,17 @@ mod tests {
         };
         assert_eq!(second_line(false).as_deref(), Some("no quorum in data/1; unreachable: b, c"));
         assert_eq!(second_line(true), None);
+    }
+
+    #[test]
+    fn a_partition_without_a_quorum_shows_no_leader() {
+        let shows_leader = |has_quorum| {
+            let partition = v1::PartitionStatus { leader: "member-2".into(), has_quorum, ..Default::default() };
+            let group = v1::PartitionGroupStatus { partitions: vec![partition], ..Default::default() };
+            let status = v1::StatusResponse { partition_groups: vec![group], ..Default::default() };
+            partitions(&status.into()).contains("member-2")
+        };
+        assert_eq!([true, false].map(shows_leader), [true, false]);
     }
 
     #[test]

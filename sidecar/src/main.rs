@@ -244,10 +244,10 @@ fn collector(run: &Run) -> Option<Collector> {
     let chosen = CollectorEndpoint::choose(&run.traces_endpoint, &|name| std::env::var(name).ok());
     let endpoint = chosen.inspect_err(|error| tracing::warn!(%error, "unusable setting, traces are off")).ok()??;
     let ca = if run.traces_ca.is_empty() { "/etc/ssl/certs/ca-certificates.crt" } else { &run.traces_ca };
-    if !run.traces_ca.is_empty()
+    if endpoint.is_tls
         && let Err(error) = std::fs::File::open(ca)
     {
-        tracing::warn!(file = ca, %error, "cannot read --traces-ca, exports over TLS fail until it is readable");
+        tracing::warn!(file = ca, %error, "cannot read the collector's CA file, trace exports fail");
     }
     Some(Collector { endpoint, ca: ca.into() })
 }

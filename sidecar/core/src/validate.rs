@@ -17,6 +17,7 @@ use crate::limits::{
     RELEASE_TIMEOUT_MS_MAX, SESSION_TTL_MS_MAX, SESSION_TTL_MS_MIN, TASK_TIME_MS_MAX, VALUE_BYTES_MAX,
 };
 use crate::registry::{PartitionGroupRecord, PartitionSet, PrimitiveAddress, Protocol, ReplicationOptions};
+use crate::timeline::Timeline;
 
 /// Returns `invalid_argument` for one field.
 pub(crate) fn invalid(field: &str, problem: impl Display) -> Rejection {
@@ -162,6 +163,19 @@ pub fn value(bytes: usize) -> Result<(), Rejection> {
 /// `invalid_argument`, naming `limit`.
 pub fn page(limit: u32) -> Result<(), Rejection> {
     in_range("limit", limit, 1..=PAGE_ENTRIES_MAX, "")
+}
+
+/// Checks the timeline in which a cluster is to continue. `first` is the first that its data has not reached.
+///
+/// # Errors
+/// `invalid_argument`, naming `timeline`.
+pub fn timeline(timeline: Timeline, first: Timeline) -> Result<(), Rejection> {
+    if first > Timeline::MAX {
+        let problem =
+            format_args!("the data has reached the last one, {}; use an earlier backup or copy", Timeline::MAX);
+        return Err(invalid("timeline", problem));
+    }
+    in_range("timeline", timeline.0, first.0..=Timeline::MAX.0, "")
 }
 
 /// Checks a group's configuration (S20).

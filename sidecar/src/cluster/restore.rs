@@ -47,7 +47,7 @@ pub(crate) async fn begin(
         BeginRestoreResponse { timeline_min, unfinished_timeline, partitions, warnings, ..Default::default() };
     let Some(timeline) = timeline else { return Ok(response) };
 
-    validate::in_range("timeline", timeline.0, timeline_min..=Timeline::MAX.0, "")?;
+    validate::timeline(timeline, Timeline(timeline_min))?;
     let Reply::Count(generation) = propose(context, RestoreOp::Begin(timeline)).await? else {
         return Err(unexpected_reply("beginning a restore"));
     };

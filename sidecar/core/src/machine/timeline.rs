@@ -55,11 +55,7 @@ impl Machine {
     fn enter_timeline(mut self, generation: u64) -> Result<Self, Rejection> {
         let (former, timeline) = (Timeline::of(self.revision), Timeline::of_generation(generation));
         let reached = former.max(Timeline::of_generation(self.term_floor.0 >> TERM_BITS));
-        if reached >= Timeline::MAX {
-            let problem = format_args!("the data is of the last one, {reached}; restore an earlier backup or copy");
-            return Err(validate::invalid("timeline", problem));
-        }
-        validate::in_range("timeline", timeline.0, reached.next().0..=Timeline::MAX.0, "")?;
+        validate::timeline(timeline, reached.next())?;
         self.raise_version(self.version.max(version::V6))?;
         let mut floor = self.term_floor;
         if !is_on(Mutant::RestoreOldTimeline) {

@@ -124,8 +124,10 @@ fn partitions_in_memory_are_restored_on_every_replica() {
 fn a_backup_through_a_port_without_tls_names_the_fix() {
     run(async {
         let (directory, cluster) = (tempfile::tempdir().expect("a directory"), start_one().await);
+        let terminal = Terminal(&cluster, directory.path());
         let command = r#"address=${API#http://}; coterie backup a.backup --member "${address%/v1}""#;
-        Terminal(&cluster, directory.path()).prints(1, command, "a cluster with mutual TLS").await;
+        terminal.prints(1, command, "a cluster with mutual TLS").await;
+        terminal.prints(1, "coterie backup a.backup --member $API", "give a member's peer address").await;
     });
 }
 
@@ -158,6 +160,7 @@ fn a_cluster_that_awaits_a_restore_serves_nothing_until_it_has_a_backup_of_forma
         terminal.spawn(0, "--await-restore").await;
         terminal.wait_unready(0, "waits for a backup").await;
         terminal.prints(0, "curl -s -X PUT $API/maps/m/entries/k -d v", "no_quorum").await;
+        terminal.prints(0, "curl -s $API/maps/m/entries/k", "waits for a backup").await;
         terminal.prints(0, "coterie status", "waits for a backup").await;
 
         let restore = concat!("coterie restore --timeline 7 '", env!("CARGO_MANIFEST_DIR"), "/formats/1.backup'");
@@ -169,6 +172,21 @@ fn a_cluster_that_awaits_a_restore_serves_nothing_until_it_has_a_backup_of_forma
         terminal.prints(0, "curl -s $API/groups/g/queues/mail", r#""ready":"1""#).await;
         assert_eq!(terminal.term().await, (7 << 54) + 1);
         terminal.exits(0, "coterie backup later && test -e later/timeline-7").await;
+    });
+}
+
+#[test]
+fn a_backup_of_the_last_timeline_is_refused_with_advice_that_can_work() {
+    run(async {
+        let (directory, first, last) =
+            (tempfile::tempdir().expect("a directory"), start_one().await, start_one().await);
+        Terminal(&first, directory.path()).exits(0, "coterie backup a.backup").await;
+        let restore = "coterie restore a.backup --timeline 1023 && coterie backup last.backup";
+        Terminal(&last, directory.path()).exits(0, restore).await;
+        for flag in ["", "--timeline 5"] {
+            let restore = format!("coterie restore last.backup {flag}");
+            Terminal(&first, directory.path()).prints(1, &restore, "use an earlier backup").await;
+        }
     });
 }
 
