@@ -38,6 +38,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "set_candidate",
         "receive",
         "consume",
+        "set_schedule",
     ];
     let messages = tonic_prost_build::configure().bytes(".");
     let messages =

@@ -56,6 +56,7 @@ pub enum Value<'a> {
     Bool(bool),
     U32(u32),
     U64(u64),
+    I64(i64),
     String(&'a str),
     Bytes(&'a [u8]),
     /// The word of an enum value, such as `live`.
@@ -70,18 +71,26 @@ pub enum Slot<'a> {
     Bool(&'a mut bool),
     U32(&'a mut u32),
     U64(&'a mut u64),
+    I64(&'a mut i64),
     String(&'a mut String),
     Bytes(&'a mut Bytes),
     /// The number of an enum value, and the enum's words by number. Number 0 is `unspecified`.
     Enum(&'a mut i32, &'static [&'static str]),
     Map(&'a mut HashMap<String, String>),
     Message(&'a mut dyn Reflect),
+    List(&'a mut dyn ListSlot),
 }
 
 /// A repeated field.
 pub trait List {
     /// Returns an element, or `None` past the end.
     fn element(&self, index: usize) -> Option<Value<'_>>;
+}
+
+/// A repeated field to write to.
+pub trait ListSlot {
+    /// Appends an element with its default value, and returns it.
+    fn append(&mut self) -> Slot<'_>;
 }
 
 trait ToValue {
@@ -112,6 +121,7 @@ field_types! {
     bool => Bool(Clone::clone),
     u32 => U32(Clone::clone),
     u64 => U64(Clone::clone),
+    i64 => I64(Clone::clone),
     String => String(String::as_str),
     Bytes => Bytes(Bytes::as_ref),
     HashMap<String, String> => Map(std::convert::identity),
@@ -150,6 +160,19 @@ impl<T: ToValue> ToValue for Vec<T> {
 impl<T: ToValue> List for Vec<T> {
     fn element(&self, index: usize) -> Option<Value<'_>> {
         self.get(index).map(T::to_value)
+    }
+}
+
+impl<T: ToSlot + Default> ToSlot for Vec<T> {
+    fn to_slot(&mut self) -> Slot<'_> {
+        Slot::List(self)
+    }
+}
+
+impl<T: ToSlot + Default> ListSlot for Vec<T> {
+    fn append(&mut self) -> Slot<'_> {
+        self.push(T::default());
+        self.last_mut().expect("an element was just pushed").to_slot()
     }
 }
 

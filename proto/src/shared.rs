@@ -102,7 +102,7 @@ mod tests {
         let event = |revision| {
             let entry = v1::Entry { key: "k".to_owned(), value: vec![7; 300].into(), revision };
             let kind = Some(v1::map_event::Kind::Put(entry));
-            v1::MapEvent { id: format!("{revision}.0.9f3ac07e"), revision, kind }
+            v1::MapEvent { id: format!("{revision}.0.9f3ac07e"), revision, kind, ..v1::MapEvent::default() }
         };
         let put = v1::result::Response::Put(v1::PutResponse { revision: 9, previous_revision: 3 });
         let plain = v1::Result { id: 5, response: Some(put) };

@@ -299,13 +299,14 @@ impl Node {
 
     /// Collects the parts that the application API runs on.
     pub fn api_backend(&self) -> Backend {
-        let Inner { context, presences, locks, tasks, messages, reverse_links, .. } = &*self.0;
+        let Inner { context, presences, sessions, locks, tasks, messages, reverse_links, .. } = &*self.0;
         Backend {
             env: context.env().clone(),
             router: context.router().clone(),
             cluster_view: context.cluster_view().clone(),
             partitions: context.partitions().clone(),
             presences: presences.clone(),
+            sessions: sessions.clone(),
             locks: locks.clone(),
             tasks: tasks.clone(),
             messages: messages.clone(),

@@ -35,7 +35,6 @@ pub mod names;
 pub mod ownership;
 pub mod quantity;
 pub mod recovery;
-pub mod schedule;
 pub mod scheduled_backup;
 
 pub use coterie_core::config::log_level;

@@ -14,7 +14,7 @@ use crate::cluster::hibernation;
 use crate::condition::{self, ConditionUpdate, Event, Severity};
 use crate::names;
 use crate::ownership::{self, Owner};
-use crate::schedule::Schedule;
+use coterie_core::cron::Schedule;
 
 /// How many completed Backups stay without `spec.keep`.
 const COMPLETED_DEFAULT: usize = 30;

@@ -11,7 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Command, MapOp, QueueOp, Settlement};
+use crate::command::{Command, MapOp, QueueOp, ScheduleOp, Settlement};
 use crate::machine::Machine;
 
 const MIB: u64 = 1 << 20;
@@ -42,7 +42,11 @@ impl WriteClass {
             Command::Map { op, .. } | Command::FencedMap { op, .. } => match op {
                 MapOp::Put { .. } => Self::Data,
                 MapOp::Delete { .. } | MapOp::Drop => Self::Coordination,
+                MapOp::Transact(transaction) if transaction.writes() => Self::Data,
+                // A touch keeps an entry from ending, as an extension keeps a task.
+                MapOp::Transact(_) => Self::Consumption,
             },
+            Command::Schedule { op: ScheduleOp::Advance { if_revision: _, step }, .. } if step.submits => Self::Data,
             Command::Queue { id: _, op } => match op {
                 QueueOp::Submit(_) => Self::Data,
                 // The reply takes more space than its task frees.

@@ -205,8 +205,8 @@ codes! {
     ///
     /// **What to do:** read the log of the sidecar that responded, and include it in a bug report.
     Internal = "internal", 13, 500, Never;
-    /// The map has no entry with this key, or the map does not exist. Only HTTP returns this code; the gRPC response
-    /// has no entry instead.
+    /// The map has no entry with this key, or the map does not exist. A touch returns this code, and a read over
+    /// HTTP; the gRPC response of a read has no entry instead.
     ///
     /// **What to do:** put the entry, or watch the map until another writer does.
     EntryUnknown = "entry_unknown", 5, 404, Never;
@@ -253,4 +253,8 @@ codes! {
     ///
     /// **What to do:** retry later, or send to another member.
     MemberSuspended = "member_suspended", 14, 503, Later;
+    /// The sum of an addition would be below `min`, above `max`, or beyond 64 bits. Nothing was changed.
+    ///
+    /// **What to do:** for a rate limit, wait until the entry has ended, and send a new request. For a counter, add less.
+    OutOfRange = "out_of_range", 9, 409, Never;
 }

@@ -5,6 +5,8 @@
 //!
 //! The encoding is postcard, so the order of fields and variants is part of the format. New variants go last.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::code::Rejection;
@@ -27,24 +29,30 @@ mod query;
 mod queue;
 mod registry;
 mod restore;
+mod schedule;
+mod transaction;
 
 pub use codec::{Error, WIRE_VERSION, decode, encode};
-pub use entries::{Entries, Entry};
+pub use entries::{Condition, Entries, Entry};
 pub use event::{Event, EventKind, PrimitiveView};
 pub(crate) use fence::attempt_of;
 pub use fence::{Fence, FenceSource, attempt_token};
 pub use group::{GroupConfig, GroupEvent, GroupOp, GroupView, LeaveReason, MemberView, Presence};
 pub use lock::{
-    LeaveReason as LockLeaveReason, LockEvent, LockHolder, LockOp, LockRequestState, LockRequestView, LockView,
+    LeaveReason as LockLeaveReason, LockEvent, LockHolder, LockHolders, LockOp, LockRequestState, LockRequestView,
+    LockView, Share,
 };
-pub use map::{Condition, EntryPage, MapEvent, MapOp, MapView};
+pub use map::{EntryPage, MapEvent, MapOp, MapView};
 pub use query::{Query, QueryResult};
 pub use queue::{
-    Addressee, AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, MemberResult, QueueEvent, QueueOp,
-    QueueStatus, QueueView, Settlement, Submission, TaskResult, TaskStatus, TaskTimes, WaitingTask, WaitingTaskPage,
+    Addressee, AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DueTime, MemberResult, QueueEvent,
+    QueueOp, QueueStatus, QueueView, Settlement, Submission, TaskResult, TaskStatus, TaskTimes, WaitingTask,
+    WaitingTaskPage,
 };
 pub use registry::{RegistryOp, ReplicaMove};
 pub use restore::{RestoreOp, RestorePlan};
+pub use schedule::{MissedPolicy, Recurrence, Schedule, ScheduleOp, SchedulePage, ScheduleSpec, ScheduleStep};
+pub use transaction::{ChangeResult, EntryChange, Expectation, Lifetime, Transaction, TransactionResult};
 
 /// A command with the ID of its request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +125,17 @@ pub enum Command {
     /// Resumes the partition after the permanent loss of its quorum. Carries the number of this recovery; see
     /// `machine/recovery.rs`.
     Recover(u64),
+    /// Deletes the entries whose time to live has ended at the time of this log entry. The partition's leader proposes it.
+    ExpireEntries,
+    /// Changes a schedule of a task queue.
+    Schedule {
+        /// The queue.
+        queue: QueueId,
+        /// The name of the schedule.
+        name: Arc<str>,
+        /// The change.
+        op: ScheduleOp,
+    },
 }
 
 impl Command {
@@ -132,6 +151,11 @@ impl Command {
             } => version::V2,
             Self::Registry(RegistryOp::SetDefaultGroup { .. }) => version::V3,
             Self::Registry(RegistryOp::Restore(_)) => version::V6,
+            Self::Map { op: MapOp::Transact(_), .. }
+            | Self::FencedMap { op: MapOp::Transact(_), .. }
+            | Self::Lock { name: _, op: LockOp::AcquireShare { .. } }
+            | Self::ExpireEntries
+            | Self::Schedule { .. } => version::V7,
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
@@ -179,6 +203,8 @@ impl Command {
             | Self::Map { name: _, op: _ }
             | Self::Lock { name: _, op: _ }
             | Self::Queue { id: _, op: _ }
+            | Self::ExpireEntries
+            | Self::Schedule { .. }
             | Self::FencedMap { name: _, fence: _, op: _ } => false,
         }
     }
@@ -239,6 +265,10 @@ pub enum Reply {
     },
     /// The recorded configuration of a primary-backup partition.
     Configuration(Box<Configuration>),
+    /// A transaction was applied.
+    Transacted(Box<TransactionResult>),
+    /// The schedule that was set.
+    Schedule(Box<Schedule>),
 }
 
 impl Envelope {

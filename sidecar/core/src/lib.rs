@@ -13,6 +13,7 @@
 //! | [`timeline`] | the range of terms, tokens and revisions of a restored cluster |
 //! | [`capacity`] | the writes that a member rejects when memory or disk space runs short |
 //! | [`config`] | the configuration file, and the builder behind it |
+//! | [`cron`], [`due_times`] | recurring times, and the due times for which a schedule submits a task |
 //! | [`version`] | machine versions |
 //! | [`limits`], [`validate`], [`names`] | the bounds on requests and state, and their checks |
 //! | [`code`] | error codes |
@@ -22,6 +23,8 @@ pub mod chunks;
 pub mod code;
 pub mod command;
 pub mod config;
+pub mod cron;
+pub mod due_times;
 pub mod hash;
 pub mod ids;
 pub mod limits;

@@ -52,6 +52,22 @@ pub const ENTRIES_BYTES_MAX: usize = 768 * 1024 * 1024;
 pub const FENCES_OF_MAP_MAX: usize = 16;
 /// The fences of all maps of one partition. Exceeded: `limit_reached`.
 pub const FENCES_MAX: usize = 100_000;
+/// The conditions of one transaction, and its changes. Other commands wait for it. Exceeded: `invalid_argument`.
+pub const TRANSACTION_ITEMS_MAX: usize = 128;
+/// The keys and values of one transaction. The largest put fits, with a condition. Exceeded: `too_large`.
+pub const TRANSACTION_BYTES_MAX: usize = 1026 * 1024;
+/// The shortest time to live of an entry. The leader looks for ended entries twice in this time. Exceeded:
+/// `invalid_argument`.
+pub const ENTRY_TTL_MS_MIN: u64 = 100;
+/// The longest time to live of an entry. Exceeded: `invalid_argument`.
+pub const ENTRY_TTL_MS_MAX: u64 = 366 * 24 * 3_600_000;
+/// The ephemeral entries of one sidecar in a partition. One command deletes them all. Exceeded: `limit_reached`.
+pub const EPHEMERAL_ENTRIES_MAX: usize = 10_000;
+/// The entries that one command expires. Other commands wait for it. Exceeded: the rest follow.
+pub const EXPIRIES_PER_COMMAND_MAX: usize = 4_096;
+/// The most time to live that a restart of members adds, besides their downtime. A partition whose entries have a time
+/// to live writes to its log at least this often.
+pub const ENTRY_TIME_LOST_MS_MAX: u64 = 1_000;
 
 // ## Locks
 
@@ -59,6 +75,8 @@ pub const FENCES_MAX: usize = 100_000;
 pub const LOCKS_MAX: usize = 100_000;
 /// The waiters of one lock. A view of its queue stays small. Exceeded: `limit_reached`.
 pub const LOCK_WAITERS_MAX: usize = 1_000;
+/// The shares of one lock, held or waiting. Exceeded: `limit_reached`.
+pub const LOCK_SHARES_MAX: usize = 10_000;
 /// The longest wait for a lock over the operations stream, so that an abandoned request does not stay forever. A single
 /// call waits no longer than its deadline.
 pub const LOCK_WAIT_MS_MAX: u64 = 366 * 24 * 3_600_000;
@@ -99,6 +117,21 @@ pub const KEYS_BYTES_MAX: usize = 1024 * 1024;
 pub const KEYS_OF_PARTITION_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The most partition time that is lost when all members restart, in addition to their downtime.
 pub const TIME_LOST_MS_MAX: u64 = 60_000;
+
+// ## Schedules
+
+/// The schedules of all queues of one partition. Exceeded: `limit_reached`.
+pub const SCHEDULES_MAX: usize = 1_000;
+/// The payload of a schedule. All schedules of a partition fit the default memory budget. Exceeded: `too_large`.
+pub const SCHEDULE_VALUE_BYTES_MAX: usize = 64 * 1024;
+/// The shortest interval of a schedule. The leader looks for due times twice in this time. Exceeded: `invalid_argument`.
+pub const INTERVAL_MS_MIN: u64 = 100;
+/// The grace of a schedule that states none, unless its following due time comes earlier. A failover takes far less.
+pub const GRACE_MS_DEFAULT: u64 = 60_000;
+/// The longest grace of a schedule. Exceeded: `invalid_argument`.
+pub const GRACE_MS_MAX: u64 = 3_600_000;
+/// The pause of a schedule whose task did not fit its queue.
+pub const SCHEDULE_RETRY_MS: u64 = 1_000;
 
 // ## Task attempts
 
@@ -217,6 +250,7 @@ pub const EXTRA_PARTITION_SETS_MAX: usize = 7;
 pub const LOST_DATA_DIRS_MAX: usize = 64;
 
 const _: () = assert!(KEY_BYTES_MAX < PAGE_BYTES_MAX);
+const _: () = assert!(VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX <= TRANSACTION_BYTES_MAX);
 const _: () = assert!((CREDIT_MAX as usize) < WATCHER_QUEUE_MAX);
 const _: () = assert!(DELIVERIES_PER_COMMAND_MAX + TIMERS_PER_COMMAND_MAX < WATCHER_QUEUE_MAX);
 const _: () = assert!(HELD_BYTES_MAX + VALUE_BYTES_MAX < WATCHER_QUEUE_BYTES_MAX);

@@ -10,14 +10,20 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use crate::code::{ErrorCode, Rejection};
-use crate::command::{GroupConfig, TaskTimes};
+use crate::command::{GroupConfig, Recurrence, ScheduleSpec, Share, TaskTimes};
 use crate::ids::PrimitiveKind;
 use crate::limits::{
-    ATTEMPTS_MAX, GROUP_MEMBERS_MAX, HOLD_MS_MIN, KEY_BYTES_MAX, METADATA_BYTES_MAX, NAME_BYTES_MAX, PAGE_ENTRIES_MAX,
-    RELEASE_TIMEOUT_MS_MAX, SESSION_TTL_MS_MAX, SESSION_TTL_MS_MIN, TASK_TIME_MS_MAX, VALUE_BYTES_MAX,
+    ATTEMPTS_MAX, GRACE_MS_MAX, GROUP_MEMBERS_MAX, HOLD_MS_MIN, INTERVAL_MS_MIN, KEY_BYTES_MAX, METADATA_BYTES_MAX,
+    NAME_BYTES_MAX, PAGE_ENTRIES_MAX, RELEASE_TIMEOUT_MS_MAX, SCHEDULE_VALUE_BYTES_MAX, SESSION_TTL_MS_MAX,
+    SESSION_TTL_MS_MIN, TASK_TIME_MS_MAX, VALUE_BYTES_MAX,
 };
 use crate::registry::{PartitionGroupRecord, PartitionSet, PrimitiveAddress, Protocol, ReplicationOptions};
 use crate::timeline::Timeline;
+
+mod transaction;
+
+pub(crate) use transaction::in_list;
+pub use transaction::transaction;
 
 /// Returns `invalid_argument` for one field.
 pub(crate) fn invalid(field: &str, problem: impl Display) -> Rejection {
@@ -143,6 +149,31 @@ pub fn times(times: &TaskTimes) -> Result<(), Rejection> {
         return Err(invalid("hold_ms", format_args!("is {hold_ms}; choose {HOLD_MS_MIN} or more, or 0 for no end")));
     }
     Ok(())
+}
+
+/// Checks a schedule, except whether its cron expression and time zone exist, which depends on the release.
+///
+/// # Errors
+/// `invalid_argument` or `too_large`, naming the field.
+pub fn schedule(spec: &ScheduleSpec) -> Result<(), Rejection> {
+    match &spec.recurrence {
+        Recurrence::Interval(ms) => in_range("interval_ms", *ms, INTERVAL_MS_MIN..=TASK_TIME_MS_MAX, " milliseconds")?,
+        Recurrence::Cron { expression, time_zone } => label("cron", expression).and(label("time_zone", time_zone))?,
+    }
+    in_range("grace_ms", spec.grace_ms, 0..=GRACE_MS_MAX, " milliseconds")?;
+    if spec.value.len() > SCHEDULE_VALUE_BYTES_MAX {
+        let message = format!("value: has {} bytes; keep it within {SCHEDULE_VALUE_BYTES_MAX} bytes", spec.value.len());
+        return Err(Rejection::new(ErrorCode::TooLarge, message));
+    }
+    attempts(spec.attempts_max).and(times(&spec.times))
+}
+
+/// Checks that a share of a lock can be granted.
+///
+/// # Errors
+/// `invalid_argument`, naming `permits`.
+pub fn share(Share { permits, of }: Share) -> Result<(), Rejection> {
+    in_range("permits", permits, 1..=of.unwrap_or(u32::MAX), ", or raise `of`")
 }
 
 /// Checks the size of a map value or task value: up to [`VALUE_BYTES_MAX`] bytes.

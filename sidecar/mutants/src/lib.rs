@@ -91,6 +91,16 @@ pub enum Mutant {
     RestoreOldTimeline,
     /// A partition continues from the oldest of its copied replicas.
     ContinueOldestCopy,
+    /// A share of a lock is granted without counting its own permits.
+    GrantBeyondPermits,
+    /// A touch reports a new time to live, and the entry ends at its former deadline.
+    ForgetTouch,
+    /// An addition compares its bounds with the former value instead of the sum.
+    AddBeyondBounds,
+    /// A transaction omits its last change.
+    ApplyPartOfTransaction,
+    /// Some steps of a schedule submit a task without recording its due time.
+    RepeatDueTime,
 }
 
 impl Mutant {

@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::command::{
-    Command, EventKind, LockEvent, LockOp, LockRequestState, LockRequestView, PrimitiveView, Reply,
+    Command, EventKind, LockEvent, LockOp, LockRequestState, LockRequestView, PrimitiveView, Reply, Share,
 };
 use coterie_core::machine::{Machine, lock};
 use coterie_core::{ErrorCode, EventId, LockName, PartitionId, Rejection, RequestId, Revision, Token};
@@ -129,6 +129,8 @@ pub struct LockRequest {
     pub partition: PartitionId,
     /// The lock's name.
     pub lock: LockName,
+    /// The share to acquire; `None` for the whole lock.
+    pub share: Option<Share>,
     /// How long to wait for the lock; 0 acquires it only if it is free.
     pub wait_ms: u64,
     /// The request ID (D11).
@@ -197,7 +199,11 @@ impl Claim for LockClaim {
     }
 
     async fn propose(&self, attempt: &ClaimAttempt, deadline: Deadline) -> ClaimOutcome {
-        let op = LockOp::Acquire { session: attempt.session.id(), wait: self.acquire.wait_ms > 0 };
+        let (session, wait) = (attempt.session.id(), self.acquire.wait_ms > 0);
+        let op = match self.acquire.share {
+            None => LockOp::Acquire { session, wait },
+            Some(share) => LockOp::AcquireShare { session, wait, share },
+        };
         let command = Command::Lock { name: self.acquire.lock.clone(), op };
         self.locks.0.router.write(attempt.request, self.partition(), command, deadline).await
     }

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::command::{
-    Command, Delivery, EventKind, Query, QueryResult, QueueEvent, QueueOp, Reply, TaskResult, TaskStatus,
+    Command, EventKind, Query, QueryResult, QueueEvent, QueueOp, Reply, TaskResult, TaskStatus,
 };
 use coterie_core::{
     ConsumerId, ErrorCode, EventId, MemberId, PartitionId, QueueId, Rejection, RequestId, Revision, TaskId,
@@ -26,6 +26,7 @@ use coterie_replication::ReadKind;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+pub use self::feed::DeliveredTask;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::client::shutting_down;
 use crate::applications::sessions::{Session, Sessions};
@@ -90,14 +91,14 @@ enum FeedProgress {
 /// A consumer. It lasts as long as its stream.
 pub struct Consumer {
     /// The tasks delivered to it.
-    pub tasks: mpsc::UnboundedReceiver<Delivery>,
+    pub tasks: mpsc::UnboundedReceiver<DeliveredTask>,
     session: Session,
     _guard: ConsumerGuard,
 }
 
 impl Consumer {
     /// Returns the next task, or `None` once the session is lost or the queue is gone.
-    pub async fn next(&mut self) -> Option<Delivery> {
+    pub async fn next(&mut self) -> Option<DeliveredTask> {
         tokio::select! {
             biased;
             _ = self.session.lost() => None,
@@ -377,7 +378,12 @@ impl Tasks {
             WatchUpdate::Event(event) => {
                 *after = event.id;
                 match &event.kind {
-                    EventKind::Queue(QueueEvent::Delivered(delivery)) => feed.deliver(event.id.revision, delivery),
+                    EventKind::Queue(QueueEvent::Delivered(delivery)) => {
+                        feed.deliver(event.id.revision, delivery, None)
+                    }
+                    EventKind::Queue(QueueEvent::DeliveredOnSchedule(delivery, due)) => {
+                        feed.deliver(event.id.revision, delivery, Some(due));
+                    }
                     EventKind::Queue(QueueEvent::Settled { task, result }) => feed.record_result(*task, result.clone()),
                     // Dropping the feed wakes the waiting producers, which then read the status.
                     EventKind::Queue(QueueEvent::Deleted) => {
@@ -425,11 +431,15 @@ impl Tasks {
         loop {
             let query = Query::HeldTasks { queue: address.queue.clone(), consumer, after };
             let read = self.0.router.read(&address.partition, query, ReadKind::Linearizable, deadline).await?;
-            let QueryResult::HeldTasks(Some(held)) = read.answer else { return Ok(false) };
-            let Some(last) = held.iter().map(|delivery| delivery.task).max() else { return Ok(true) };
+            let held = match read.answer {
+                QueryResult::HeldTasks(Some(held)) => held.into_iter().map(|delivery| (delivery, None)).collect(),
+                QueryResult::HeldScheduledTasks(held) => held,
+                _ => return Ok(false),
+            };
+            let Some(last) = held.iter().map(|(delivery, _)| delivery.task).max() else { return Ok(true) };
             after = last;
             if let Some(feed) = self.feeds().get_mut(address) {
-                held.iter().for_each(|delivery| feed.deliver(read.revision, delivery));
+                held.iter().for_each(|(delivery, due)| feed.deliver(read.revision, delivery, due.as_ref()));
             }
         }
     }

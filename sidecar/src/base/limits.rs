@@ -91,6 +91,8 @@ pub const DEPOSED_MS: u64 = REGISTRY_POLL_MS;
 pub const EXPIRY_TICK_MS: u64 = 50;
 /// Task queues of one partition whose timers one such check advances.
 pub const QUEUES_AT_ONCE: usize = 64;
+/// Schedules of one partition that one such check advances.
+pub const SCHEDULES_AT_ONCE: usize = 128;
 /// Sessions that one command may expire.
 pub const EXPIRE_BATCH_MAX: usize = 1_000;
 /// How often a watch reports whether its replica is up to date.

@@ -32,11 +32,11 @@ fn get(map: &str, key: &str) -> v1::GetEntryRequest {
 }
 
 fn acquire(lock: &str, wait_ms: u64, ttl_ms: u64) -> v1::AcquireRequest {
-    v1::AcquireRequest { lock: lock.to_owned(), partition_group: String::new(), wait_ms, ttl_ms }
+    v1::AcquireRequest { lock: lock.to_owned(), wait_ms, ttl_ms, ..Default::default() }
 }
 
 fn release(lock: &str, token: u64) -> v1::ReleaseLockRequest {
-    v1::ReleaseLockRequest { lock: lock.to_owned(), partition_group: String::new(), token }
+    v1::ReleaseLockRequest { lock: lock.to_owned(), token, ..Default::default() }
 }
 
 fn code(status: &Status) -> String {

@@ -63,7 +63,7 @@ impl Memory {
                 let mut held = self.held.lock().unwrap();
                 let token = id + 100;
                 assert!(held.insert(acquire.lock, token).is_none(), "a client acquired its lock twice");
-                OperationResponse::Acquire(AcquireResponse { token, ttl_ms: 0, revision: 1 })
+                OperationResponse::Acquire(AcquireResponse { token, ttl_ms: 0, revision: 1, share: 0 })
             }
             OperationRequest::ReleaseLock(release) => {
                 assert_eq!(self.held.lock().unwrap().remove(&release.lock), Some(release.token));

@@ -65,7 +65,7 @@ pub(crate) async fn work(actor: &Actor, mut tasks: TasksClient<Channel>, member:
     let Some(mut deliveries) = actor.call("consume", TIMEOUT, tasks.consume(request(message, TIMEOUT))).await else {
         return;
     };
-    while let Ok(Ok(Some(v1::ConsumeResponse { kind: Some(Kind::Task(v1::Task { task, attempt, value })) }))) =
+    while let Ok(Ok(Some(v1::ConsumeResponse { kind: Some(Kind::Task(v1::Task { task, attempt, value, .. })) }))) =
         timeout_at(end, deliveries.message()).await
     {
         let value = text(&value);

@@ -79,7 +79,7 @@ impl Client {
         let requested_ms = self.actor.now_ms();
         let call = self.locks.acquire(request(message, timeout));
         let granted = self.actor.call(&format!("acquire {lock}"), timeout, call).await?;
-        let v1::AcquireResponse { token, ttl_ms, revision: _ } = granted;
+        let v1::AcquireResponse { token, ttl_ms, .. } = granted;
         self.actor.note(&format!("holds {lock} token={token} for {ttl_ms} ms"));
         let (client, granted_ms, until_ms) = (self.actor.name.clone(), self.actor.now_ms(), requested_ms + ttl_ms);
         let mut observations = self.actor.observations();

@@ -276,8 +276,15 @@ impl Client {
                 Call::Write(value, condition) => {
                     let (if_revision, if_absent) = request_fields(condition);
                     let value = value.to_be_bytes().to_vec().into();
-                    let message =
-                        v1::PutRequest { map, partition_group, key, value, if_revision, if_absent, fence: None };
+                    let message = v1::PutRequest {
+                        map,
+                        partition_group,
+                        key,
+                        value,
+                        if_revision,
+                        if_absent,
+                        ..Default::default()
+                    };
                     let v1::PutResponse { revision, previous_revision } =
                         maps.put(call::with_request_id(call::request(message, timeout), ids)).await?.into_inner();
                     Ok(OperationOutcome::Changed { revision, previous: previous_revision })

@@ -121,7 +121,7 @@ impl Client {
         }
     }
 
-    async fn work(&mut self, v1::Task { task, attempt, value }: v1::Task) {
+    async fn work(&mut self, v1::Task { task, attempt, value, .. }: v1::Task) {
         let value = text(&value);
         self.actor.note(&format!("received task {task} {value} attempt {attempt}"));
         self.actor.observations().tasks.0.entry(task).or_default().delivered.push(value);

@@ -92,7 +92,7 @@ impl Watcher {
         let mut maps = MapsClient::new(self.actor.context.channel());
         let call = maps.watch(request(message, TIMEOUT));
         let Some(mut stream) = self.actor.call("watch", TIMEOUT, call).await else { return };
-        while let Ok(Ok(Some(v1::MapEvent { id, revision, kind: Some(kind) }))) =
+        while let Ok(Ok(Some(v1::MapEvent { id, revision, kind: Some(kind), .. }))) =
             timeout_at(end, stream.message()).await
         {
             match kind {

@@ -3,7 +3,7 @@
 use coterie_crds::maintenance::MaintenanceWindow;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::schedule::Schedule;
+use coterie_core::cron::Schedule;
 
 /// The valid maintenance windows of a Cluster, each with its duration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

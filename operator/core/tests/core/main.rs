@@ -16,7 +16,6 @@ mod recovery;
 mod restore;
 mod rollout;
 mod samples;
-mod schedule;
 mod status;
 mod traces;
 mod upgrade;

@@ -30,6 +30,17 @@ impl Entry {
     }
 }
 
+/// The precondition of a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Condition {
+    /// None.
+    Always,
+    /// The key has no entry.
+    Absent,
+    /// The entry was last changed at this revision.
+    At(Revision),
+}
+
 /// Entries by key.
 pub type Entries = ChunkedMap<Arc<str>, Entry>;
 

@@ -1,7 +1,10 @@
 //! What a watch receives: a view of its primitive, then events.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
+use super::entries::Entry;
 use super::group::{GroupEvent, GroupView};
 use super::lock::{LockEvent, LockView};
 use super::map::{MapEvent, MapView};
@@ -59,10 +62,21 @@ impl Event {
         let content = match &self.kind {
             EventKind::Map(MapEvent::Put { key, entry }) => key.len() + entry.value.len(),
             EventKind::Map(MapEvent::Deleted { key }) => key.len(),
+            EventKind::Map(MapEvent::Changed(changes)) => {
+                let bytes = |(key, entry): &(Arc<str>, Option<Entry>)| {
+                    key.len() + entry.as_ref().map_or(0, |it| it.value.len())
+                };
+                size_of_val(&changes[..]) + changes.iter().map(bytes).sum::<usize>()
+            }
+            EventKind::Map(MapEvent::Expired(keys)) => {
+                size_of_val(&keys[..]) + keys.iter().map(|key| key.len()).sum::<usize>()
+            }
             EventKind::Group(GroupEvent::Joined(member) | GroupEvent::Updated(member)) => {
                 member.metadata.iter().map(|(key, value)| key.len() + value.len()).sum()
             }
-            EventKind::Queue(QueueEvent::Delivered(delivery)) => delivery.value.len(),
+            EventKind::Queue(QueueEvent::Delivered(delivery) | QueueEvent::DeliveredOnSchedule(delivery, _)) => {
+                delivery.value.len()
+            }
             EventKind::Queue(QueueEvent::Settled { task: _, result }) => result.bytes(),
             EventKind::Group(_) | EventKind::Map(MapEvent::Dropped) | EventKind::Lock(_) | EventKind::Queue(_) => 0,
         };

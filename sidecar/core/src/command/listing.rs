@@ -87,7 +87,7 @@ impl ListItem {
                 let metadata: usize = texts.map(|(key, value)| key.len() + value.len()).sum();
                 metadata + group.members.len() * (OVERHEAD_BYTES + NAME_BYTES_MAX)
             }
-            Self::Lock(lock) => lock.waiting.len() * OVERHEAD_BYTES,
+            Self::Lock(lock) => lock.waiting.len() * OVERHEAD_BYTES + size_of_val(lock.held_tokens()),
             Self::Map(..) | Self::Queue(..) => 0,
         };
         OVERHEAD_BYTES + 2 * NAME_BYTES_MAX + variable

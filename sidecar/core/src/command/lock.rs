@@ -27,6 +27,24 @@ pub enum LockOp {
     Unreserve,
     /// Makes all later tokens of the partition larger than this one, which the lock brings from another partition.
     RaiseTokens(Token),
+    /// Like [`LockOp::Acquire`], for a share of the lock. Its token only identifies it.
+    AcquireShare {
+        /// The session that owns the request.
+        session: SessionId,
+        /// Whether to wait.
+        wait: bool,
+        /// The share.
+        share: Share,
+    },
+}
+
+/// A share of a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// Its permits, at least 1.
+    pub permits: u32,
+    /// The most permits that may be held when it is granted, with its own; `None` for any number.
+    pub of: Option<u32>,
 }
 
 /// The state of a lock request.
@@ -64,13 +82,29 @@ pub struct LockHolder {
     pub sidecar: MemberName,
 }
 
+/// Who holds a lock. The first two variants have the encoding of an `Option`, which machine version 6 expects here.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LockHolders {
+    /// Nobody.
+    Free,
+    /// One holder has the whole lock.
+    Whole(LockHolder),
+    /// The lock is held in shares.
+    Shares {
+        /// The tokens of the shares, in request order.
+        tokens: Vec<Token>,
+        /// Their permits, in total.
+        permits: u64,
+    },
+}
+
 /// The state of a lock at one revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockView {
     /// Its name.
     pub name: LockName,
-    /// The holder; `None` if the lock is free.
-    pub holder: Option<LockHolder>,
+    /// The holders.
+    pub holders: LockHolders,
     /// The waiters and their sessions, in request order.
     pub waiting: Vec<(Token, SessionId)>,
     /// The partition's revision at the time of the read.
@@ -78,9 +112,23 @@ pub struct LockView {
 }
 
 impl LockView {
+    /// Returns whether nobody holds the lock.
+    pub fn is_free(&self) -> bool {
+        self.holders == LockHolders::Free
+    }
+
+    /// Returns the tokens of the holders.
+    pub fn held_tokens(&self) -> &[Token] {
+        match &self.holders {
+            LockHolders::Free => &[],
+            LockHolders::Whole(holder) => std::slice::from_ref(&holder.token),
+            LockHolders::Shares { tokens, permits: _ } => tokens,
+        }
+    }
+
     /// Returns the state of the request with this token.
     pub fn request_state(&self, token: Token) -> LockRequestState {
-        if self.holder.as_ref().is_some_and(|holder| holder.token == token) {
+        if self.held_tokens().contains(&token) {
             LockRequestState::Granted
         } else if self.waiting.iter().any(|(waiting, _)| *waiting == token) {
             LockRequestState::Waiting
@@ -100,7 +148,7 @@ pub enum LockEvent {
         /// The sidecar that holds the session.
         sidecar: MemberName,
     },
-    /// A request left the queue. If it held the lock and there is a waiter, a `Granted` event follows.
+    /// A request left the queue. A `Granted` event follows for each waiter that it has kept from the lock.
     Left {
         /// The request's token.
         token: Token,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::entries::{Entries, Entry};
+use super::entries::{Condition, Entries, Entry};
+use super::transaction::Transaction;
 use crate::ids::{EventId, Revision};
 
 /// A change of one map.
@@ -30,23 +31,14 @@ pub enum MapOp {
     },
     /// Deletes the map with all its entries. No effect if it does not exist.
     Drop,
+    /// Changes several entries together. Creates the map if it stores a value.
+    Transact(Box<Transaction>),
 }
 
 /// Deserializes a string into an `Arc` without an intermediate `String`. The format must lend its input, as postcard
 /// does.
 fn deserialize_arc_str<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
     <&str>::deserialize(from).map(Arc::from)
-}
-
-/// The precondition of a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Condition {
-    /// None.
-    Always,
-    /// The key has no entry.
-    Absent,
-    /// The entry was last changed at this revision.
-    At(Revision),
 }
 
 /// A change of a map.
@@ -66,6 +58,10 @@ pub enum MapEvent {
     },
     /// The map was removed.
     Dropped,
+    /// A transaction changed several keys. Each has its new entry, or none if it was removed.
+    Changed(Vec<(Arc<str>, Option<Entry>)>),
+    /// The lifetimes of these keys ended.
+    Expired(Vec<Arc<str>>),
 }
 
 /// The state of a map at one revision. Cheap to create and clone, because it shares its entries with the map.

@@ -9,7 +9,9 @@ use super::group::GroupView;
 use super::listing::{ListPage, ListQuery};
 use super::lock::LockView;
 use super::map::EntryPage;
-use super::queue::{DeadLetterPage, Delivery, QueueStatus, TaskStatus, WaitingTaskPage};
+use super::queue::{DeadLetterPage, Delivery, DueTime, QueueStatus, TaskStatus, WaitingTaskPage};
+use super::schedule::SchedulePage;
+use super::transaction::Lifetime;
 use crate::ids::{ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, QueueId, Revision, Run, TaskId};
 use crate::registry::{ClusterRegistry, PrimitiveAddress, PrimitiveRecord};
 
@@ -96,6 +98,15 @@ pub enum Query {
     LocksFree,
     /// A page of groups, maps, locks or queues. Needs a binary that supports machine version 3.
     List(Box<ListQuery>),
+    /// A page of a queue's schedules, ordered by name. Needs machine version 7.
+    Schedules {
+        /// The queue.
+        queue: QueueId,
+        /// Selects names after this one; empty selects all.
+        after: String,
+        /// The page size, 1 to [`crate::limits::PAGE_ENTRIES_MAX`].
+        limit: u32,
+    },
 }
 
 /// The result of a query.
@@ -133,4 +144,10 @@ pub enum QueryResult {
     WaitingTasks(WaitingTaskPage),
     /// A page of a listing.
     List(ListPage),
+    /// The result of [`Query::Entry`] for an entry that ends.
+    EndingEntry(Box<(Entry, Lifetime)>),
+    /// The result of [`Query::HeldTasks`] if a schedule has submitted one of the tasks.
+    HeldScheduledTasks(Vec<(Delivery, Option<DueTime>)>),
+    /// A page of schedules.
+    Schedules(SchedulePage),
 }

@@ -223,6 +223,15 @@ pub struct Delivery {
     pub value: Bytes,
 }
 
+/// The origin of a task that a schedule has submitted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DueTime {
+    /// The name of the schedule.
+    pub schedule: Arc<str>,
+    /// The due time, in Unix milliseconds.
+    pub due_ms: u64,
+}
+
 /// A change of a task queue. A task that is not awaited produces only its delivery events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum QueueEvent {
@@ -237,6 +246,8 @@ pub enum QueueEvent {
     },
     /// The queue was deleted with its group, or evicted while unused.
     Deleted,
+    /// A task of a schedule was delivered to a consumer.
+    DeliveredOnSchedule(Delivery, Box<DueTime>),
 }
 
 /// The starting point of a queue watch. It lists no tasks: a watcher that missed events queries what it needs.

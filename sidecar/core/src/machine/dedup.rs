@@ -371,6 +371,8 @@ fn without_members(outcome: &Outcome) -> Outcome {
             | Reply::SettledTooLate(_)
             | Reply::Consumer { .. }
             | Reply::Count(_)
+            | Reply::Transacted(_)
+            | Reply::Schedule(_)
             | Reply::HoldExtended { .. }
             | Reply::Configuration(_),
         )

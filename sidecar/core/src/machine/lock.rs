@@ -1,10 +1,13 @@
-//! Locks: one holder at a time, granted in request order.
+//! Locks: granted in request order, whole to one holder or in shares to several.
 //!
 //! ```text
 //!   acquire ──► queue: [ holder | waiter | waiter ]        a request = (token, session)
 //!                          ▲         each token is larger than the one before it
 //!                          └── on release, or when its session ends, the next request is granted
 //! ```
+//! Nobody overtakes, so the holders are always the front of the queue. A share is granted if only shares are held, and
+//! their permits with its own are within its own limit.
+//!
 //! A token is derived from the revision of its request, so it is larger than every earlier token of the partition, of
 //! any lock. Requests are granted in order, so the tokens of a lock's holders only rise. A free lock needs no state,
 //! because the revision guarantees the next token.
@@ -15,11 +18,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use coterie_mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use crate::code::{ErrorCode, Rejection};
-use crate::command::{EventKind, LockEvent, LockLeaveReason};
+use crate::command::{EventKind, LockEvent, LockLeaveReason, Share};
 use crate::ids::{LockName, MemberName, Revision, SessionId, TERM_BITS, Term, Token};
 use crate::timeline::Timeline;
 
@@ -31,23 +35,55 @@ pub(super) struct LockRequest {
     pub(super) token: Token,
     pub(super) session: SessionId,
     sidecar: MemberName,
+    /// `None` requests the whole lock. A snapshot stores it beside the request.
+    #[serde(skip)]
+    pub(super) share: Option<Share>,
 }
 
-/// A held lock. Its queue is never empty, and the first request is the holder.
+/// A held lock. Its queue is never empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Lock {
     pub(super) queue: VecDeque<LockRequest>,
+    /// How many requests at the front of the queue hold the lock. It follows from the queue, like `permits`.
+    holders: usize,
+    /// The permits of the shares that are held; 0 if the whole lock is.
+    permits: u64,
 }
 
 impl Lock {
     /// Restores the next request of a snapshot. Returns `None` if it is out of order.
-    pub(super) fn restore(&mut self, request: LockRequest) -> Option<()> {
+    pub(super) fn restore(&mut self, request: LockRequest, share: Option<Share>) -> Option<()> {
         let follows = self.queue.back().is_none_or(|last| last.token < request.token);
-        self.queue.push_back(request);
-        follows.then_some(())
+        self.queue.push_back(LockRequest { share, ..request });
+        self.grant_next();
+        (follows && self.holders > 0).then_some(())
     }
 
-    /// Removes requests, then grants the lock to the next waiter if the holder was among them.
+    fn waiters(&self) -> usize {
+        self.queue.len() - self.holders
+    }
+
+    fn position(&self, token: Token) -> Option<usize> {
+        self.queue.binary_search_by_key(&token, |request| request.token).ok()
+    }
+
+    /// Returns whether the holders leave room for a request.
+    fn has_room(&self, share: Option<Share>) -> bool {
+        let Some(Share { permits, of }) = share else { return self.holders == 0 };
+        let own = if is_on(Mutant::GrantBeyondPermits) { 0 } else { u64::from(permits) };
+        let is_whole = self.holders > 0 && self.permits == 0;
+        !is_whole && of.is_none_or(|of| self.permits + own <= u64::from(of))
+    }
+
+    /// Grants the first waiter's request if there is room for it, and returns it.
+    fn grant_next(&mut self) -> Option<&LockRequest> {
+        let next = self.queue.get(self.holders).filter(|next| self.has_room(next.share))?;
+        self.permits += next.permits();
+        self.holders += 1;
+        Some(next)
+    }
+
+    /// Removes requests, then grants those of the waiters for which there is room.
     fn remove(
         &mut self,
         context: &mut ApplyContext,
@@ -55,14 +91,24 @@ impl Lock {
         leaving: &BTreeSet<Token>,
         reason: LockLeaveReason,
     ) {
-        let holder = self.queue.front().map(|request| request.token);
         for token in leaving {
             emit(context, name, LockEvent::Left { token: *token, reason });
+            let Some(position) = self.position(*token) else { continue };
+            let request = self.queue.remove(position).expect("the position was just found");
+            if position < self.holders {
+                self.holders -= 1;
+                self.permits -= request.permits();
+            }
         }
-        self.queue.retain(|request| !leaving.contains(&request.token));
-        if let Some(next) = self.queue.front().filter(|next| Some(next.token) != holder) {
+        while let Some(next) = self.grant_next() {
             emit(context, name, granted(next));
         }
+    }
+}
+
+impl LockRequest {
+    fn permits(&self) -> u64 {
+        self.share.map_or(0, |share| share.permits.into())
     }
 }
 

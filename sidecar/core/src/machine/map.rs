@@ -16,13 +16,18 @@ use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::listing::page;
 use crate::command::{
-    Condition, Entries, Entry, EntryPage, EventKind, Fence, FenceSource, MapEvent, MapView, Outcome, Reply, attempt_of,
+    Condition, Entries, Entry, EntryPage, EventKind, Fence, FenceSource, Lifetime, MapEvent, MapView, Outcome, Reply,
+    attempt_of,
 };
 use crate::ids::{EventId, MapName, Primitive, Revision};
 use crate::limits::{ENTRIES_BYTES_MAX, ENTRIES_MAX, FENCES_MAX, FENCES_OF_MAP_MAX, MAPS_MAX};
 use crate::validate;
 
 mod commands;
+mod lifetimes;
+mod transactions;
+
+use lifetimes::LifetimeIndex;
 
 /// A map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +40,10 @@ pub(super) struct Map {
     last_event: EventId,
     /// The highest fencing token seen from each source (D19). They are removed only with the map.
     fences: BTreeMap<FenceSource, u64>,
+    /// The lifetimes of the entries that end, kept apart so that other entries cost nothing more. A snapshot stores them
+    /// as separate parts.
+    #[serde(skip)]
+    lifetimes: ChunkedMap<Arc<str>, Lifetime>,
 }
 
 /// The maps of one partition, with totals that a snapshot omits.
@@ -44,6 +53,7 @@ pub(super) struct Maps {
     entries: usize,
     bytes: usize,
     fences: usize,
+    lifetimes: LifetimeIndex,
 }
 
 impl Maps {
@@ -52,12 +62,14 @@ impl Maps {
         self.entries += map.entries.len();
         self.bytes += bytes(&map.entries);
         self.fences += map.fences.len();
+        map.lifetimes.iter().for_each(|(key, lifetime)| self.lifetimes.insert(&map.primitive.name, key, lifetime));
         self.by_name.push(name, map).then_some(())
     }
 
     pub(super) fn measure(&self, total: &mut Footprint) {
         total.add(Overhead::ENTRY, self.entries, self.bytes);
         total.add(Overhead::RECORD, self.fences, 0);
+        total.add(Overhead::LIFETIME, self.lifetimes.len(), 0);
         self.by_name.keys().for_each(|name| total.add(Overhead::COLLECTION, 1, 2 * name.as_str().len()));
     }
 
@@ -88,6 +100,10 @@ impl Maps {
         EntryPage { entries, more }
     }
 
+    fn totals(&self) -> MapTotals {
+        MapTotals { maps: self.by_name.len(), entries: self.entries, bytes: self.bytes }
+    }
+
     fn put(
         &mut self,
         context: &mut ApplyContext,
@@ -99,13 +115,14 @@ impl Maps {
         validate::key("key", key)?;
         validate::value(value.len())?;
         let mut written_entry = None;
-        let totals = MapTotals { maps: self.by_name.len(), entries: self.entries, bytes: self.bytes };
+        let totals = self.totals();
         let mut change = |current: Option<&Entry>, is_new_map: bool| {
             check_task_fence(task, key, current)?;
             check_condition(condition, key, current)?;
             let task = task.cloned().map(Arc::new).or_else(|| current.and_then(|entry| entry.task.clone()));
             let entry = Entry { value: value.clone(), revision: context.revision, task };
-            totals.check_limits(is_new_map, current.map(|entry| entry.bytes(key)), entry.bytes(key))?;
+            let before = current.map_or(0, |entry| entry.bytes(key));
+            totals.check_limits(is_new_map, usize::from(current.is_none()), before, entry.bytes(key))?;
             written_entry = Some(entry.clone());
             Ok::<_, Rejection>(entry)
         };
@@ -123,6 +140,7 @@ impl Maps {
         };
         if let Some(entry) = written_entry {
             self.bytes += entry.bytes(key);
+            map.set_lifetime(&mut self.lifetimes, key, None);
             map.emit(context, MapEvent::Put { key: key.clone(), entry });
         }
         self.entries += usize::from(previous.is_none());
@@ -137,6 +155,7 @@ impl Maps {
         check_condition(condition, key, current)?;
         let removed = map.and_then(|map| Some((map.entries.remove(key)?, map)));
         let Some((entry, map)) = removed else { return Ok(written(context, None)) };
+        map.set_lifetime(&mut self.lifetimes, key, None);
         map.emit(context, MapEvent::Deleted { key: key.clone() });
         self.entries -= 1;
         self.bytes -= entry.bytes(key);
@@ -156,6 +175,9 @@ impl Maps {
     fn clear(&mut self, context: &mut ApplyContext, name: &MapName) -> Outcome {
         if let Some(map) = self.by_name.get_mut(name) {
             map.emit(context, MapEvent::Dropped);
+            for (key, lifetime) in std::mem::take(&mut map.lifetimes).iter() {
+                self.lifetimes.remove(&map.primitive.name, key, lifetime);
+            }
             let entries = std::mem::take(&mut map.entries);
             self.entries -= entries.len();
             self.bytes -= bytes(&entries);
@@ -205,12 +227,11 @@ struct MapTotals {
 }
 
 impl MapTotals {
-    /// Checks that an entry of `after` bytes fits. It replaces one of `before` bytes, if given.
-    fn check_limits(self, is_new_map: bool, before: Option<usize>, after: usize) -> Result<(), Rejection> {
-        let (is_new, before) = (before.is_none(), before.unwrap_or_default());
+    /// Checks that a change fits, which adds so many entries and replaces `before` bytes with `after` bytes.
+    fn check_limits(self, is_new_map: bool, added: usize, before: usize, after: usize) -> Result<(), Rejection> {
         let problem = if is_new_map && self.maps >= MAPS_MAX {
             format!("the partition has {MAPS_MAX} maps, which is the limit; drop one that is not used")
-        } else if is_new && self.entries >= ENTRIES_MAX {
+        } else if added > 0 && self.entries + added > ENTRIES_MAX {
             format!("the maps of the partition have {ENTRIES_MAX} entries, which is the limit; delete some")
         } else if after > before && self.bytes - before + after > ENTRIES_BYTES_MAX {
             format!("the maps of the partition have {ENTRIES_BYTES_MAX} bytes, which is the limit; delete some entries")
@@ -224,7 +245,7 @@ impl MapTotals {
 impl Map {
     fn new(name: &MapName) -> Self {
         let (entries, last_event, fences) = (Entries::default(), EventId::default(), BTreeMap::new());
-        Self { primitive: name.into(), entries, last_event, fences }
+        Self { primitive: name.into(), entries, last_event, fences, lifetimes: ChunkedMap::default() }
     }
 
     pub(super) fn entries(&self) -> &Entries {

@@ -12,7 +12,8 @@
 //!                         │     └─► election ── terms, leaders, releases
 //!                         ├─► lock  ◄── its lock requests are released
 //!                         ├─► queue ◄── the tasks of its consumers are redelivered
-//!                         ├─► map
+//!                         ├─► map   ◄── its ephemeral entries are deleted
+//!                         ├─► schedules ── submit tasks to their queues
 //!                         └─► registry   only in the management group
 //! ```
 //!
@@ -44,8 +45,8 @@ use serde::{Deserialize, Serialize};
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
-    Command, Envelope, Event, EventKind, GroupEvent, GroupOp, GroupView, LeaveReason, LockOp, LockRequestState, MapOp,
-    Outcome, PrimitiveView, QueueStatus, RegistryOp, Reply,
+    Command, EntryChange, Envelope, Event, EventKind, GroupEvent, GroupOp, GroupView, LeaveReason, LockOp,
+    LockRequestState, MapOp, Outcome, PrimitiveView, QueueStatus, RegistryOp, Reply, ScheduleOp,
 };
 use crate::ids::{
     EventId, GENERATIONS_MAX, GroupName, LockName, MapName, MemberName, Primitive, PrimitiveKind, QueueId, Revision,
@@ -68,6 +69,7 @@ mod queue;
 mod recovery;
 mod registry;
 mod request_fingerprint;
+mod schedules;
 mod sessions;
 pub mod snapshot;
 mod timeline;
@@ -78,6 +80,7 @@ mod tests;
 
 pub use footprint::Footprint;
 pub use group::PendingRelease;
+pub use schedules::ScheduleId;
 pub use sessions::SessionView;
 
 use context::ApplyContext;
@@ -86,6 +89,7 @@ use group::Group;
 use lock::Lock;
 use map::Maps;
 use queue::partition::Queues;
+use schedules::Schedules;
 use sessions::{Session, Sessions};
 
 /// The result of applying one command.
@@ -130,6 +134,7 @@ pub struct Machine {
     /// Locks that the partition does not grant; `None` stands for all of them.
     reserved_locks: ChunkedMap<Option<LockName>, ()>,
     queues: Queues,
+    schedules: Schedules,
     /// At least the last term of every deleted group, and of every earlier partition with this one's name.
     term_floor: Term,
     dedup: Dedup,
@@ -180,6 +185,7 @@ impl Machine {
             locks: ChunkedMap::default(),
             reserved_locks: ChunkedMap::default(),
             queues: Queues::default(),
+            schedules: Schedules::default(),
             term_floor,
             dedup: Dedup::default(),
             registry: ClusterRegistry::default(),
@@ -244,7 +250,9 @@ impl Machine {
                     Verdict::Applied(outcome) => self.refresh(&envelope.command, outcome),
                     Verdict::New => {
                         let outcome = self.execute(&mut context, &envelope.command);
-                        self.dedup.store(request, fingerprint, &context, &outcome);
+                        if !needs_new_session(&envelope.command, &outcome) {
+                            self.dedup.store(request, fingerprint, &context, &outcome);
+                        }
                         outcome
                     }
                 }
@@ -314,6 +322,11 @@ impl Machine {
             Command::RaiseVersion(to) => self.raise_version(*to),
             Command::Queue { id, op } => self.change_queue(context, id, op),
             Command::Recover(recovery) => self.recover(context, *recovery),
+            Command::ExpireEntries => {
+                self.maps.expire(context);
+                Ok(Reply::Done)
+            }
+            Command::Schedule { queue, name, op } => self.change_schedule(context, (queue.clone(), name.clone()), op),
         }
     }
 
@@ -371,16 +384,24 @@ impl Machine {
                 MapOp::Delete { key, condition: _ } => self.maps.entry(name, key).is_some(),
                 MapOp::Drop => self.maps.last_event(name).is_some(),
                 MapOp::Put { .. } => false,
+                MapOp::Transact(transaction) => {
+                    transaction.changes.iter().all(|(_, change)| *change == EntryChange::Delete)
+                        && transaction.changes.iter().any(|(key, _)| self.maps.entry(name, key).is_some())
+                }
             },
             Command::Lock { name, op } => match op {
                 LockOp::Release(token) => self.lock_request_state(name, *token) != LockRequestState::Ended,
                 LockOp::Acquire { .. }
+                | LockOp::AcquireShare { .. }
                 | LockOp::Reserve
                 | LockOp::ReserveAll
                 | LockOp::Unreserve
                 | LockOp::RaiseTokens(_) => false,
             },
             Command::Queue { id, op } => self.queues.frees_space(id, op),
+            Command::Schedule { queue, name, op } => {
+                *op == ScheduleOp::Delete && self.schedules.all().contains_key(&(queue.clone(), name.clone()))
+            }
             Command::Registry(RegistryOp::ForgetPrimitive(address)) => {
                 self.registry.primitives.get(address).is_some_and(|record| !record.is_deleted)
             }
@@ -390,6 +411,7 @@ impl Machine {
             Command::OpenSession { .. }
             | Command::CloseSession(_)
             | Command::ExpireSessions(_)
+            | Command::ExpireEntries
             | Command::Registry(_)
             | Command::RaiseVersion(_)
             | Command::Recover(_) => false,
@@ -495,4 +517,11 @@ impl Machine {
             )),
         }
     }
+}
+
+/// Returns whether a write to a map has met a session that has ended. Its sidecar then sends it again with a new session
+/// and the same request ID, so that it is applied once however many sessions and sidecars it takes.
+fn needs_new_session(command: &Command, outcome: &Outcome) -> bool {
+    outcome.as_ref().is_err_and(|rejection| rejection.code == ErrorCode::SessionUnknown)
+        && matches!(command, Command::Map { .. } | Command::FencedMap { .. })
 }

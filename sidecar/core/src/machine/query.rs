@@ -3,8 +3,8 @@
 use super::{Machine, group};
 use crate::code::Rejection;
 use crate::command::listing::{ListItem, ListKind, ListPage, ListQuery};
-use crate::command::{Query, QueryResult};
-use crate::ids::{GroupName, LockName, MapName, Primitive, PrimitiveKind, Run};
+use crate::command::{Delivery, Query, QueryResult};
+use crate::ids::{ConsumerId, GroupName, LockName, MapName, Primitive, PrimitiveKind, QueueId, Run, TaskId};
 use crate::registry::PrimitiveAddress;
 use crate::{names, validate};
 
@@ -31,6 +31,7 @@ impl Machine {
             | Query::DeadLetters { .. }
             | Query::WaitingTasks { .. }
             | Query::HeldTasks { .. }
+            | Query::Schedules { .. }
             | Query::Member { .. } => self.check_holds_primitives()?,
         }
         match query {
@@ -39,9 +40,7 @@ impl Machine {
                 let view = self.group(name).ok_or_else(|| group::unknown(name))?;
                 Ok(QueryResult::Group(Box::new(view)))
             }
-            Query::HeldTasks { queue, consumer, after } => {
-                Ok(QueryResult::HeldTasks(self.queues.held(queue, *consumer, *after)))
-            }
+            Query::HeldTasks { queue, consumer, after } => Ok(self.held_tasks(queue, *consumer, *after)),
             Query::Member { group, member } => {
                 validate::name("group", group.as_str())?;
                 let primitive = self.groups.get(group).ok_or_else(|| group::unknown(group))?;
@@ -56,7 +55,14 @@ impl Machine {
             Query::Registry => Ok(QueryResult::Registry(Box::new(self.registry.clone()))),
             Query::Primitive(address) => Ok(QueryResult::Primitive(self.registry.primitives.get(address).copied())),
             Query::Run(member) => Ok(QueryResult::Run(self.registry.members.get(member).map(|record| Run(record.run)))),
-            Query::Entry { map, key } => Ok(QueryResult::Entry(self.maps.entry(map, key))),
+            Query::Entry { map, key } => Ok(match (self.maps.entry(map, key), self.maps.lifetime(map, key)) {
+                (Some(entry), Some(lifetime)) => QueryResult::EndingEntry(Box::new((entry, lifetime))),
+                (entry, _) => QueryResult::Entry(entry),
+            }),
+            Query::Schedules { queue, after, limit } => {
+                validate::page(*limit)?;
+                Ok(QueryResult::Schedules(self.schedules.page(queue, after, *limit)))
+            }
             Query::Entries { map, prefix, after, limit } => {
                 validate::page(*limit)?;
                 Ok(QueryResult::Entries(self.maps.page(map, prefix, after, *limit)))
@@ -75,6 +81,16 @@ impl Machine {
                 validate::page(*limit)?;
                 Ok(QueryResult::DeadLetters(self.queues.dead_letters(queue, *after, *limit)))
             }
+        }
+    }
+
+    fn held_tasks(&self, queue: &QueueId, consumer: ConsumerId, after: TaskId) -> QueryResult {
+        let due = |delivery: &Delivery| self.queues.due_time(queue, delivery.task).cloned();
+        match self.queues.held(queue, consumer, after) {
+            Some(held) if held.iter().any(|delivery| due(delivery).is_some()) => {
+                QueryResult::HeldScheduledTasks(held.iter().map(|delivery| (delivery.clone(), due(delivery))).collect())
+            }
+            held => QueryResult::HeldTasks(held),
         }
     }
 

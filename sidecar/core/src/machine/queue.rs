@@ -30,7 +30,7 @@ use super::context::ApplyContext;
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
-    AwaitMode, Delivery, EventKind, MemberResult, QueueEvent, QueueStatus, Settlement, TaskResult, TaskStatus,
+    AwaitMode, Delivery, DueTime, EventKind, MemberResult, QueueEvent, QueueStatus, Settlement, TaskResult, TaskStatus,
     TaskTimes,
 };
 use crate::ids::{ConsumerId, EventId, MemberId, QueueId, Revision, SessionId, TaskId};
@@ -233,6 +233,9 @@ pub(super) struct Queue {
     isolated: BTreeSet<(u64, ConsumerId)>,
     #[serde(skip)]
     pub(super) keys: Keys,
+    /// The origins of the tasks that schedules have submitted.
+    #[serde(skip)]
+    pub(super) due_times: ChunkedMap<TaskId, DueTime>,
 }
 
 /// The sort key of a ready task: by addressee, then highest priority first, then in submission order.
@@ -348,6 +351,7 @@ impl Queue {
         self.unindex_task(task_id);
         let task = self.tasks.remove(&task_id)?;
         self.bytes -= task.value.len();
+        self.due_times.remove(&task_id);
         Some(task)
     }
 
@@ -429,7 +433,11 @@ impl Queue {
         } else {
             self.set_hold_timer(context, consumer, task_id, true);
         }
-        self.emit(context, id, QueueEvent::Delivered(delivery));
+        let event = match self.due_times.get(&task_id) {
+            None => QueueEvent::Delivered(delivery),
+            Some(due) => QueueEvent::DeliveredOnSchedule(delivery, Box::new(due.clone())),
+        };
+        self.emit(context, id, event);
         bytes
     }
 

@@ -10,16 +10,18 @@
 //! | join | the metadata and the candidacy | session, presence, zone (the sidecar's own by default) |
 //! | configuration change | the expected term | the configuration and its revision: the sidecar fills in omitted fields |
 //! | new consumer | the group member | session |
-//! | acquisition | | session, and whether to wait: a retry has less time left |
+//! | acquisition | the share | session, and whether to wait: a retry has less time left |
 //! | put | key, value and condition | |
+//! | transaction | conditions and changes | session |
 //! | operation on a member, token or term | the ID | the reason |
 //! | session or registry change | its subject | the record: a sidecar builds it, not an application |
 
 use std::collections::BTreeMap;
 
 use crate::command::{
-    Addressee, AwaitMode, Command, Condition, DeadLetterSelection, Fence, GroupOp, LockOp, MapOp, QueueOp, RegistryOp,
-    ReplicaMove, RestoreOp, Settlement, Submission,
+    Addressee, AwaitMode, Command, Condition, DeadLetterSelection, EntryChange, Expectation, Fence, GroupOp, LockOp,
+    MapOp, MissedPolicy, QueueOp, Recurrence, RegistryOp, ReplicaMove, RestoreOp, ScheduleOp, ScheduleSpec, Settlement,
+    Submission,
 };
 use crate::hash::{FNV_64_OFFSET_BASIS, FNV_64_PRIME, words};
 use crate::ids::{MemberName, NodeId, PartitionId, Term};
@@ -106,6 +108,10 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
             map(hash.word(source.task.map_or(0, |task| task.0)).word(*token), op)
         }
         Command::Recover(recovery) => hash.word(11).word(*recovery),
+        Command::ExpireEntries => hash.word(12),
+        Command::Schedule { queue, name, op } => {
+            schedule(hash.word(13).text(queue.group.as_str()).text(queue.queue.as_str()).text(name), op)
+        }
     };
     hash.0.max(1)
 }
@@ -140,6 +146,44 @@ fn map(hash: Fingerprint, op: &MapOp) -> Fingerprint {
         MapOp::Put { key, value, condition } => hash.word(1).text(key).bytes(value).condition(*condition),
         MapOp::Delete { key, condition } => hash.word(2).text(key).condition(*condition),
         MapOp::Drop => hash.word(3),
+        MapOp::Transact(transaction) => {
+            let hash = transaction.conditions.iter().fold(hash.word(4), |hash, (key, expectation)| match expectation {
+                Expectation::Revision(condition) => hash.text(key).condition(*condition),
+                Expectation::Present => hash.text(key).word(4),
+                Expectation::Value(value) => hash.text(key).word(5).bytes(value),
+            });
+            transaction.changes.iter().fold(hash.word(0), |hash, (key, change)| entry_change(hash.text(key), change))
+        }
+    }
+}
+
+fn entry_change(hash: Fingerprint, change: &EntryChange) -> Fingerprint {
+    match *change {
+        EntryChange::Put { ref value, ttl_ms, is_ephemeral } => {
+            hash.words([1, ttl_ms, is_ephemeral.into()]).bytes(value)
+        }
+        EntryChange::Add { by, min, max, ttl_ms } => {
+            hash.words([2, ttl_ms]).words([by, min, max].map(i64::cast_unsigned))
+        }
+        EntryChange::Delete => hash.word(3),
+        EntryChange::Touch { ttl_ms } => hash.words([4, ttl_ms]),
+    }
+}
+
+fn schedule(hash: Fingerprint, op: &ScheduleOp) -> Fingerprint {
+    match op {
+        ScheduleOp::Set(spec) => {
+            let ScheduleSpec { recurrence, missed, grace_ms, value, priority, attempts_max, times } = &**spec;
+            let hash = match recurrence {
+                Recurrence::Interval(interval_ms) => hash.words([1, *interval_ms]),
+                Recurrence::Cron { expression, time_zone } => hash.word(2).text(expression).text(time_zone),
+            };
+            let hash =
+                hash.words([(*missed == MissedPolicy::One).into(), *grace_ms, times.retention_ms, times.hold_ms]);
+            hash.words([(*priority).into(), (*attempts_max).into()]).bytes(value)
+        }
+        ScheduleOp::Delete => hash.word(3),
+        ScheduleOp::Advance { if_revision, step: _ } => hash.words([4, if_revision.0]),
     }
 }
 
@@ -151,6 +195,9 @@ fn lock(hash: Fingerprint, op: &LockOp) -> Fingerprint {
         LockOp::ReserveAll => hash.word(4),
         LockOp::Unreserve => hash.word(5),
         LockOp::RaiseTokens(token) => hash.word(6).word(token.0),
+        LockOp::AcquireShare { session: _, wait: _, share } => {
+            hash.word(7).word(share.permits.into()).word(share.of.map_or(0, u64::from))
+        }
     }
 }
 

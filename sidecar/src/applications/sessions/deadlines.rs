@@ -10,9 +10,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coterie_core::command::Command;
 use coterie_core::limits::SESSION_TTL_MS_MIN;
 use coterie_core::machine::PendingRelease;
-use coterie_core::{GroupName, QueueId, SessionId, Term};
+use coterie_core::{GroupName, SessionId, Term};
 use coterie_mutants::{Mutant, is_on};
 
 use crate::base::limits;
@@ -68,8 +69,8 @@ pub(super) struct ExpiredTimers {
     pub(super) term: u64,
     pub(super) sessions: Vec<SessionId>,
     pub(super) releases: Vec<(GroupName, Term)>,
-    /// Task queues with a delay, hold time or retention that has passed.
-    pub(super) queues: Vec<QueueId>,
+    /// The commands for timers that the state machine keeps itself: those of tasks, entries and schedules.
+    pub(super) commands: Vec<Command>,
 }
 
 /// The items of the state machine that have a timer.
@@ -186,14 +187,14 @@ impl Deadlines {
 
     /// Returns the expired timers to propose, longest overdue first. Returns nothing until [`Deadlines::proposed`]
     /// reports the last proposal. A timer stays due until its item is gone, or is renewed before it was proposed.
-    pub(super) fn due(&mut self, queues: Vec<QueueId>, is_live: impl Fn(SessionId) -> bool) -> ExpiredTimers {
+    pub(super) fn due(&mut self, commands: Vec<Command>, is_live: impl Fn(SessionId) -> bool) -> ExpiredTimers {
         if self.proposing {
             return ExpiredTimers::default();
         }
         let term = self.term.unwrap_or_default();
         if self.checked_ms < self.paused_until_ms {
-            self.proposing = !queues.is_empty();
-            return ExpiredTimers { term, queues, ..ExpiredTimers::default() };
+            self.proposing = !commands.is_empty();
+            return ExpiredTimers { term, commands, ..ExpiredTimers::default() };
         }
         let mut sessions = Vec::new();
         let mut gone = Vec::new();
@@ -212,7 +213,7 @@ impl Deadlines {
             self.expiring.entry(*session).or_insert(ProposalState::NotProposed);
         }
         let due =
-            ExpiredTimers { term, sessions, releases: self.releases.until(self.tick_ms).cloned().collect(), queues };
+            ExpiredTimers { term, sessions, releases: self.releases.until(self.tick_ms).cloned().collect(), commands };
         self.proposing = !due.is_empty();
         due
     }
@@ -238,7 +239,7 @@ impl Deadlines {
 
 impl ExpiredTimers {
     pub(super) fn is_empty(&self) -> bool {
-        self.sessions.is_empty() && self.releases.is_empty() && self.queues.is_empty()
+        self.sessions.is_empty() && self.releases.is_empty() && self.commands.is_empty()
     }
 }
 

@@ -12,6 +12,7 @@
 
 pub(crate) mod claim;
 pub mod client;
+mod timers;
 pub mod tracker;
 
 mod deadlines;

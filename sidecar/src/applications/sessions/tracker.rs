@@ -1,18 +1,19 @@
-//! The session tracker: the partition leader's timers for sessions, pending releases and tasks.
+//! The session tracker: the partition leader's timers for sessions, pending releases, tasks, entries and schedules.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::command::{self, Command, Envelope, GroupOp, QueueOp};
-use coterie_core::machine::{Machine, PendingRelease};
+use coterie_core::command::{Command, Envelope, GroupOp};
+use coterie_core::machine::PendingRelease;
 use coterie_core::{ErrorCode, GroupName, MemberName, PartitionId, SessionId, Term};
 use coterie_env::Env;
 use coterie_replication::{Partition, ProposeError, Ticker};
 use tokio_util::sync::CancellationToken;
 
 use super::deadlines::{Deadlines, ExpiredTimers, MachineTimers, ProposalState, Renewal};
+use super::timers;
 use crate::base::limits;
 
 /// The keep-alive of one session.
@@ -168,11 +169,9 @@ impl SessionTracker {
                 let (this, partition) = (self.clone(), partition.clone());
                 self.env.spawn.spawn("expiry", Box::pin(async move { this.propose(&partition, due).await }));
             }
-            // Without sessions there are no consumers either, so no timer is urgent.
-            let tick_ms = match partition.with_machine(Machine::session_count) {
-                0 => partition.timing().heartbeat_ms.max(limits::EXPIRY_TICK_MS),
-                _ => limits::EXPIRY_TICK_MS,
-            };
+            let idle_ms = partition.timing().heartbeat_ms.max(limits::EXPIRY_TICK_MS);
+            let is_urgent = partition.with_machine(timers::needs_fast_ticks);
+            let tick_ms = if is_urgent { limits::EXPIRY_TICK_MS } else { idle_ms };
             tokio::select! {
                 () = ticker.next_multiple(Duration::from_millis(tick_ms)) => {}
                 changed = leadership.changed() => if changed.is_err() { return },
@@ -185,21 +184,20 @@ impl SessionTracker {
     fn due(&self, partition: &Partition, term: u64) -> ExpiredTimers {
         let has_quorum = partition.leadership().borrow().has_quorum;
         let now_ms = self.env.clock.monotonic_ms();
-        let time_ms = partition.time_ms();
+        let (time_ms, wall_ms) = (partition.time_ms(), self.env.clock.wall_ms());
         let mut deadlines = self.lock();
         deadlines.advance(term, has_quorum, now_ms);
         partition.with_machine(|machine| {
             let opened = machine.session_timeouts(deadlines.newest()).collect();
             deadlines.load(MachineTimers { opened, releases: machine.pending_releases().cloned().collect() });
             deadlines.sweep(machine.session_count(), |id| machine.has_session(id));
-            let queues = machine.queues_due(time_ms).take(limits::QUEUES_AT_ONCE).cloned();
-            deadlines.due(queues.collect(), |id| machine.has_session(id))
+            deadlines.due(timers::due(machine, time_ms, wall_ms), |id| machine.has_session(id))
         })
     }
 
     /// Proposes expired timers. Those that fail stay due, and this leader or the next proposes them again.
     async fn propose(&self, partition: &Partition, due: ExpiredTimers) {
-        let ExpiredTimers { term, sessions, releases, queues } = due;
+        let ExpiredTimers { term, sessions, releases, commands } = due;
         let expire = async {
             if sessions.is_empty() {
                 return ProposalState::NotProposed;
@@ -210,8 +208,8 @@ impl SessionTracker {
             let op = GroupOp::ReleaseTimedOut(of);
             ("release", Command::Group { name, op })
         });
-        let queues = queues.into_iter().map(|id| ("task timers", Command::Queue { id, op: QueueOp::AdvanceTime }));
-        let others = releases.chain(queues).map(|(what, command)| propose(partition, term, what, command));
+        let timers = commands.into_iter().map(|command| ("timers", command));
+        let others = releases.chain(timers).map(|(what, command)| propose(partition, term, what, command));
         // Concurrently, so that a proposal without a quorum delays no other.
         let (outcome, _) = tokio::join!(expire, futures_util::future::join_all(others));
         self.lock().proposed(term, &sessions, outcome);
@@ -219,8 +217,14 @@ impl SessionTracker {
 }
 
 async fn propose(partition: &Partition, term: u64, what: &str, command: Command) -> ProposalState {
-    let body = Bytes::from(command::encode(&Envelope { request: None, command }));
-    match partition.propose_in_term(term, body, Duration::from_millis(limits::ATTEMPT_MS_MAX)).await {
+    let (adds_task, timeout) = (timers::adds_task(&command), Duration::from_millis(limits::ATTEMPT_MS_MAX));
+    let body = Bytes::from(Envelope { request: None, command }.encode());
+    let proposed = match adds_task {
+        // It needs space like any task, and it is conditional, so it may be applied in a later term.
+        true => partition.propose(body, timeout).await,
+        false => partition.propose_in_term(term, body, timeout).await,
+    };
+    match proposed {
         Ok((revision, _)) => {
             tracing::debug!(%revision, what, "expiry committed");
             // The effect is in the state machine, which the next tick loads.

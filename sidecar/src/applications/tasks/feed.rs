@@ -3,12 +3,15 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use coterie_core::command::{Delivery, TaskResult};
+use coterie_core::command::{Delivery, DueTime, TaskResult};
 use coterie_core::{ConsumerId, Revision, TaskId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::applications::sessions::SessionStatus;
 use crate::base::limits::{DELIVERIES_KEPT, FEED_OUTCOMES_BYTES_MAX, FEED_OUTCOMES_KEPT};
+
+/// A delivery, and the origin of its task if a schedule has submitted it.
+pub type DeliveredTask = (Delivery, Option<DueTime>);
 
 /// The users of one queue's watch.
 #[derive(Default)]
@@ -30,7 +33,7 @@ pub(super) struct QueueFeed {
 
 /// A consumer on this sidecar.
 pub(super) struct LocalConsumer {
-    sender: mpsc::UnboundedSender<Delivery>,
+    sender: mpsc::UnboundedSender<DeliveredTask>,
     pub(super) session: watch::Receiver<SessionStatus>,
     /// The tasks that it holds or settled recently, so that none is delivered twice after a gap.
     pub(super) delivered: BTreeMap<TaskId, DeliveredAttempt>,
@@ -47,11 +50,11 @@ pub(super) struct DeliveredAttempt {
 }
 
 impl LocalConsumer {
-    pub(super) fn new(sender: mpsc::UnboundedSender<Delivery>, session: watch::Receiver<SessionStatus>) -> Self {
+    pub(super) fn new(sender: mpsc::UnboundedSender<DeliveredTask>, session: watch::Receiver<SessionStatus>) -> Self {
         Self { sender, session, delivered: BTreeMap::new(), settled: BTreeSet::new() }
     }
 
-    pub(super) fn deliver(&mut self, delivery: Delivery) {
+    pub(super) fn deliver(&mut self, delivery: Delivery, due: Option<DueTime>) {
         let delivered = DeliveredAttempt { attempt: delivery.attempt, promised_until_ms: 0 };
         match self.delivered.entry(delivery.task) {
             Entry::Occupied(present) if present.get().attempt == delivered.attempt => return,
@@ -66,7 +69,7 @@ impl LocalConsumer {
             self.delivered.remove(&task);
         }
         // If the stream has ended, its guard disconnects the consumer.
-        let _ = self.sender.send(delivery);
+        let _ = self.sender.send((delivery, due));
     }
 
     /// Returns the attempt if it is the latest one delivered for the task.
@@ -90,11 +93,11 @@ impl QueueFeed {
         Self { complete_after, used: true, ..Self::default() }
     }
 
-    pub(super) fn deliver(&mut self, revision: Revision, delivery: &Delivery) {
+    pub(super) fn deliver(&mut self, revision: Revision, delivery: &Delivery, due: Option<&DueTime>) {
         self.delivered_through = self.delivered_through.max(revision);
         // Other sidecars deliver to their own consumers.
         if let Some(consumer) = self.consumers.get_mut(&delivery.consumer) {
-            consumer.deliver(delivery.clone());
+            consumer.deliver(delivery.clone(), due.cloned());
         }
     }
 
@@ -156,9 +159,13 @@ mod tests {
         assert!(waiting.try_recv() == Err(oneshot::error::TryRecvError::Closed) && feed.complete_after == task(20_000));
         let delivery = |attempt| Delivery { consumer: ConsumerId(7), task: task(5), attempt, value: "a".into() };
         for attempt in [1, 1, 2] {
-            feed.deliver(Revision(20_001), &delivery(attempt));
+            feed.deliver(Revision(20_001), &delivery(attempt), None);
         }
-        assert_eq!((tasks.try_recv(), tasks.try_recv()), (Ok(delivery(1)), Ok(delivery(2))), "each attempt once");
+        assert_eq!(
+            (tasks.try_recv(), tasks.try_recv()),
+            (Ok((delivery(1), None)), Ok((delivery(2), None))),
+            "each attempt once"
+        );
         assert_eq!(tasks.try_recv(), Err(mpsc::error::TryRecvError::Empty));
     }
 
@@ -168,16 +175,16 @@ mod tests {
             (mpsc::unbounded_channel(), SessionStatus { state: SessionState::Live, valid_until_ms: 9 });
         let mut consumer = LocalConsumer::new(sender, watch::channel(live).1);
         let delivery = |task| Delivery { consumer: ConsumerId(7), task: TaskId(task), attempt: 1, value: "a".into() };
-        consumer.deliver(delivery(1));
+        consumer.deliver(delivery(1), None);
         for task in 2..DELIVERIES_KEPT as u64 * 2 {
-            consumer.deliver(delivery(task));
+            consumer.deliver(delivery(task), None);
             consumer.settle(TaskId(task), 1);
         }
         assert!(consumer.delivered.len() <= DELIVERIES_KEPT && consumer.attempt_mut(TaskId(1), 1).is_some());
         while tasks.try_recv().is_ok() {}
-        consumer.deliver(delivery(1));
+        consumer.deliver(delivery(1), None);
         assert!(tasks.try_recv().is_err(), "a held task is not delivered twice");
-        consumer.deliver(Delivery { attempt: 2, ..delivery(1) });
+        consumer.deliver(Delivery { attempt: 2, ..delivery(1) }, None);
         consumer.settle(TaskId(1), 1);
         assert!(tasks.try_recv().is_ok() && !consumer.settled.contains(&TaskId(1)), "the second attempt stays open");
     }

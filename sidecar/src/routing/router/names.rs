@@ -90,7 +90,7 @@ impl Router {
         };
         match self.read(partition, query, ReadKind::Linearizable, deadline).await.map(|read| read.answer) {
             Ok(QueryResult::Entries(page)) => Ok(!page.entries.is_empty()),
-            Ok(QueryResult::Lock(lock)) => Ok(lock.holder.is_some()),
+            Ok(QueryResult::Lock(lock)) => Ok(!lock.is_free()),
             Ok(_) => Ok(true),
             Err(rejection) if rejection.code == ErrorCode::GroupUnknown => Ok(false),
             Err(rejection) => Err(rejection),

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::applications::locks::Locks;
 use crate::applications::messages::Messages;
 use crate::applications::presence::Presences;
+use crate::applications::sessions::Sessions;
 use crate::applications::tasks::Tasks;
 use crate::base::partitions::Partitions;
 use crate::base::state::SidecarState;
@@ -34,6 +35,7 @@ pub struct Backend {
     pub(crate) cluster_view: ClusterView,
     pub(crate) partitions: Partitions,
     pub(crate) presences: Presences,
+    pub(crate) sessions: Sessions,
     pub(crate) locks: Locks,
     pub(crate) tasks: Tasks,
     pub(crate) messages: Messages,

@@ -2,8 +2,8 @@
 //! until it is converted.
 
 use coterie_core::command::{
-    Entry, Event, EventKind, GroupConfig, GroupEvent, GroupView, LeaveReason, LockView, MemberView, Presence,
-    QueueStatus,
+    Entry, Event, EventKind, GroupConfig, GroupEvent, GroupView, LeaveReason, LockHolders, LockView, MemberView,
+    Presence, QueueStatus,
 };
 use coterie_core::registry::{Replication, ReplicationOptions};
 use coterie_core::{MemberId, QueueId, Rejection, Revision, Term};
@@ -194,10 +194,15 @@ pub fn if_term(term: u64) -> Option<Term> {
 
 /// Converts a lock.
 pub fn lock(view: LockView, partition_group: String) -> v1::Lock {
-    let LockView { name, holder, waiting, revision } = view;
-    let (token, sidecar) = holder.map_or((0, String::new()), |holder| (holder.token.0, holder.sidecar.0));
-    let waiting = u32::try_from(waiting.len()).unwrap_or(u32::MAX);
-    v1::Lock { name: name.0, partition_group, token, sidecar, waiting, revision: revision.0, stale_ms: 0 }
+    let LockView { name, holders, waiting, revision } = view;
+    let count = |items: usize| u32::try_from(items).unwrap_or(u32::MAX);
+    let (name, waiting, revision) = (name.0, count(waiting.len()), revision.0);
+    let free = v1::Lock { name, partition_group, waiting, revision, ..v1::Lock::default() };
+    match holders {
+        LockHolders::Free => free,
+        LockHolders::Whole(holder) => v1::Lock { token: holder.token.0, sidecar: holder.sidecar.0, ..free },
+        LockHolders::Shares { tokens, permits } => v1::Lock { shares: count(tokens.len()), permits, ..free },
+    }
 }
 
 /// Converts a queue.

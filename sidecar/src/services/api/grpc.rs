@@ -208,7 +208,7 @@ impl Maps for Services {
     }
 
     async fn put(&self, request: Request<v1::PutRequest>) -> RpcResult<v1::PutResponse> {
-        unary!(self.ops, request, write_entry)
+        unary!(self.ops, request, put_entry)
     }
 
     async fn get(&self, request: Request<v1::GetEntryRequest>) -> RpcResult<v1::GetEntryResponse> {
@@ -236,6 +236,18 @@ impl Maps for Services {
 
     async fn list_maps(&self, request: Request<v1::ListMapsRequest>) -> RpcResult<v1::ListMapsResponse> {
         unary!(self.ops, request, list_maps)
+    }
+
+    async fn touch(&self, request: Request<v1::TouchRequest>) -> RpcResult<v1::TouchResponse> {
+        unary!(self.ops, request, touch)
+    }
+
+    async fn add(&self, request: Request<v1::AddRequest>) -> RpcResult<v1::AddResponse> {
+        unary!(self.ops, request, add)
+    }
+
+    async fn transact(&self, request: Request<v1::TransactRequest>) -> RpcResult<v1::TransactResponse> {
+        unary!(self.ops, request, transact)
     }
 }
 
@@ -329,6 +341,21 @@ impl Tasks for Services {
 
     async fn purge_waiting(&self, request: Request<v1::PurgeWaitingRequest>) -> RpcResult<v1::CancelTasksResponse> {
         unary!(self.ops, request, purge_waiting)
+    }
+
+    async fn set_schedule(&self, request: Request<v1::SetScheduleRequest>) -> RpcResult<v1::Schedule> {
+        unary!(self.ops, request, set_schedule)
+    }
+
+    async fn delete_schedule(
+        &self,
+        request: Request<v1::DeleteScheduleRequest>,
+    ) -> RpcResult<v1::DeleteScheduleResponse> {
+        unary!(self.ops, request, delete_schedule)
+    }
+
+    async fn list_schedules(&self, request: Request<v1::ListSchedulesRequest>) -> RpcResult<v1::ListSchedulesResponse> {
+        unary!(self.ops, request, list_schedules)
     }
 }
 

@@ -1,12 +1,12 @@
 //! The feed of a map's events.
 //!
-//! A view is sent in chunks, each built when the reader is ready for it. The feed holds one message, and otherwise only
+//! A view is sent in chunks, each built when the reader is ready for it. The feed holds one chunk or event, and otherwise only
 //! data that it shares with the map.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coterie_core::command::{Event, EventKind, MapEvent, MapView};
+use coterie_core::command::{Entry, Event, EventKind, MapEvent, MapView};
 use coterie_core::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use coterie_core::{EventId, Revision};
 use coterie_mutants::{Mutant, is_on};
@@ -32,6 +32,8 @@ pub struct MapFeed {
     at: Option<EventId>,
     /// A view with chunks still to send.
     sending: Option<ViewInProgress>,
+    /// The remaining messages of a transaction, or of entries that ended together.
+    parts: std::vec::IntoIter<v1::MapEvent>,
     /// A connection state to report after the view.
     state: Option<SessionState>,
     is_finished: bool,
@@ -50,7 +52,16 @@ impl MapFeed {
     pub fn new(watch: Watch, prefix: String, at: Option<EventId>) -> Self {
         let lineage = watch.lineage();
         let items = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?.entries()?, watch)) });
-        Self { items: items.boxed(), lineage, prefix, at, sending: None, state: None, is_finished: false }
+        Self {
+            items: items.boxed(),
+            lineage,
+            prefix,
+            at,
+            sending: None,
+            parts: Default::default(),
+            state: None,
+            is_finished: false,
+        }
     }
 
     /// Starts the feed with a view and a connection state that were already read from the watch.
@@ -71,7 +82,7 @@ impl MapFeed {
     /// Returns the next message, or `None` after the map was dropped.
     async fn next(&mut self) -> Option<MapMessage> {
         while !self.is_finished {
-            if let Some(chunk) = self.next_chunk() {
+            if let Some(chunk) = self.parts.next().or_else(|| self.next_chunk()) {
                 return Some(MapMessage::Private(chunk));
             }
             if let Some(state) = self.state.take() {
@@ -97,7 +108,19 @@ impl MapFeed {
                 }
                 self.at = Some(event.id);
                 self.is_finished = *kind == MapEvent::Dropped;
-                return self.matches_prefix(kind).then(|| MapMessage::Shared(event, self.lineage));
+                let is_watched = match kind {
+                    MapEvent::Put { key, entry: _ } | MapEvent::Deleted { key } => key.starts_with(&self.prefix),
+                    MapEvent::Dropped => true,
+                    MapEvent::Changed(changes) => {
+                        self.start_parts(event.id, changes.iter().map(|(key, entry)| (key, entry.as_ref())), false);
+                        false
+                    }
+                    MapEvent::Expired(keys) => {
+                        self.start_parts(event.id, keys.iter().map(|key| (key, None)), true);
+                        false
+                    }
+                };
+                return is_watched.then(|| MapMessage::Shared(event, self.lineage));
             }
             WatchUpdate::Snapshot(view) => self.start_view(view, Kind::Snapshot),
             WatchUpdate::Resync(Some(view)) => self.start_view(view, Kind::Resync),
@@ -111,11 +134,24 @@ impl MapFeed {
         None
     }
 
-    fn matches_prefix(&self, event: &MapEvent) -> bool {
-        match event {
-            MapEvent::Put { key, entry: _ } | MapEvent::Deleted { key } => key.starts_with(&self.prefix),
-            MapEvent::Dropped => true,
+    /// Starts to send an event that changes several keys. Only its last message has the ID, so a reader that stops
+    /// earlier gets all of them again.
+    fn start_parts<'a>(
+        &mut self,
+        id: EventId,
+        changes: impl Iterator<Item = (&'a Arc<str>, Option<&'a Entry>)>,
+        expired: bool,
+    ) {
+        let watched = changes.filter(|(key, _)| key.starts_with(&self.prefix)).map(|(key, entry)| {
+            let kind =
+                entry.map_or_else(|| Kind::Deleted(key.to_string()), |entry| Kind::Put(convert::entry(key, entry)));
+            v1::MapEvent { id: String::new(), revision: id.revision.0, kind: Some(kind), more: true, expired }
+        });
+        let mut parts: Vec<_> = watched.collect();
+        if let Some(last) = parts.last_mut() {
+            (last.id, last.more) = (self.lineage.id(id), false);
         }
+        self.parts = parts.into_iter();
     }
 
     /// Starts to send a view, unless it comes from a lagging replica and the reader already has later events.
@@ -147,7 +183,7 @@ impl MapFeed {
         if last {
             self.sending = None;
         }
-        Some(v1::MapEvent { id, revision: position.revision.0, kind })
+        Some(v1::MapEvent { id, revision: position.revision.0, kind, ..v1::MapEvent::default() })
     }
 }
 
@@ -182,9 +218,13 @@ fn event_message(event: &Event, lineage: Lineage) -> v1::MapEvent {
         EventKind::Map(MapEvent::Put { key, entry }) => Some(Kind::Put(convert::entry(key, entry))),
         EventKind::Map(MapEvent::Deleted { key }) => Some(Kind::Deleted(key.to_string())),
         EventKind::Map(MapEvent::Dropped) => Some(Kind::Dropped(v1::Deleted {})),
-        EventKind::Group(_) | EventKind::Lock(_) | EventKind::Queue(_) => None,
+        // Feeds do not share the events of several keys, because each has its own prefix.
+        EventKind::Map(MapEvent::Changed(_) | MapEvent::Expired(_))
+        | EventKind::Group(_)
+        | EventKind::Lock(_)
+        | EventKind::Queue(_) => None,
     };
-    v1::MapEvent { id: lineage.id(event.id), revision: event.id.revision.0, kind }
+    v1::MapEvent { id: lineage.id(event.id), revision: event.id.revision.0, kind, ..v1::MapEvent::default() }
 }
 
 /// Returns the position after all events that a view at `revision` includes.
@@ -194,5 +234,5 @@ fn position_of(revision: Revision) -> EventId {
 
 fn connection(state: SessionState) -> v1::MapEvent {
     let state = convert::session_state(state);
-    v1::MapEvent { id: String::new(), revision: 0, kind: Some(Kind::Connection(v1::Connection { state })) }
+    v1::MapEvent { kind: Some(Kind::Connection(v1::Connection { state })), ..v1::MapEvent::default() }
 }

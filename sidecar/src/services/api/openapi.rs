@@ -87,7 +87,7 @@ fn rpc_operation(api: &Api, schemas: &mut Schemas<'_>, route: &Route) -> Value {
     operation["parameters"] = parameters(schemas, route, rpc, request);
     match route.body {
         BodyFormat::Ignored => {}
-        BodyFormat::Json { schema: _, fields: [] } if route.method == "DELETE" => {}
+        BodyFormat::Json { schema: _, fields: [] } if route.method == "DELETE" || route.rpc.starts_with("Maps.") => {}
         BodyFormat::Json { schema, fields } => {
             let schema = schemas.request_body(schema, request, fields, route.required);
             operation["requestBody"] = json!({"content": {"application/json": {"schema": schema}}});
@@ -99,9 +99,12 @@ fn rpc_operation(api: &Api, schemas: &mut Schemas<'_>, route: &Route) -> Value {
     } else if route.operation_id == "getEntry" {
         let revision =
             json!({"description": "The revision of the last change to the entry.", "schema": schemas::decimal()});
+        let expires = "When the entry's time to live ends, in Unix milliseconds. Missing if it has none.";
+        let expires = json!({"description": expires, "schema": schemas::decimal()});
+        let ephemeral = json!({"description": "Set if the entry ends with a session.", "schema": {"type": "boolean"}});
         merge(
             raw_body("The value. A missing key is the error `entry_unknown`."),
-            json!({"headers": {"coterie-revision": revision}}),
+            json!({"headers": {"coterie-revision": revision, "coterie-expires-ms": expires, "coterie-ephemeral": ephemeral}}),
         )
     } else {
         json_response(&response.comment, schemas.response(response, route.omitted))

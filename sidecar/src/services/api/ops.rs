@@ -37,6 +37,7 @@ mod locks;
 mod maps;
 mod messages;
 pub(super) mod tasks;
+pub(super) mod transactions;
 
 /// The result of an operation, or of one of its steps.
 type Result<T, E = Rejection> = std::result::Result<T, E>;
@@ -266,6 +267,11 @@ impl Ops {
         validate::label("partition_group", partition_group)?;
         let primitive = Primitive { kind, name: name.into() };
         self.backend().router.locate(Some(partition_group), &primitive)
+    }
+
+    /// Refuses a feature by its name until all members support it, so that no member is sent what it cannot apply.
+    fn require_version(&self, feature: &str, needed: u32) -> Result<()> {
+        coterie_core::version::require(feature, needed, self.backend().router.machine_version())
     }
 
     /// Returns where to read a map or a lock. A stale read does not ask the management group.

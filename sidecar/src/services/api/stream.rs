@@ -70,7 +70,7 @@ enum Progress {
     /// A batch completed.
     BatchCompleted(Vec<CompletedOperation>),
     /// An acquire completed, and the stream owns the lock.
-    LockAcquired { id: u64, guard: LockGuard },
+    LockAcquired { id: u64, guard: LockGuard, granted: v1::AcquireResponse },
     /// A release completed, possibly of a lock that the stream owns.
     LockReleased { id: u64, response: Response },
     /// A watch continues. `messages` is `None` when it has just started.
@@ -409,11 +409,10 @@ impl OperationStream {
                 self.coalescer.completed(results);
                 self.coalescer.left(operations - results);
             }
-            Progress::LockAcquired { id, guard } => {
-                let (token, revision) = (guard.token().0, guard.revision().0);
+            Progress::LockAcquired { id, guard, granted } => {
                 let promised_ms = self.ops.backend().locks.promise(&guard);
                 self.lock_guards.extend(promised_ms.is_ok().then_some(guard));
-                let acquired = promised_ms.map(|ttl_ms| v1::AcquireResponse { token, ttl_ms, revision });
+                let acquired = promised_ms.map(|ttl_ms| v1::AcquireResponse { ttl_ms, ..granted });
                 self.complete_cancellable(id, response(acquired, Response::Acquire), 0);
             }
             Progress::LockReleased { id, response } => {
@@ -578,11 +577,11 @@ async fn acquire(
         ops.count("acquire", started.elapsed(), &acquired);
         return Progress::Completed { id, response: response(acquired, Response::Acquire), bytes: 0 };
     }
-    let acquired = ops.acquire_guard(&caller, &location, request.wait_ms).await;
+    let acquired = ops.acquire_guard(&caller, &location, &request).await;
     span.finish(&acquired);
     ops.count("acquire", started.elapsed(), &acquired);
     match acquired {
-        Ok(guard) => Progress::LockAcquired { id, guard },
+        Ok((guard, granted)) => Progress::LockAcquired { id, guard, granted },
         Err(rejection) => Progress::Completed { id, response: failure(&rejection), bytes: 0 },
     }
 }

@@ -1,6 +1,6 @@
 //! Authorizes the proposals of client sidecars by the name in their certificate.
 
-use coterie_core::command::{self, Command, Envelope, GroupOp, LockOp, QueueOp, RegistryOp};
+use coterie_core::command::{self, Command, Envelope, GroupOp, LockOp, MapOp, QueueOp, RegistryOp, ScheduleOp};
 use coterie_core::registry::MemberKind;
 use coterie_core::{GroupName, MemberName, SessionId};
 use coterie_proto::peer;
@@ -34,7 +34,8 @@ fn is_own(
 ) -> bool {
     let Ok(Envelope { request: _, command }) = command::decode::<Envelope>("command", body) else { return false };
     match command {
-        Command::ExpireSessions(_) | Command::RaiseVersion(_) | Command::Recover(_) => false,
+        Command::ExpireSessions(_) | Command::RaiseVersion(_) | Command::Recover(_) | Command::ExpireEntries => false,
+        Command::Schedule { queue: _, name: _, op } => !matches!(op, ScheduleOp::Advance { .. }),
         Command::Queue { id: _, op } => match op {
             QueueOp::AdvanceTime => false,
             QueueOp::Consume { session, member: _ } => holds(session),
@@ -64,10 +65,13 @@ fn is_own(
             | RegistryOp::Reconfigure { .. } => false,
         },
         Command::OpenSession { member, .. } => may_be(&member),
-        Command::CloseSession(session) | Command::Lock { name: _, op: LockOp::Acquire { session, wait: _ } } => {
+        Command::CloseSession(session)
+        | Command::Lock { name: _, op: LockOp::Acquire { session, .. } | LockOp::AcquireShare { session, .. } } => {
             holds(session)
         }
         Command::Lock { name: _, op: LockOp::ReserveAll } => false,
+        Command::Map { op: MapOp::Transact(transaction), .. }
+        | Command::FencedMap { op: MapOp::Transact(transaction), .. } => transaction.session.is_none_or(holds),
         Command::Map { .. } | Command::FencedMap { .. } | Command::Lock { .. } => true,
     }
 }

@@ -70,7 +70,8 @@ async fn stored_names_stay_reachable_and_the_status_lists_them() {
     let id = QueueId { group: "\u{fc}".into(), queue: DECOMPOSED.into() };
     router.write(router.mint(), &partition, Command::Queue { id, op: QueueOp::Submit(task) }, deadline).await.unwrap();
     let partition = partition_of(&sidecar, PrimitiveKind::Lock, DECOMPOSED);
-    let request = LockRequest { partition, lock: DECOMPOSED.into(), wait_ms: 0, request: router.mint(), deadline };
+    let request =
+        LockRequest { partition, lock: DECOMPOSED.into(), share: None, wait_ms: 0, request: router.mint(), deadline };
     let _held = sidecar.node.locks().acquire(request).await.unwrap();
 
     for name in ["u%CC%88", "%C3%BC"] {

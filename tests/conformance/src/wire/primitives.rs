@@ -70,7 +70,7 @@ pub fn watch(map: &str, prefix: &str, after: &str) -> v1::WatchMapRequest {
 
 /// Builds a request that acquires a lock. A `ttl_ms` of 0 takes the default lease.
 pub fn acquire(lock: &str, wait_ms: u64, ttl_ms: u64) -> v1::AcquireRequest {
-    v1::AcquireRequest { lock: lock.to_owned(), partition_group: String::new(), wait_ms, ttl_ms }
+    v1::AcquireRequest { lock: lock.to_owned(), wait_ms, ttl_ms, ..Default::default() }
 }
 
 /// The payload of a map event.

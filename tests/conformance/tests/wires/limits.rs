@@ -204,7 +204,7 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
 }
 
 /// Every path of the HTTP API.
-const PATHS: [&str; 43] = [
+const PATHS: [&str; 48] = [
     "/v1/maps",
     "/v1/locks",
     "/v1/queues",
@@ -224,6 +224,8 @@ const PATHS: [&str; 43] = [
     "/v1/groups/{group}/queues/{queue}/dead",
     "/v1/groups/{group}/queues/{queue}/dead/purge",
     "/v1/groups/{group}/queues/{queue}/dead/redrive",
+    "/v1/groups/{group}/queues/{queue}/schedules",
+    "/v1/groups/{group}/queues/{queue}/schedules/{schedule}",
     "/v1/groups/{group}/queues/{queue}/tasks",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/ack",
@@ -244,6 +246,9 @@ const PATHS: [&str; 43] = [
     "/v1/maps/{map}",
     "/v1/maps/{map}/entries",
     "/v1/maps/{map}/entries/{key}",
+    "/v1/maps/{map}/entries/{key}/add",
+    "/v1/maps/{map}/entries/{key}/touch",
+    "/v1/maps/{map}/transaction",
     "/v1/maps/{map}/watch",
     "/v1/messages/{message}/reply",
     "/v1/sidecar/drain",
@@ -266,6 +271,7 @@ fn http_describes_itself_as_openapi() {
                 ("{connection}", "c"),
                 ("{message}", "7"),
                 ("{queue}", "q"),
+                ("{schedule}", "s"),
                 ("{task}", "7"),
                 ("{map}", "m"),
                 ("{key}", "k"),

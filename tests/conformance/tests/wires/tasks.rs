@@ -334,7 +334,7 @@ all_wires! {
         assert!(rejected.message.starts_with("max_attempts: "), "{rejected}");
         let rejected = a.wait_task(&queue, 17).await.expect_err("there is no such task");
         assert_eq!(rejected.code, "task_unknown", "{rejected}");
-        let gone = v1::Task { task: 17, attempt: 0, value: "".into() };
+        let gone = v1::Task { task: 17, attempt: 0, value: "".into(), ..Default::default() };
         let rejected = a.ack(&queue, &gone, None).await.expect_err("attempt 0 is invalid");
         assert!(rejected.message.starts_with("attempt: "), "{rejected}");
     }

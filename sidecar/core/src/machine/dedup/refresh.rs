@@ -41,6 +41,8 @@ impl Machine {
                 | Reply::SettledTooLate(_)
                 | Reply::Consumer { .. }
                 | Reply::Count(_)
+                | Reply::Transacted(_)
+                | Reply::Schedule(_)
                 | Reply::Configuration(_),
             )
             | Err(_) => outcome,

@@ -9,6 +9,7 @@ impl Machine {
         let mut total = Footprint::default();
         self.maps.measure(&mut total);
         self.queues.measure(&mut total);
+        self.schedules.measure(&mut total);
         total.add(Overhead::RECORD, self.session_count(), 0);
         for group in self.groups.values() {
             total.add(Overhead::COLLECTION, 1, group.name.as_str().len());

@@ -1,17 +1,18 @@
 //! Applies the commands of locks.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coterie_mutants::{Mutant, is_on};
 
-use super::{LockRequest, emit, generation_of, granted, held_error, token, token_unknown_error};
+use super::{Lock, LockRequest, emit, generation_of, granted, held_error, token, token_unknown_error};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{
-    LockHolder, LockLeaveReason, LockOp, LockRequestState, LockRequestView, LockView, Outcome, Reply,
+    LockHolder, LockHolders, LockLeaveReason, LockOp, LockRequestState, LockRequestView, LockView, Outcome, Reply,
+    Share,
 };
 use crate::ids::{LockName, Revision, SessionId, TERM_BITS, Term, Token};
-use crate::limits::{LOCK_WAITERS_MAX, LOCKS_MAX, PRIMITIVES_MAX};
+use crate::limits::{LOCK_SHARES_MAX, LOCK_WAITERS_MAX, LOCKS_MAX, PRIMITIVES_MAX};
 use crate::machine::Machine;
 use crate::machine::context::ApplyContext;
 use crate::machine::sessions::SessionResource;
@@ -31,7 +32,11 @@ impl Machine {
         self.check_holds_primitives()?;
         validate::name("lock", name.as_str())?;
         match op {
-            LockOp::Acquire { session, wait } => self.acquire(context, name, *session, *wait),
+            LockOp::Acquire { session, wait } => self.acquire(context, name, *session, *wait, None),
+            LockOp::AcquireShare { session, wait, share } => {
+                validate::share(*share)?;
+                self.acquire(context, name, *session, *wait, Some(*share))
+            }
             LockOp::Release(token) => self.release_lock(context, name, *token),
             LockOp::Reserve if self.locks.contains_key(name) => Err(held_error(name)),
             LockOp::Reserve => self.reserve(context, Some(name.clone())),
@@ -85,29 +90,43 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    fn acquire(&mut self, context: &mut ApplyContext, name: &LockName, session: SessionId, wait: bool) -> Outcome {
+    fn acquire(
+        &mut self,
+        context: &mut ApplyContext,
+        name: &LockName,
+        session: SessionId,
+        wait: bool,
+        share: Option<Share>,
+    ) -> Outcome {
         let sidecar = self.sessions.get(session)?.member.clone();
         self.check_not_reserved(name)?;
-        let requests = self.locks.get(name).map_or(0, |lock| lock.queue.len());
-        check_can_enqueue(name, requests, self.locks.len(), wait)?;
-        let request = LockRequest { token: token(self.term_floor, context.revision), session, sidecar };
-        let token = request.token;
-        let state = if requests == 0 {
-            emit(context, name, granted(&request));
-            LockRequestState::Granted
-        } else {
-            LockRequestState::Waiting
-        };
+        match self.locks.get(name) {
+            Some(lock) => check_can_enqueue(name, lock, wait, share)?,
+            None if self.locks.len() >= LOCKS_MAX => {
+                let message = format!("{LOCKS_MAX} locks of the partition are held, which is the limit; release some");
+                return Err(limit_reached(message));
+            }
+            None => {}
+        }
+        let token = token(self.term_floor, context.revision);
         self.sessions.attach(session, SessionResource::LockRequest(name.clone(), token));
-        Arc::make_mut(self.locks.get_or_insert_with(name, Arc::default)).queue.push_back(request);
+        let lock = Arc::make_mut(self.locks.get_or_insert_with(name, Arc::default));
+        lock.queue.push_back(LockRequest { token, session, sidecar, share });
+        // An earlier waiter has found no room, so only the new request can be granted.
+        let state = match lock.grant_next() {
+            Some(request) => {
+                emit(context, name, granted(request));
+                LockRequestState::Granted
+            }
+            None => LockRequestState::Waiting,
+        };
         Ok(Reply::LockRequest(LockRequestView { lock: name.clone(), token, session, state }))
     }
 
     fn release_lock(&mut self, context: &mut ApplyContext, name: &LockName, token: Token) -> Outcome {
-        let matches_token = |request: &&LockRequest| request.token == token || is_on(Mutant::SkipFence);
-        let request = self.locks.get(name).and_then(|lock| lock.queue.iter().find(matches_token));
-        let token = request.map_or(token, |request| request.token);
-        let session = request.ok_or_else(|| token_unknown_error(name, token))?.session;
+        let find = |lock: &Lock| if is_on(Mutant::SkipFence) { Some(0) } else { lock.position(token) };
+        let request = self.locks.get(name).and_then(|lock| lock.queue.get(find(lock)?));
+        let &LockRequest { token, session, .. } = request.ok_or_else(|| token_unknown_error(name, token))?;
         self.sessions.detach(session, SessionResource::LockRequest(name.clone(), token));
         self.remove_lock_requests(context, name, &BTreeSet::from([token]), LockLeaveReason::Released);
         Ok(Reply::Done)
@@ -129,38 +148,46 @@ impl Machine {
     }
 
     pub(in crate::machine) fn lock_view(&self, name: &LockName) -> LockView {
-        let queue = self.locks.get(name).map(|lock| &lock.queue);
-        let holder = queue.and_then(VecDeque::front).map(|LockRequest { token, session, sidecar }| LockHolder {
-            token: *token,
-            session: *session,
-            sidecar: sidecar.clone(),
-        });
-        let waiting = queue.into_iter().flatten().skip(1).map(|request| (request.token, request.session)).collect();
-        LockView { name: name.clone(), holder, waiting, revision: self.revision }
+        let (name, revision) = (name.clone(), self.revision);
+        let Some(Lock { queue, holders, permits }) = self.locks.get(&name).map(Arc::as_ref) else {
+            return LockView { name, holders: LockHolders::Free, waiting: Vec::new(), revision };
+        };
+        let waiting = queue.range(holders..).map(|request| (request.token, request.session)).collect();
+        let holders = match queue[0].clone() {
+            LockRequest { token, session, sidecar, share: None } => {
+                LockHolders::Whole(LockHolder { token, session, sidecar })
+            }
+            LockRequest { share: Some(_), .. } => {
+                let tokens = queue.range(..holders).map(|request| request.token).collect();
+                LockHolders::Shares { tokens, permits: *permits }
+            }
+        };
+        LockView { name, holders, waiting, revision }
     }
 
     /// Returns the current state of a lock request.
     pub fn lock_request_state(&self, name: &LockName, token: Token) -> LockRequestState {
         let Some(lock) = self.locks.get(name) else { return LockRequestState::Ended };
-        match lock.queue.iter().position(|request| request.token == token) {
-            Some(0) => LockRequestState::Granted,
+        match lock.position(token) {
+            Some(position) if position < lock.holders => LockRequestState::Granted,
             Some(_) => LockRequestState::Waiting,
             None => LockRequestState::Ended,
         }
     }
 }
 
-fn check_can_enqueue(name: &LockName, requests: usize, locks: usize, wait: bool) -> Result<(), Rejection> {
-    let is_free = requests == 0;
-    if is_free && locks >= LOCKS_MAX {
-        let message = format!("{LOCKS_MAX} locks of the partition are held, which is the limit; release some");
-        return Err(limit_reached(message));
-    }
-    if !is_free && !wait {
+/// Checks that a request may join the queue of a held lock.
+fn check_can_enqueue(name: &LockName, lock: &Lock, wait: bool, share: Option<Share>) -> Result<(), Rejection> {
+    let must_wait = lock.waiters() > 0 || !lock.has_room(share);
+    if must_wait && !wait {
         return Err(held_error(name));
     }
-    if requests > LOCK_WAITERS_MAX {
+    if lock.waiters() >= LOCK_WAITERS_MAX {
         let message = format!("lock `{name}` has {LOCK_WAITERS_MAX} waiters, which is the limit; retry later");
+        return Err(limit_reached(message));
+    }
+    if share.is_some() && lock.queue.len() >= LOCK_SHARES_MAX {
+        let message = format!("lock `{name}` has {LOCK_SHARES_MAX} shares, which is the limit; release some");
         return Err(limit_reached(message));
     }
     Ok(())

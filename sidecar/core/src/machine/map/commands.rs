@@ -1,7 +1,8 @@
 //! Validates and applies the commands of maps.
 
-use crate::command::{Fence, FenceSource, MapOp, Outcome};
+use crate::command::{EntryChange, Fence, FenceSource, MapOp, Outcome};
 use crate::ids::{MapName, PrimitiveKind};
+use crate::limits::ENTRY_TIME_LOST_MS_MAX;
 use crate::machine::Machine;
 use crate::machine::context::ApplyContext;
 use crate::validate;
@@ -35,7 +36,7 @@ impl Machine {
         self.maps.check_fence(name, fence)?;
         let outcome = match op {
             MapOp::Drop => self.maps.clear(context, name),
-            MapOp::Put { .. } | MapOp::Delete { .. } => self.change_map(context, name, op, None),
+            MapOp::Put { .. } | MapOp::Delete { .. } | MapOp::Transact(_) => self.change_map(context, name, op, None),
         };
         self.maps.record_fence(name, fence);
         outcome
@@ -54,13 +55,34 @@ impl Machine {
         match op {
             MapOp::Put { key, value, condition } => self.maps.put(context, name, (key, value), *condition, task),
             // The entry holds the fence, so nothing would be left to reject an earlier attempt.
-            MapOp::Delete { .. } | MapOp::Drop if task.is_some() => Err(validate::invalid(
+            _ if task.is_some() && deletes(op) => Err(validate::invalid(
                 "fence",
                 "is of a task, whose attempts the entry remembers that they wrote: write an empty value instead, or delete \
                  without it",
             )),
             MapOp::Delete { key, condition } => self.maps.delete(context, name, key, *condition),
             MapOp::Drop => self.maps.drop(context, name),
+            MapOp::Transact(transaction) => {
+                if transaction.needs_session() {
+                    self.sessions.get(transaction.session.unwrap_or_default())?;
+                }
+                self.maps.transact(context, name, transaction, task)
+            }
         }
+    }
+
+    /// Returns whether the leader should propose [`crate::command::Command::ExpireEntries`] at this partition time: an
+    /// entry has ended, or the log should record the time for members that restart.
+    pub fn are_entries_due(&self, time_ms: u64) -> bool {
+        let is_time_lost = time_ms >= self.time_ms.saturating_add(ENTRY_TIME_LOST_MS_MAX);
+        self.maps.next_deadline_ms().is_some_and(|deadline_ms| deadline_ms < time_ms || is_time_lost)
+    }
+}
+
+fn deletes(op: &MapOp) -> bool {
+    match op {
+        MapOp::Put { .. } => false,
+        MapOp::Delete { .. } | MapOp::Drop => true,
+        MapOp::Transact(transaction) => transaction.changes.iter().any(|(_, change)| *change == EntryChange::Delete),
     }
 }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::{Consumer, ConsumerLosses, Queue, Task, TaskState, addressed, after, unknown};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{
-    Addressee, AwaitMode, DeadLetterSelection, Event, EventKind, Outcome, QueueEvent, QueueOp, Reply, Settlement,
-    Submission, TaskTimes,
+    Addressee, AwaitMode, DeadLetterSelection, DueTime, Event, EventKind, Outcome, QueueEvent, QueueOp, Reply,
+    Settlement, Submission, TaskTimes,
 };
 use crate::ids::{
     ConsumerId, EventId, GroupName, MemberId, MemberName, QueueId, QueueName, Revision, SessionId, TaskId,
@@ -35,6 +35,20 @@ impl Machine {
         outcome
     }
 
+    /// Submits the task of a schedule.
+    pub(in crate::machine) fn submit_scheduled(
+        &mut self,
+        context: &mut ApplyContext,
+        id: &QueueId,
+        submission: &Submission,
+        due: DueTime,
+    ) -> Outcome {
+        let before = self.queues.usage(id);
+        let outcome = self.submit(context, id, submission, Some(due));
+        self.queues.update_usage(before, self.queues.usage(id));
+        outcome
+    }
+
     fn apply_to_queue(&mut self, context: &mut ApplyContext, id: &QueueId, op: &QueueOp) -> Outcome {
         self.check_holds_primitives()?;
         let QueueId { group: name, queue } = id;
@@ -44,7 +58,7 @@ impl Machine {
             return Err(group::unknown(name));
         }
         match op {
-            QueueOp::Submit(submission) => self.submit(context, id, submission),
+            QueueOp::Submit(submission) => self.submit(context, id, submission, None),
             QueueOp::Consume { session, member } => self.consume(context, id, *session, *member),
             QueueOp::Credit { consumer, credit } => self.set_credit(context, id, *consumer, *credit),
             QueueOp::Leave(leaving) => {
@@ -98,7 +112,11 @@ impl Machine {
 
     /// Returns whether an event delivers a task to a consumer that is known to be on another sidecar.
     pub fn is_delivered_elsewhere(&self, event: &Event, sidecar: &MemberName) -> bool {
-        let EventKind::Queue(QueueEvent::Delivered(delivery)) = &event.kind else { return false };
+        let EventKind::Queue(QueueEvent::Delivered(delivery) | QueueEvent::DeliveredOnSchedule(delivery, _)) =
+            &event.kind
+        else {
+            return false;
+        };
         let queue = QueueId::parse(&event.primitive.name).and_then(|id| self.queues.by_id.get(&id));
         let consumer = queue.and_then(|queue| queue.consumers.get(&delivery.consumer));
         let session = consumer.and_then(|consumer| self.sessions.live().get(&consumer.session));
@@ -139,7 +157,13 @@ impl Machine {
         Ok(())
     }
 
-    fn submit(&mut self, context: &mut ApplyContext, id: &QueueId, submission: &Submission) -> Outcome {
+    fn submit(
+        &mut self,
+        context: &mut ApplyContext,
+        id: &QueueId,
+        submission: &Submission,
+        due: Option<DueTime>,
+    ) -> Outcome {
         let Submission { to, value, priority, attempts_max, awaits, times, key } = submission;
         validate::value(value.len())?;
         validate::attempts(*attempts_max)?;
@@ -191,6 +215,7 @@ impl Machine {
             losses: ConsumerLosses::default(),
         };
         let queue = self.queue_or_new(context, id)?;
+        queue.due_times.extend(due.map(|due| (task_id, due)));
         match everyone {
             Some(members) => queue.add_copies(context, id, task_id, &task, &members),
             None => queue.add(task_id, task),
@@ -336,8 +361,9 @@ impl Machine {
         selected.len() as u64
     }
 
-    /// Deletes the queues of a group.
+    /// Deletes the queues of a group, and their schedules.
     pub(in crate::machine) fn delete_queues(&mut self, context: &mut ApplyContext, name: &GroupName) {
+        self.schedules.delete_of_group(name);
         for id in self.queues_of(name) {
             let Some(queue) = self.queues.take(&id) else { continue };
             for (consumer, Consumer { session, .. }) in &queue.consumers {

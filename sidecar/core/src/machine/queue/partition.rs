@@ -8,8 +8,8 @@ use crate::chunks::ChunkedMap;
 use crate::code::{Rejection, limit_reached};
 use crate::command::listing::page;
 use crate::command::{
-    AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, QueueOp, QueueStatus, QueueView, Settlement,
-    TaskStatus,
+    AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DueTime, QueueOp, QueueStatus, QueueView,
+    Settlement, TaskStatus,
 };
 use crate::ids::{ConsumerId, EventId, QueueId, Revision, TaskId};
 use crate::limits::{
@@ -81,6 +81,7 @@ impl Queues {
         total.add(Overhead::COLLECTION, self.by_id.len(), 0);
         for queue in self.by_id.values() {
             total.add(Overhead::RECORD, queue.consumers.len(), 0);
+            total.add(Overhead::ENTRY, queue.due_times.len(), 0);
         }
     }
 
@@ -165,6 +166,11 @@ impl Queues {
         }
         held.sort_by_cached_key(|delivery| holder.deliveries.position(delivery.task, delivery.attempt));
         Some(held)
+    }
+
+    /// Returns the origin of a task that a schedule has submitted.
+    pub(in crate::machine) fn due_time(&self, id: &QueueId, task: TaskId) -> Option<&DueTime> {
+        self.by_id.get(id)?.due_times.get(&task)
     }
 
     /// Returns one page of dead letters.

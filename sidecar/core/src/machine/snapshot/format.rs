@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Entry, TaskResult};
+use crate::command::{DueTime, Entry, Lifetime, Schedule, Share, TaskResult};
 use crate::ids::{ConsumerId, LockName, MapName, PartitionGroupName, QueueId, Revision, SessionId, TaskId, Term};
 use crate::machine::Role;
 use crate::machine::dedup::{Client, StoredOutcome};
@@ -14,6 +14,7 @@ use crate::machine::group::{Group, Member};
 use crate::machine::lock::LockRequest;
 use crate::machine::map::Map;
 use crate::machine::queue::{Broadcast, ConsumerLosses, Deliveries, Queue, Task};
+use crate::machine::schedules::ScheduleId;
 use crate::machine::sessions::Session;
 use crate::registry::{MemberRecord, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
 
@@ -63,6 +64,12 @@ pub(super) enum Part<'a> {
     DefaultGroup(Cow<'a, PartitionGroupName>),
     /// The generation of an unfinished restore. Machine version 6.
     Restoring(u64),
+    /// In place of `Entry`, for one that ends. This part and the next three are of machine version 7.
+    EndingEntry(Cow<'a, Arc<str>>, Cow<'a, Entry>, Lifetime),
+    /// In place of `LockRequest`, for a share.
+    ShareRequest(Cow<'a, LockRequest>, Share),
+    DueTime(TaskId, Cow<'a, DueTime>),
+    Schedule(Cow<'a, ScheduleId>, Box<Cow<'a, Schedule>>),
 }
 
 /// The scalar state of the machine.

@@ -20,7 +20,8 @@
 //! | maps | entries |
 //! | locks | requests |
 //! | lock reservations | |
-//! | task queues | broadcast tasks, tasks, results, keys, consumer losses, deliveries |
+//! | task queues | broadcast tasks, tasks, results, keys, consumer losses, deliveries, due times |
+//! | schedules | |
 //! | end: the number of parts | |
 //!
 //! Replicas at the same revision produce the same chunks. Everything is in key order, so neither the order of writes
@@ -37,8 +38,10 @@ use super::group::Group;
 use super::lock::Lock;
 use super::map::Map;
 use super::queue::Queue;
+use super::schedules::ScheduleId;
 use super::sessions::Session;
 use crate::chunks::ChunkedMap;
+use crate::command::Schedule;
 use crate::ids::{GroupName, LockName, MapName, QueueId, SessionId};
 use crate::registry::ClusterRegistry;
 
@@ -70,6 +73,7 @@ pub struct MachineImage {
     locks: ChunkedMap<LockName, Arc<Lock>>,
     reserved_locks: ChunkedMap<Option<LockName>, ()>,
     queues: ChunkedMap<QueueId, Arc<Queue>>,
+    schedules: ChunkedMap<ScheduleId, Schedule>,
 }
 
 impl Machine {
@@ -91,6 +95,7 @@ impl Machine {
             locks,
             reserved_locks,
             queues,
+            schedules,
             term_floor,
             dedup,
             registry,
@@ -119,6 +124,7 @@ impl Machine {
             locks: locks.clone(),
             reserved_locks: reserved_locks.clone(),
             queues: queues.all().clone(),
+            schedules: schedules.all().clone(),
         }
     }
 }
@@ -162,11 +168,17 @@ impl MachineImage {
         let maps = self.maps.iter().flat_map(|(name, map)| {
             let cut = usize::from(is_on(Mutant::CutSnapshotShort));
             let entries = map.entries().iter().take(map.entries().len().saturating_sub(cut));
-            let entries = entries.map(|(key, entry)| Part::Entry(Ref(key), Ref(entry)));
+            let entries = entries.map(|(key, entry)| match map.lifetime(key) {
+                None => Part::Entry(Ref(key), Ref(entry)),
+                Some(lifetime) => Part::EndingEntry(Ref(key), Ref(entry), lifetime),
+            });
             std::iter::once(Part::Map(Ref(name), Ref(map))).chain(entries)
         });
         let locks = self.locks.iter().flat_map(|(name, lock)| {
-            let requests = lock.queue.iter().map(|request| Part::LockRequest(Ref(request)));
+            let requests = lock.queue.iter().map(|request| match request.share {
+                None => Part::LockRequest(Ref(request)),
+                Some(share) => Part::ShareRequest(Ref(request), share),
+            });
             std::iter::once(Part::Lock(Ref(name))).chain(requests)
         });
         let locks = locks.chain(self.reserved_locks.keys().map(|name| Part::ReservedLock(Ref(name))));
@@ -179,12 +191,15 @@ impl MachineImage {
             });
             let losses = queue.losses().map(|(id, losses)| Part::ConsumerLosses(id, losses));
             let deliveries = queue.deliveries().map(|(id, deliveries)| Part::Deliveries(id, Ref(deliveries)));
+            let due_times = queue.due_times.iter().map(|(id, due)| Part::DueTime(*id, Ref(due)));
             let keys = queue.keys.iter().map(|(id, key)| Part::Key(id, Ref(key)));
             let broadcasts = queue.broadcasts.iter().map(|(id, whole)| Part::Broadcast(*id, Ref(whole)));
             let queue = std::iter::once(Part::Queue(Ref(id), Box::new(Ref(queue))));
-            queue.chain(broadcasts).chain(tasks).chain(settled).chain(keys).chain(losses).chain(deliveries)
+            let queue = queue.chain(broadcasts).chain(tasks).chain(settled).chain(keys).chain(losses);
+            queue.chain(deliveries).chain(due_times)
         });
-        let primitives = maps.chain(locks).chain(queues);
+        let schedules = self.schedules.iter().map(|(id, schedule)| Part::Schedule(Ref(id), Box::new(Ref(schedule))));
+        let primitives = maps.chain(locks).chain(queues).chain(schedules);
         head.chain(sessions).chain(groups).chain(clients).chain(registry).chain(primitives)
     }
 }

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use super::format::{Head, Part, SNAPSHOT_VERSION, WHAT};
-use crate::command::Error;
+use crate::command::{Error, Share};
 use crate::ids::{LockName, MapName, QueueId, Revision};
 use crate::machine::Machine;
 use crate::machine::dedup::{Client, Dedup};
 use crate::machine::group::Group;
-use crate::machine::lock::Lock;
+use crate::machine::lock::{Lock, LockRequest};
 use crate::machine::map::Map;
 use crate::machine::queue::{Queue, Unread};
 use crate::machine::sessions::SessionResource;
 use crate::registry::ClusterRegistry;
+use crate::validate;
 use crate::version::{self, MACHINE_VERSION, UnknownMachineVersion};
 
 /// Builds a machine from the chunks of a snapshot, one at a time.
@@ -116,10 +117,19 @@ impl Restorer {
                 client.restore(request, stored.into_owned())
             }
             (Part::Entry(key, entry), OpenRecord::Map(_, map)) => map.restore(key.into_owned(), entry.into_owned()),
+            (Part::EndingEntry(key, entry, lifetime), OpenRecord::Map(_, map)) => {
+                lifetime.session.is_none_or(|session| machine.has_session(session)).then_some(())?;
+                map.restore_ending(key.into_owned(), entry.into_owned(), lifetime)
+            }
             (Part::LockRequest(request), OpenRecord::Lock(name, lock)) => {
-                let resource = SessionResource::LockRequest(name.clone(), request.token);
-                machine.sessions.restore_resource(request.session, resource)?;
-                lock.restore(request.into_owned())
+                restore_lock_request(machine, name, lock, request.into_owned(), None)
+            }
+            (Part::ShareRequest(request, share), OpenRecord::Lock(name, lock)) => {
+                validate::share(share).ok()?;
+                restore_lock_request(machine, name, lock, request.into_owned(), Some(share))
+            }
+            (Part::DueTime(id, due), OpenRecord::Queue(_, queue)) => {
+                (queue.tasks.contains_key(&id) && queue.due_times.push(id, due.into_owned())).then_some(())
             }
             (Part::Broadcast(id, whole), OpenRecord::Queue(_, queue)) => {
                 queue.restore_broadcast(id, whole.into_owned())
@@ -150,7 +160,7 @@ impl Restorer {
 
     /// Restores a part that belongs to no other record. Returns `None` if it is not valid here.
     fn top_level_part(&mut self, part: Part<'_>) -> Option<()> {
-        let Machine { sessions, registry, reserved_locks, .. } = self.machine.as_mut()?;
+        let Machine { sessions, registry, reserved_locks, schedules, .. } = self.machine.as_mut()?;
         match part {
             Part::Session(id, session) => sessions.restore(id, session.into_owned())?,
             Part::Group(group) => self.open = OpenRecord::Group(group.into_owned()),
@@ -178,6 +188,7 @@ impl Restorer {
                 }
                 self.open = OpenRecord::Queue(id, Box::new(queue));
             }
+            Part::Schedule(id, schedule) => schedules.restore(id.into_owned(), (*schedule).into_owned())?,
             Part::End(parts) if parts == self.parts => self.ended = true,
             // An end with a wrong count, or a child part that does not follow its record.
             Part::End(_)
@@ -185,7 +196,10 @@ impl Restorer {
             | Part::Member(_)
             | Part::Result(..)
             | Part::Entry(..)
+            | Part::EndingEntry(..)
             | Part::LockRequest(_)
+            | Part::ShareRequest(..)
+            | Part::DueTime(..)
             | Part::Broadcast(..)
             | Part::Task(..)
             | Part::ReadResult(..)
@@ -197,6 +211,17 @@ impl Restorer {
         }
         Some(())
     }
+}
+
+fn restore_lock_request(
+    machine: &mut Machine,
+    name: &LockName,
+    lock: &mut Lock,
+    request: LockRequest,
+    share: Option<Share>,
+) -> Option<()> {
+    machine.sessions.restore_resource(request.session, SessionResource::LockRequest(name.clone(), request.token))?;
+    lock.restore(request, share)
 }
 
 /// Returns a machine that has only its head; `None` if the head is invalid.

@@ -22,7 +22,7 @@ fn events(applied: &Applied) -> Vec<LockEvent> {
 }
 
 fn holder(partition: &Partition) -> Option<Token> {
-    partition.machine.lock_view(&"l".into()).holder.map(|holder| holder.token)
+    partition.machine.lock_view(&"l".into()).held_tokens().first().copied()
 }
 
 fn granted(token: Token, sidecar: &str) -> LockEvent {
@@ -130,7 +130,7 @@ fn the_view_of_a_lock_lists_its_holder_and_waiters() {
     let Some(PrimitiveView::Lock(view)) = partition.machine.view(&(&LockName::from("l")).into()) else {
         panic!("no lock")
     };
-    assert_eq!(view.holder.as_ref().unwrap().sidecar, "pod-1".into());
+    assert!(matches!(&view.holders, LockHolders::Whole(holder) if holder.sidecar == "pod-1".into()));
     assert_eq!(view.waiting, [(tokens[1], sessions[1]), (tokens[2], sessions[2])]);
     assert_eq!(
         tokens.map(|token| view.request_state(token)),

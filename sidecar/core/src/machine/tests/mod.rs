@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use super::snapshot::Restorer;
 use super::*;
 use crate::command::{
-    Condition, Error, GroupConfig, GroupOp, LeaveReason, LockEvent, LockLeaveReason, LockOp, LockRequestState,
-    LockRequestView, LockView, MapEvent, MapOp, Presence, Query, QueryResult, RegistryOp, Reply,
+    Condition, Error, GroupConfig, GroupOp, LeaveReason, LockEvent, LockHolders, LockLeaveReason, LockOp,
+    LockRequestState, LockRequestView, LockView, MapEvent, MapOp, Presence, Query, QueryResult, RegistryOp, Reply,
 };
 use crate::ids::{MemberId, MemberName, PartitionGroupName, RequestId, Run, Token};
 use crate::registry::{MemberRecord, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
@@ -32,8 +32,11 @@ mod recovery;
 mod registry;
 mod restores;
 mod results;
+mod schedules;
 mod sessions;
+mod shares;
 mod snapshots;
+mod transactions;
 mod versions;
 mod witness;
 
@@ -48,6 +51,18 @@ struct Partition {
 impl Partition {
     fn new() -> Self {
         Self::with(Machine::new(0))
+    }
+
+    /// Returns a partition at the newest machine version.
+    fn newest() -> Self {
+        let mut partition = Self::new();
+        partition.ok(Command::RaiseVersion(MACHINE_VERSION));
+        partition
+    }
+
+    /// Asserts that a snapshot restores the same machine, with its indexes and totals.
+    fn assert_restorable(&self) {
+        assert_eq!(restore(&chunks(&self.machine)).unwrap(), self.machine);
     }
 
     fn management() -> Self {

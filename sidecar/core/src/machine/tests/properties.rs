@@ -177,7 +177,7 @@ fn run(log: &[(u64, Envelope)], mut check: impl FnMut(&Machine, &Envelope, &Appl
 }
 
 fn waiters(view: &LockView) -> Vec<Token> {
-    view.holder.iter().map(|holder| holder.token).chain(view.waiting.iter().map(|(token, _)| *token)).collect()
+    view.held_tokens().iter().copied().chain(view.waiting.iter().map(|(token, _)| *token)).collect()
 }
 
 /// Returns all state that commands change, except for deduplication.

@@ -28,7 +28,7 @@ struct GroupModel {
 /// The model of one lock name.
 #[derive(Default, Clone)]
 struct LockModel {
-    holder: Option<Token>,
+    holders: Vec<Token>,
     /// The highest token that was granted for the name.
     granted: Token,
 }
@@ -54,7 +54,7 @@ struct QueueModel {
 impl QueueModel {
     fn observe(&mut self, kind: &QueueEvent) {
         match kind {
-            QueueEvent::Delivered(delivery) => {
+            QueueEvent::Delivered(delivery) | QueueEvent::DeliveredOnSchedule(delivery, _) => {
                 let attempts = self.attempts.entry(delivery.task).or_default();
                 // Attempts jump in a recovery.
                 let is_next = delivery.attempt % ATTEMPTS_JUMP == *attempts % ATTEMPTS_JUMP + 1;
@@ -100,6 +100,16 @@ impl Witness {
             }
             MapEvent::Deleted { key } => assert!(model.remove(&**key).is_some(), "a deleted key existed"),
             MapEvent::Dropped => model.clear(),
+            MapEvent::Changed(changes) => {
+                for (key, entry) in changes.iter().cloned() {
+                    let event =
+                        entry.map_or(MapEvent::Deleted { key: key.clone() }, |entry| MapEvent::Put { key, entry });
+                    self.observe_map(name, revision, &event);
+                }
+            }
+            MapEvent::Expired(keys) => {
+                assert!(keys.iter().all(|key| model.remove(&**key).is_some()), "an ended key existed")
+            }
         }
     }
 
@@ -127,8 +137,13 @@ impl Witness {
         }
         for (name, model) in &self.locks {
             let view = machine.lock_view(name);
-            assert_eq!(view.holder.as_ref().map(|holder| holder.token), model.holder, "holder of {name}");
-            assert!(model.holder.is_some() || view.waiting.is_empty(), "{name} has no waiters while it is free");
+            assert_eq!(view.held_tokens(), model.holders, "holders of {name}");
+            let mut requests = model
+                .holders
+                .iter()
+                .filter_map(|token| machine.locks.get(name)?.queue.iter().find(|it| it.token == *token));
+            assert!(model.holders.len() < 2 || requests.all(|it| it.share.is_some()), "a whole lock has one holder");
+            assert!(!model.holders.is_empty() || view.waiting.is_empty(), "{name} has no waiters while it is free");
         }
     }
 }
@@ -137,12 +152,13 @@ impl LockModel {
     fn observe(&mut self, kind: &LockEvent) {
         match kind {
             LockEvent::Granted { token, sidecar: _ } => {
-                assert_eq!(self.holder, None, "one holder at a time");
                 assert!(*token > self.granted, "{token} is granted after {}", self.granted);
                 self.granted = *token;
-                self.holder = Some(*token);
+                self.holders.push(*token);
             }
-            LockEvent::Left { token, reason: _ } if self.holder == Some(*token) => self.holder = None,
+            LockEvent::Left { token, reason: _ } if self.holders.contains(token) => {
+                self.holders.retain(|held| held != token)
+            }
             LockEvent::Left { token, reason: _ } => {
                 assert!(*token > self.granted, "a waiter's token is above the granted ones")
             }

@@ -11,9 +11,11 @@ pub(super) static ROUTES: &[Route] = &[
         .json_body("CreateReplicated", &["replication"]),
     Route::new("GET", "/v1/locks/{lock}", "getLock", "Locks.Get", unary!(get_lock)),
     Route::new("POST", "/v1/locks/{lock}/acquire", "acquireLock", "Locks.Acquire", unary!(acquire))
-        .json_body("Acquire", &["wait_ms", "ttl_ms"]),
+        .json_body("Acquire", &["wait_ms", "ttl_ms", "permits", "of"])
+        .nonzero(&["permits", "of"])
+        .zero_advice("give 1 or more, or leave it out for all"),
     Route::new("POST", "/v1/locks/{lock}/renew", "renewLock", "Locks.Renew", unary!(renew_lock))
-        .json_body("WithToken", &["token"]),
+        .json_body("WithToken", &["token", "share"]),
     Route::new("POST", "/v1/locks/{lock}/release", "releaseLock", "Locks.Release", unary!(release_lock))
-        .json_body("WithToken", &["token"]),
+        .json_body("WithToken", &["token", "share"]),
 ];

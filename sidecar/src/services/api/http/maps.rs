@@ -23,7 +23,7 @@ pub(super) static ROUTES: &[Route] = &[
         .skip(&["fence"])
         .extra_parameters(FENCE),
     Route::new("GET", "/v1/maps/{map}/entries", "listEntries", "Maps.List", unary!(list_entries)),
-    Route::new("PUT", "/v1/maps/{map}/entries/{key}", "putEntry", "Maps.Put", unary!(write_entry, decode_put))
+    Route::new("PUT", "/v1/maps/{map}/entries/{key}", "putEntry", "Maps.Put", unary!(put_entry, decode_put))
         .raw_body("value")
         .skip(&["fence"])
         .extra_parameters(FENCE),
@@ -31,6 +31,19 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("DELETE", "/v1/maps/{map}/entries/{key}", "deleteEntry", "Maps.Delete",
         unary!(write_entry, decode_delete))
         .skip(&["fence", "if_absent"])
+        .extra_parameters(FENCE),
+    Route::new("POST", "/v1/maps/{map}/entries/{key}/touch", "touchEntry", "Maps.Touch", unary!(touch, decode_touch))
+        .json_body("Nothing", &[])
+        .nonzero(&["if_revision"])
+        .skip(&["fence"])
+        .extra_parameters(FENCE),
+    Route::new("POST", "/v1/maps/{map}/entries/{key}/add", "addToEntry", "Maps.Add", unary!(add, decode_add))
+        .json_body("Nothing", &[])
+        .skip(&["fence"])
+        .extra_parameters(FENCE),
+    Route::new("POST", "/v1/maps/{map}/transaction", "transact", "Maps.Transact", unary!(transact, decode_transact))
+        .json_body("Transaction", &["conditions", "changes"])
+        .skip(&["fence"])
         .extra_parameters(FENCE),
     Route::new("GET", "/v1/maps/{map}/watch", "watchMap", "Maps.Watch", streaming!(watch_map, decode_watch)),
 ];
@@ -53,6 +66,10 @@ const FENCE: &[Parameter] = &[
 
 /// The response header with the revision of an entry's last change.
 const REVISION: HeaderName = HeaderName::from_static("coterie-revision");
+/// The response header with the end of an entry's time to live.
+const EXPIRES: HeaderName = HeaderName::from_static("coterie-expires-ms");
+/// The response header of an entry that ends with a session.
+const EPHEMERAL: HeaderName = HeaderName::from_static("coterie-ephemeral");
 
 /// Responds with an entry's value. Over HTTP, a missing entry is an error.
 async fn get_entry(ops: Ops, request: HttpRequest) -> Result<Response, Rejection> {
@@ -61,11 +78,15 @@ async fn get_entry(ops: Ops, request: HttpRequest) -> Result<Response, Rejection
     let response = ops.with_permit(request.permit.clone()).get_entry(call, message).await;
     let (map, key) = (request.path("map"), request.path("key"));
     let unknown = || Rejection::new(ErrorCode::EntryUnknown, format!("map `{map}` has no entry `{key}`"));
-    Ok(match response.and_then(|response| response.entry.ok_or_else(unknown)) {
-        Ok(entry) => {
+    Ok(match response {
+        Ok(v1::GetEntryResponse { entry: Some(entry), expires_ms, ephemeral, .. }) => {
             let content_type = (header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-            ([(REVISION, HeaderValue::from(entry.revision)), content_type], entry.value).into_response()
+            let expires = (expires_ms != 0).then(|| [(EXPIRES, HeaderValue::from(expires_ms))]);
+            let ephemeral = ephemeral.then(|| [(EPHEMERAL, HeaderValue::from_static("true"))]);
+            ([(REVISION, HeaderValue::from(entry.revision)), content_type], expires, ephemeral, entry.value)
+                .into_response()
         }
+        Ok(_) => error::problem(&unknown()),
         Err(rejection) => error::problem(&rejection),
     })
 }
@@ -85,6 +106,21 @@ fn decode_delete(request: &HttpRequest) -> Result<v1::DeleteEntryRequest, Reject
 fn decode_drop(request: &HttpRequest) -> Result<v1::DropMapRequest, Rejection> {
     let message = request.decode()?;
     Ok(v1::DropMapRequest { fence: decode_fence(request)?, ..message })
+}
+
+fn decode_touch(request: &HttpRequest) -> Result<v1::TouchRequest, Rejection> {
+    let message = request.decode()?;
+    Ok(v1::TouchRequest { fence: decode_fence(request)?, ..message })
+}
+
+fn decode_add(request: &HttpRequest) -> Result<v1::AddRequest, Rejection> {
+    let message = request.decode()?;
+    Ok(v1::AddRequest { fence: decode_fence(request)?, ..message })
+}
+
+fn decode_transact(request: &HttpRequest) -> Result<v1::TransactRequest, Rejection> {
+    let message = request.decode()?;
+    Ok(v1::TransactRequest { fence: decode_fence(request)?, ..message })
 }
 
 fn decode_watch(request: &HttpRequest) -> Result<v1::WatchMapRequest, Rejection> {

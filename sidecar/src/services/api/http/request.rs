@@ -164,10 +164,17 @@ fn parse_parameter(name: &str, text: &str, slot: Slot<'_>) -> Result<(), Rejecti
         Slot::Bool(field) => *field = text.parse().map_err(|_| choose(&["true", "false"]))?,
         Slot::U32(field) => *field = text.parse().map_err(|_| not_a_number(name, text))?,
         Slot::U64(field) => *field = text.parse().map_err(|_| not_a_number(name, text))?,
+        // In a query, a `+` stands for a space.
+        Slot::I64(field) => {
+            *field = text
+                .trim()
+                .parse()
+                .map_err(|_| invalid(name, format_args!("is `{text}`; give {}", json::read::SIGNED_NUMBER)))?
+        }
         Slot::String(field) => text.clone_into(field),
         Slot::Bytes(field) => *field = Bytes::copy_from_slice(text.as_bytes()),
         Slot::Enum(field, words) => *field = json::read::enum_number(words, text).ok_or_else(|| choose(&words[1..]))?,
-        Slot::Map(_) | Slot::Message(_) => {
+        Slot::Map(_) | Slot::Message(_) | Slot::List(_) => {
             json::read::field(text.as_bytes(), slot).map_err(|problem| invalid(name, problem))?
         }
     }

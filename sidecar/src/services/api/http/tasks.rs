@@ -50,4 +50,13 @@ pub(super) static ROUTES: &[Route] = &[
         .json_body("WhichDead", &["task"])
         .nonzero(&["task"])
         .zero_advice(ZERO_IS_NO_TASK),
+    Route::new("GET", "/v1/groups/{group}/queues/{queue}/schedules", "listSchedules", "Tasks.ListSchedules",
+        unary!(list_schedules))
+        .nonzero(&["limit"]),
+    Route::new("PUT", "/v1/groups/{group}/queues/{queue}/schedules/{schedule}", "setSchedule", "Tasks.SetSchedule",
+        unary!(set_schedule))
+        .raw_body("value")
+        .nonzero(&["max_attempts"]),
+    Route::new("DELETE", "/v1/groups/{group}/queues/{queue}/schedules/{schedule}", "deleteSchedule",
+        "Tasks.DeleteSchedule", unary!(delete_schedule)),
 ];

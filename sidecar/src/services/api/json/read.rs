@@ -7,13 +7,19 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use coterie_core::numbers;
-use coterie_proto::reflect::{self, Reflect, Slot};
+use coterie_proto::reflect::{self, ListSlot, Reflect, Slot};
 use serde::de::{self, Deserialize as _, DeserializeSeed, Deserializer, VariantAccess as _, Visitor};
 use serde_json::Value;
 use serde_path_to_error::{Path, Segment, Track};
 
 /// The error of [`number`], which [`explain_value`] recognizes.
 const NOT_A_NUMBER: &str = "expected a whole number";
+/// What a signed field takes.
+pub const SIGNED_NUMBER: &str = "a whole number of 64 bits, such as 3 or -3";
+/// Numbers that may also be the word `all`, which leaves them unset.
+const MAY_BE_ALL: [&str; 2] = ["permits", "of"];
+/// The longest list that is read. No request allows half as many, and a body of `{}` items would take 50 times its size.
+const LIST_ITEMS_MAX: usize = 1_000;
 /// How many characters of a wrong value an error repeats.
 const QUOTED_CHARS_MAX: usize = 60;
 /// Optional fields that reject `null`. For other optional fields, and for enums, `null` means "not set".
@@ -132,7 +138,7 @@ impl<'de> Visitor<'de> for ObjectReader<'_> {
     }
 
     fn visit_map<A: de::MapAccess<'de>>(mut self, mut object: A) -> Result<Self::Value, A::Error> {
-        let mut present = Vec::new();
+        let (mut present, mut unset) = (Vec::new(), Vec::new());
         while let Some(key) = object.next_key::<String>()? {
             let name = self.allowed.iter().find(|name| **name == key);
             let name = *name.ok_or_else(|| de::Error::unknown_field(&key, self.allowed))?;
@@ -140,8 +146,13 @@ impl<'de> Visitor<'de> for ObjectReader<'_> {
                 return Err(de::Error::duplicate_field(name));
             }
             present.push(name);
-            object.next_value_seed(self.field(name))?;
+            if !MAY_BE_ALL.contains(&name) {
+                object.next_value_seed(self.field(name))?;
+            } else if object.next_value_seed(AllOrNumber(self.field(name)))? {
+                unset.push(name);
+            }
         }
+        present.retain(|name| !unset.contains(name));
         Ok(present)
     }
 
@@ -191,6 +202,49 @@ impl<'de> Visitor<'de> for FieldReader<'_> {
     }
 }
 
+/// Reads a number into its field, or the word `all`. Returns whether it was that word.
+struct AllOrNumber<'a>(FieldReader<'a>);
+
+impl<'de> DeserializeSeed<'de> for AllOrNumber<'_> {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<bool, D::Error> {
+        match Value::deserialize(deserializer)? {
+            Value::String(word) if word.trim().eq_ignore_ascii_case("all") => Ok(true),
+            value => self.0.deserialize(value).map(|()| false).map_err(de::Error::custom),
+        }
+    }
+}
+
+/// Reads an array into a repeated field.
+struct ListReader<'a>(&'a mut dyn ListSlot);
+
+impl<'de> Visitor<'de> for ListReader<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array, such as []")
+    }
+
+    fn visit_seq<A: de::SeqAccess<'de>>(self, mut array: A) -> Result<(), A::Error> {
+        for _ in 0..=LIST_ITEMS_MAX {
+            if array.next_element_seed(ListReader(&mut *self.0))?.is_none() {
+                return Ok(());
+            }
+        }
+        Err(de::Error::custom(format_args!("has more than {LIST_ITEMS_MAX} items; send fewer")))
+    }
+}
+
+/// Reads the next element.
+impl<'de> DeserializeSeed<'de> for ListReader<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        SlotReader(self.0.append()).deserialize(deserializer)
+    }
+}
+
 /// Reads a value of the type that its slot has.
 struct SlotReader<'a>(Slot<'a>);
 
@@ -202,6 +256,8 @@ impl<'de> DeserializeSeed<'de> for SlotReader<'_> {
             Slot::Bool(field) => *field = bool::deserialize(deserializer)?,
             Slot::U32(field) => *field = number(deserializer)?,
             Slot::U64(field) => *field = number(deserializer)?,
+            Slot::I64(field) => *field = signed_number(deserializer)?,
+            Slot::List(list) => deserializer.deserialize_seq(ListReader(list))?,
             Slot::String(field) => *field = String::deserialize(deserializer)?,
             Slot::Bytes(field) => {
                 let decoded = BASE64.decode(String::deserialize(deserializer)?);
@@ -224,6 +280,14 @@ fn number<'de, D: Deserializer<'de>, T: TryFrom<u64>>(deserializer: D) -> Result
         other => other.as_u64(),
     };
     number.and_then(|number| T::try_from(number).ok()).ok_or_else(|| de::Error::custom(NOT_A_NUMBER))
+}
+
+fn signed_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
+    let number = match Value::deserialize(deserializer)? {
+        Value::String(text) => text.parse().ok(),
+        other => other.as_i64(),
+    };
+    number.ok_or_else(|| de::Error::custom(format_args!("invalid value, expected {SIGNED_NUMBER}")))
 }
 
 /// Returns the number of an enum's word. A request cannot name `unspecified`.

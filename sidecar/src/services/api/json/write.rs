@@ -53,6 +53,7 @@ impl Serialize for Field<'_> {
             Value::Bool(flag) => serializer.serialize_bool(flag),
             Value::U32(number) => serializer.serialize_u32(number),
             Value::U64(number) => serializer.collect_str(&number),
+            Value::I64(number) => serializer.collect_str(&number),
             Value::String(text) | Value::Enum(text) => serializer.serialize_str(text),
             Value::Bytes(bytes) => serializer.collect_str(&Base64Display::new(bytes, &BASE64)),
             Value::Map(map) => serializer.collect_map(map.iter().collect::<BTreeMap<_, _>>()),

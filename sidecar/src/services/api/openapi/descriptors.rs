@@ -44,6 +44,7 @@ pub(super) enum Kind {
     Bool,
     U32,
     U64,
+    I64,
     String,
     Bytes,
     /// The name of the enum, and its words without `unspecified`.
@@ -101,6 +102,7 @@ fn kind(file: &FileDescriptorProto, field: &FieldDescriptorProto) -> Kind {
         Type::Bool => Kind::Bool,
         Type::Uint32 => Kind::U32,
         Type::Uint64 => Kind::U64,
+        Type::Sint64 => Kind::I64,
         Type::String => Kind::String,
         Type::Bytes => Kind::Bytes,
         Type::Enum => {

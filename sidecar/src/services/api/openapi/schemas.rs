@@ -27,6 +27,11 @@ fn schema_name(message: &str, direction: Direction) -> &str {
         "PutResponse" | "DeleteEntryResponse" => "Written",
         "DeadResponse" | "CancelTasksResponse" => "Count",
         "AcquireResponse" => "Acquired",
+        "AddResponse" => "Sum",
+        "DeleteScheduleResponse" => "DeletedSchedule",
+        "ListSchedulesResponse" => "Schedules",
+        "TouchResponse" => "Touched",
+        "TransactResponse" => "Transacted",
         "DirectMessage" => "Message",
         "Entries" => "Part",
         "JoinResponse" => "Joined",
@@ -59,7 +64,7 @@ fn constraints(message: &str, field: &str, direction: Direction) -> Value {
         }
         ("LookAlikeNames", "kind") => json!({"enum": ["group", "map", "lock", "queue"]}),
         _ if direction == Direction::Response => json!({}),
-        (_, "group" | "partition_group" | "map" | "lock" | "queue" | "connection" | "reason")
+        (_, "group" | "partition_group" | "map" | "lock" | "queue" | "schedule" | "connection" | "reason")
         | ("SubmitRequest", "key") => {
             json!({"maxLength": NAME_BYTES_MAX})
         }
@@ -81,11 +86,11 @@ fn constraints(message: &str, field: &str, direction: Direction) -> Value {
 /// Returns the description of a parameter whose meaning over HTTP differs from the comment in the `.proto`.
 fn http_description(message: &str, field: &str) -> Option<&'static str> {
     match (message, field) {
-        (_, "if_revision") => Some(
+        ("PutRequest" | "DeleteEntryRequest", "if_revision") => Some(
             "Fails with `revision_mismatch` unless the entry was last changed at this revision. 0: the entry must not exist.",
         ),
         ("SendRequest", "member") => Some("The member ID of the recipient, or `leader`."),
-        ("PutRequest" | "GetEntryRequest" | "DeleteEntryRequest", "key") => {
+        ("PutRequest" | "GetEntryRequest" | "DeleteEntryRequest" | "TouchRequest" | "AddRequest", "key") => {
             Some("The key of the entry, percent-encoded, with `/` as `%2F`.")
         }
         _ => None,
@@ -114,7 +119,6 @@ impl<'a> Schemas<'a> {
         let needed: &[&str] = match name {
             "ConfigureGroup" => &["config"],
             "Release" => &["term"],
-            "WithToken" => &["token"],
             _ => &[],
         };
         let required = [required, needed].concat();
@@ -140,6 +144,7 @@ impl<'a> Schemas<'a> {
             Kind::U64 if ["SubmitRequest", "ConsumeRequest"].contains(&message.name.as_str()) => {
                 json!({"type": "integer"})
             }
+            Kind::I64 => json!({"type": "integer", "format": "int64"}),
             Kind::Enum(_, words) => json!({"type": "string", "enum": words}),
             Kind::Map | Kind::Message(_) => {
                 description += " A JSON object.";
@@ -211,6 +216,7 @@ impl<'a> Schemas<'a> {
             Kind::Bool => json!({"type": "boolean"}),
             Kind::U32 => json!({"type": "integer", "minimum": 0}),
             Kind::U64 => decimal(),
+            Kind::I64 => json!({"type": "string", "pattern": "^-?[0-9]+$"}),
             Kind::String => json!({"type": "string"}),
             Kind::Bytes => json!({"type": "string", "contentEncoding": "base64"}),
             Kind::Enum(name, words) => self.define(name, json!({"type": "string", "enum": words})),

@@ -1,6 +1,6 @@
 //! Put, get and delete. They always run in batches, each for one partition; a unary call is a batch of one.
 
-use coterie_core::command::{Command, Condition, Entry, MapOp, Query, QueryResult, Reply};
+use coterie_core::command::{Command, Condition, Entry, Lifetime, MapOp, Query, QueryResult, Reply};
 use coterie_core::{PrimitiveKind, Revision, validate};
 use coterie_proto::v1;
 use coterie_replication::{Read, ReadKind};
@@ -43,7 +43,8 @@ impl EntryWrite for v1::PutRequest {
     }
 
     fn into_command(self, location: &PrimitiveLocation) -> Result<Command> {
-        let Self { map: _, partition_group: _, key, value, if_revision, if_absent, fence } = self;
+        let Self { map: _, partition_group: _, key, value, if_revision, if_absent, fence, ttl_ms, ephemeral } = self;
+        assert!(ttl_ms == 0 && !ephemeral, "a put with a lifetime runs as a transaction");
         let condition = condition(if_revision, if_absent)?;
         validate::key("key", &key)?;
         validate::value(value.len())?;
@@ -166,12 +167,17 @@ pub(in crate::services::api) fn entry_query(
 
 /// Turns the result of an [`entry_query`] into the response.
 pub(in crate::services::api) fn entry_response(key: String, read: Result<Read>) -> Result<v1::GetEntryResponse> {
-    let Read { answer: QueryResult::Entry(entry), revision, stale_ms } = read? else { return Err(unexpected_reply()) };
+    let Read { answer, revision, stale_ms } = read?;
+    let (entry, Lifetime { expires_ms, session, .. }) = match answer {
+        QueryResult::Entry(entry) => (entry, Lifetime::default()),
+        QueryResult::EndingEntry(ending) => (Some(ending.0), ending.1),
+        _ => return Err(unexpected_reply()),
+    };
     let entry = entry.map(|Entry { value, revision, task: _ }| v1::Entry { key, value, revision: revision.0 });
-    Ok(v1::GetEntryResponse { entry, revision: revision.0, stale_ms })
+    Ok(v1::GetEntryResponse { entry, revision: revision.0, stale_ms, expires_ms, ephemeral: session.is_some() })
 }
 
-fn condition(if_revision: u64, if_absent: bool) -> Result<Condition> {
+pub(super) fn condition(if_revision: u64, if_absent: bool) -> Result<Condition> {
     match (if_revision, if_absent) {
         (0, false) => Ok(Condition::Always),
         (0, true) => Ok(Condition::Absent),

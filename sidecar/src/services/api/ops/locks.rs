@@ -1,8 +1,8 @@
 //! Operations on locks.
 
-use coterie_core::command::{Query, QueryResult};
+use coterie_core::command::{Query, QueryResult, Share};
 use coterie_core::limits::{LOCK_WAIT_MS_MAX, SESSION_TTL_MS_DEFAULT};
-use coterie_core::{ErrorCode, PrimitiveKind, Token, validate};
+use coterie_core::{ErrorCode, PrimitiveKind, Token, validate, version};
 use coterie_proto::v1;
 
 use super::{Caller, OperationClass, Ops, Result, read_kind, unexpected_reply};
@@ -50,17 +50,42 @@ impl Ops {
         request: v1::AcquireRequest,
     ) -> Result<v1::AcquireResponse> {
         validate::ttl_ms(request.ttl_ms)?;
-        let guard = self.acquire_guard(caller, location, request.wait_ms).await?;
-        let (token, revision) = (guard.token().0, guard.revision().0);
-        let ttl_ms = self.backend().locks.start_lease(guard, request.ttl_ms)?;
-        Ok(v1::AcquireResponse { token, ttl_ms, revision })
+        let (guard, response) = self.acquire_guard(caller, location, &request).await?;
+        Ok(v1::AcquireResponse { ttl_ms: self.backend().locks.start_lease(guard, request.ttl_ms)?, ..response })
     }
 
-    /// Acquires a located lock. It is held until the guard is dropped.
+    /// Acquires a located lock. It is held until the guard is dropped. The response has no `ttl_ms` yet.
     pub(in crate::services::api) async fn acquire_guard(
         &self,
         caller: &Caller,
         location: &PrimitiveLocation,
+        acquire: &v1::AcquireRequest,
+    ) -> Result<(LockGuard, v1::AcquireResponse)> {
+        let share = self.share(acquire)?;
+        let guard = self.follow_and_acquire(caller, location, share, acquire.wait_ms).await?;
+        let (id, revision) = (guard.token().0, guard.revision().0);
+        // The holders of shares overlap, so their tokens could fence nothing.
+        let (token, share) = if share.is_some() { (0, id) } else { (id, 0) };
+        Ok((guard, v1::AcquireResponse { token, ttl_ms: 0, revision, share }))
+    }
+
+    /// Validates the share of a request. Returns `None` for the whole lock.
+    fn share(&self, request: &v1::AcquireRequest) -> Result<Option<Share>> {
+        if request.permits == 0 {
+            return Ok(None);
+        }
+        let share = Share { permits: request.permits, of: Some(request.of).filter(|of| *of != 0) };
+        validate::share(share)?;
+        self.require_version("permits: a share of a lock", version::V7)?;
+        Ok(Some(share))
+    }
+
+    /// Acquires a lock, and follows it if it moves to another partition.
+    async fn follow_and_acquire(
+        &self,
+        caller: &Caller,
+        location: &PrimitiveLocation,
+        share: Option<Share>,
         wait_ms: u64,
     ) -> Result<LockGuard> {
         let (router, locks) = (&self.backend().router, &self.backend().locks);
@@ -69,7 +94,7 @@ impl Ops {
         let mut location = router.place_lock(location, deadline).await?;
         loop {
             let (partition, lock) = (location.partition.clone(), location.lock_name());
-            let next = match locks.acquire(LockRequest { partition, lock, wait_ms, request, deadline }).await {
+            let next = match locks.acquire(LockRequest { partition, lock, share, wait_ms, request, deadline }).await {
                 Ok(guard) => match router.locate_granted_lock(&location, guard.token(), deadline).await? {
                     current if current.partition == location.partition => return Ok(guard),
                     current => current,
@@ -105,8 +130,11 @@ impl Ops {
         location: &PrimitiveLocation,
         request: &v1::RenewLockRequest,
     ) -> Result<v1::RenewLockResponse> {
-        let ttl_ms =
-            self.backend().locks.renew_lease(&location.partition, &location.lock_name(), token(request.token)?)?;
+        let ttl_ms = self.backend().locks.renew_lease(
+            &location.partition,
+            &location.lock_name(),
+            token(request.token, request.share)?,
+        )?;
         Ok(v1::RenewLockResponse { ttl_ms })
     }
 
@@ -132,7 +160,7 @@ impl Ops {
     ) -> Result<v1::ReleaseLockResponse> {
         let Caller { request: id, minted: _, deadline } = caller;
         let locks = &self.backend().locks;
-        let token = token(request.token)?;
+        let token = token(request.token, request.share)?;
         let revision = locks.release(&location.partition, &location.lock_name(), token, *id, *deadline).await?;
         Ok(v1::ReleaseLockResponse { revision: revision.0 })
     }
@@ -157,7 +185,7 @@ impl Ops {
         let (router, query) = (&self.backend().router, Query::Lock(location.lock_name()));
         let mut read = router.read(&location.partition, query.clone(), kind, caller.deadline).await?;
         // Only a free lock can have moved, so reading a held one needs no management group.
-        if matches!(&read.answer, QueryResult::Lock(view) if view.holder.is_none()) {
+        if matches!(&read.answer, QueryResult::Lock(view) if view.is_free()) {
             let current = self.locate_for_read(location.clone(), kind, caller.deadline).await?;
             if current.partition != location.partition {
                 read = router.read(&current.partition, query, kind, caller.deadline).await?;
@@ -169,9 +197,10 @@ impl Ops {
     }
 }
 
-fn token(token: u64) -> Result<Token> {
-    match token {
-        0 => Err(invalid("token", "is missing; give the token that the acquire returned")),
-        token => Ok(Token(token)),
+fn token(token: u64, share: u64) -> Result<Token> {
+    match (token, share) {
+        (0, 0) => Err(invalid("token", "is missing; give the token that the acquire returned, or its `share`")),
+        (id, 0) | (0, id) => Ok(Token(id)),
+        _ => Err(invalid("share", "excludes token; send one of them")),
     }
 }

@@ -18,6 +18,7 @@ use crate::services::api::backend::Backend;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::convert;
 
+mod schedules;
 pub(in crate::services::api) mod settlements;
 pub(in crate::services::api) mod submissions;
 mod waiting;
@@ -60,8 +61,9 @@ impl Ops {
         let (consumer, permit) = consumer.await?;
         let wrap = |kind| v1::ConsumeResponse { kind: Some(kind) };
         let tasks = futures_util::stream::unfold(consumer, move |mut consumer: Consumer| async move {
-            let Delivery { consumer: _, task, attempt, value } = consumer.next().await?;
-            Some((wrap(Kind::Task(v1::Task { task: task.0, attempt, value })), consumer))
+            let (Delivery { consumer: _, task, attempt, value }, due) = consumer.next().await?;
+            let (schedule, due_ms) = due.map_or((String::new(), 0), |due| (due.schedule.to_string(), due.due_ms));
+            Some((wrap(Kind::Task(v1::Task { task: task.0, attempt, value, schedule, due_ms })), consumer))
         });
         let lost = wrap(Kind::Session(v1::SessionState::Lost.into()));
         Ok(self.stream_until_lost(tasks, lost, permit))

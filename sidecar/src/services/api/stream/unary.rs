@@ -8,16 +8,20 @@ use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use futures_util::stream::{BoxStream, StreamExt as _};
+use prost::Message as _;
 
 use super::encoding::response;
 use super::{OperationStream, Progress, WatchMessage};
 use crate::services::api::call::RequestMetadata;
+use crate::services::api::ops::transactions::has_lifetime;
 
 /// Returns an operation's share of the window: the bytes of its value.
 pub(super) fn value_bytes(request: &Request) -> usize {
     let of = |value: &Option<bytes::Bytes>| value.as_ref().map_or(0, |value| value.len());
     match request {
         Request::Put(put) => put.value.len(),
+        Request::Transact(transact) => transact.encoded_len(),
+        Request::SetSchedule(schedule) => schedule.value.len(),
         Request::Submit(submit) => submit.value.len(),
         Request::Send(send) => send.value.len(),
         Request::Ack(ack) => of(&ack.reply),
@@ -117,6 +121,13 @@ impl OperationStream {
             Request::WatchGroup(request) => watch!(WatchGroup, watch, request),
             Request::SelfState(request) => once!(SelfState, self_state, request),
             Request::DropMap(request) => once!(DropMap, drop_map, request),
+            Request::Put(request) if has_lifetime(&request) => once!(Put, put_entry, request),
+            Request::Touch(request) => once!(Touch, touch, request),
+            Request::Add(request) => once!(Add, add, request),
+            Request::Transact(request) => once!(Transact, transact, request),
+            Request::SetSchedule(request) => once!(SetSchedule, set_schedule, request),
+            Request::DeleteSchedule(request) => once!(DeleteSchedule, delete_schedule, request),
+            Request::ListSchedules(request) => once!(ListSchedules, list_schedules, request),
             // The stream serves the others itself.
             other => return Ok(Some(other)),
         }

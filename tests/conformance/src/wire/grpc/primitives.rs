@@ -76,14 +76,22 @@ impl<const STREAMED: bool> Primitives for Grpc<STREAMED> {
     }
 
     async fn renew_lock(&self, lock: &str, token: u64) -> CallResult<v1::RenewLockResponse> {
-        let message =
-            v1::RenewLockRequest { lock: lock.to_owned(), partition_group: self.partition_group.clone(), token };
+        let message = v1::RenewLockRequest {
+            lock: lock.to_owned(),
+            partition_group: self.partition_group.clone(),
+            token,
+            share: 0,
+        };
         Ok(self.locks().renew(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
     async fn release_lock(&self, lock: &str, token: u64) -> CallResult<v1::ReleaseLockResponse> {
-        let message =
-            v1::ReleaseLockRequest { lock: lock.to_owned(), partition_group: self.partition_group.clone(), token };
+        let message = v1::ReleaseLockRequest {
+            lock: lock.to_owned(),
+            partition_group: self.partition_group.clone(),
+            token,
+            share: 0,
+        };
         Ok(self.locks().release(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 

@@ -31,7 +31,7 @@ fn condition(if_revision: u64, fence: Option<v1::Fence>) -> Vec<(&'static str, S
 
 impl Primitives for Http {
     async fn put(&self, request: v1::PutRequest) -> CallResult<v1::PutResponse> {
-        let v1::PutRequest { map, partition_group: _, key, value, if_revision, if_absent, fence } = request;
+        let v1::PutRequest { map, partition_group: _, key, value, if_revision, if_absent, fence, .. } = request;
         let mut query = condition(if_revision, fence);
         if if_absent {
             query.push(("if-absent", "true".to_owned()));
@@ -107,7 +107,7 @@ impl Primitives for Http {
     }
 
     async fn acquire(&self, request: v1::AcquireRequest) -> CallResult<v1::AcquireResponse> {
-        let v1::AcquireRequest { lock, partition_group: _, wait_ms, ttl_ms } = request;
+        let v1::AcquireRequest { lock, partition_group: _, wait_ms, ttl_ms, .. } = request;
         let body = json!({ "wait_ms": wait_ms.to_string(), "ttl_ms": ttl_ms.to_string() });
         let request = self.request(Method::POST, &format!("locks/{}/acquire", segment(&lock))).json(&body);
         Ok(primitives::acquired(&self.call(request).await?))

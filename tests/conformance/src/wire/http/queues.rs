@@ -48,6 +48,8 @@ fn state(value: &Value) -> v1::TaskState {
 fn consumed(name: &str, _: &str, data: &Value) -> ConsumeEvent {
     match name {
         "task" => ConsumeEvent::Task(v1::Task {
+            schedule: text(data, "schedule"),
+            due_ms: number(data, "due_ms"),
             task: number(data, "task"),
             attempt: count(data, "attempt"),
             value: bytes(data, "value"),

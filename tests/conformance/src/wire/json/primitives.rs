@@ -69,11 +69,22 @@ pub(in crate::wire) fn event(name: &str, id: &str, data: &Value) -> v1::MapEvent
         other => panic!("unknown map event {other:?}"),
     };
     assert_eq!(text(data, "id"), id, "the data repeats the event ID");
-    v1::MapEvent { id: id.to_owned(), revision: revision(data), kind: Some(kind) }
+    v1::MapEvent {
+        id: id.to_owned(),
+        revision: revision(data),
+        kind: Some(kind),
+        more: flag(data, "more"),
+        expired: flag(data, "expired"),
+    }
 }
 
 pub(in crate::wire) fn acquired(value: &Value) -> v1::AcquireResponse {
-    v1::AcquireResponse { token: number(value, "token"), ttl_ms: number(value, "ttl_ms"), revision: revision(value) }
+    v1::AcquireResponse {
+        token: number(value, "token"),
+        ttl_ms: number(value, "ttl_ms"),
+        revision: revision(value),
+        share: number(value, "share"),
+    }
 }
 
 pub(in crate::wire) fn lock(value: &Value) -> v1::Lock {
@@ -83,6 +94,8 @@ pub(in crate::wire) fn lock(value: &Value) -> v1::Lock {
         partition_group: text(value, "partition_group"),
         token: number(value, "token"),
         sidecar: text(value, "sidecar"),
+        shares: field(value, "shares").as_u64().and_then(|count| count.try_into().ok()).expect("shares is a number"),
+        permits: number(value, "permits"),
         waiting: waiting.unwrap_or_else(|| panic!("waiting is not a number in {value}")),
         revision: revision(value),
         stale_ms: number(value, "stale_ms"),

@@ -1,8 +1,9 @@
 //! Cron schedules in time zones.
 
-use coterie_operator_core::schedule::Schedule;
 use jiff::{SignedDuration, Timestamp};
 use proptest::prelude::*;
+
+use super::Schedule;
 
 #[test]
 fn occurrences_follow_the_local_clock_in_both_directions() {

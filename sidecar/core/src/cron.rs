@@ -11,6 +11,9 @@ use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp, Zoned};
 
+#[cfg(test)]
+mod tests;
+
 /// A time in the year 4950. croner searches up to the year 5000, so a search from here is short even if it finds nothing,
 /// and still meets every date on every weekday.
 const LATE_START: Timestamp = Timestamp::constant(94_050_000_000, 0);
@@ -49,8 +52,20 @@ impl Schedule {
     /// # Errors
     /// The field, the cause and the fix.
     pub fn parse(expression: &str, time_zone: Option<&str>) -> Result<Self, Error> {
+        Self::parse_as(Seconds::Disallowed, expression, time_zone)
+    }
+
+    /// Like [`Schedule::parse`], and also accepts six fields, of which the first is the second.
+    ///
+    /// # Errors
+    /// As [`Schedule::parse`].
+    pub fn parse_with_seconds(expression: &str, time_zone: Option<&str>) -> Result<Self, Error> {
+        Self::parse_as(Seconds::Optional, expression, time_zone)
+    }
+
+    fn parse_as(seconds: Seconds, expression: &str, time_zone: Option<&str>) -> Result<Self, Error> {
         let parser = CronParser::builder()
-            .seconds(Seconds::Disallowed)
+            .seconds(seconds)
             .year(Year::Disallowed)
             // A CronJob accepts `0/15`.
             .sloppy_ranges(true)

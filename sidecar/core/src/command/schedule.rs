@@ -1,0 +1,102 @@
+//! Commands and views of the schedules of task queues.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::queue::TaskTimes;
+use crate::ids::{Revision, TaskId};
+
+/// A change of one schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ScheduleOp {
+    /// Creates or replaces the schedule.
+    Set(Box<ScheduleSpec>),
+    /// Removes the schedule. Replies with [`super::Reply::Count`]: 1 if it existed.
+    Delete,
+    /// Applies what the partition's leader has decided with [`crate::due_times`].
+    Advance {
+        /// The [`Schedule::revision`] on which it decided. The command has no effect on any other.
+        if_revision: Revision,
+        /// The decision.
+        step: ScheduleStep,
+    },
+}
+
+/// A schedule as its user sets it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleSpec {
+    /// Its due times.
+    pub recurrence: Recurrence,
+    /// What it does after an outage.
+    pub missed: MissedPolicy,
+    /// How late a task may be before the delay is an outage; 0 for the default.
+    pub grace_ms: u64,
+    /// The payload of each task.
+    pub value: Bytes,
+    /// The priority of each task.
+    pub priority: u8,
+    /// How often consumers may begin each task.
+    pub attempts_max: u32,
+    /// The timers of each task.
+    pub times: TaskTimes,
+}
+
+/// The due times of a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Recurrence {
+    /// Each multiple of so many milliseconds in Unix time.
+    Interval(u64),
+    /// The occurrences of a cron expression.
+    Cron {
+        /// The expression.
+        expression: String,
+        /// The IANA time zone.
+        time_zone: String,
+    },
+}
+
+/// What a schedule does about the due times of an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MissedPolicy {
+    /// It submits one task, with the last due time.
+    One,
+    /// It submits none.
+    None,
+}
+
+/// A schedule and its progress. All times are Unix milliseconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schedule {
+    /// What its user has set.
+    pub spec: ScheduleSpec,
+    /// The revision of its last change or step.
+    pub revision: Revision,
+    /// No due time up to this one gets a task any more. It never falls.
+    pub handled_ms: u64,
+    /// When the leader looks at the schedule next.
+    pub wake_ms: u64,
+    /// The last task and its due time.
+    pub last: Option<(TaskId, u64)>,
+}
+
+/// One step of a schedule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleStep {
+    /// The new [`Schedule::handled_ms`].
+    pub handled_ms: u64,
+    /// Whether a task is submitted, with that time as its due time.
+    pub submits: bool,
+    /// The new [`Schedule::wake_ms`].
+    pub wake_ms: u64,
+}
+
+/// One page of a queue's schedules.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SchedulePage {
+    /// The schedules, ordered by name.
+    pub schedules: Vec<(Arc<str>, Schedule)>,
+    /// Whether more follow.
+    pub more: bool,
+}

@@ -1,0 +1,151 @@
+//! The schedules of task queues.
+//!
+//! The machine knows no calendar. The leader decides each step ([`crate::due_times`]), and the machine applies it only to
+//! the schedule on which it was decided. The step that submits a task also records its due time as handled, and that
+//! record never falls. So no due time gets two tasks, whoever leads and whatever its clock does.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use coterie_mutants::{Mutant, is_on};
+
+use super::context::ApplyContext;
+use super::footprint::{Footprint, Overhead};
+use super::{Machine, group};
+use crate::chunks::ChunkedMap;
+use crate::code::limit_reached;
+use crate::command::listing::page;
+use crate::command::{
+    Addressee, AwaitMode, DueTime, Outcome, Reply, Schedule, ScheduleOp, SchedulePage, ScheduleSpec, ScheduleStep,
+    Submission,
+};
+use crate::ids::{GroupName, QueueId, QueueName, Revision};
+use crate::limits::{SCHEDULE_RETRY_MS, SCHEDULES_MAX};
+use crate::validate;
+
+/// A queue, and the name of one of its schedules.
+pub type ScheduleId = (QueueId, Arc<str>);
+
+/// The schedules of one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Schedules {
+    by_id: ChunkedMap<ScheduleId, Schedule>,
+    /// By [`Schedule::wake_ms`]; not in a snapshot.
+    wakes: BTreeSet<(u64, ScheduleId)>,
+}
+
+impl Schedules {
+    /// Restores the next schedule of a snapshot. Returns `None` if it is out of order.
+    pub(super) fn restore(&mut self, id: ScheduleId, schedule: Schedule) -> Option<()> {
+        self.wakes.insert((schedule.wake_ms, id.clone()));
+        self.by_id.push(id, schedule).then_some(())
+    }
+
+    pub(super) fn all(&self) -> &ChunkedMap<ScheduleId, Schedule> {
+        &self.by_id
+    }
+
+    pub(super) fn measure(&self, total: &mut Footprint) {
+        self.by_id.values().for_each(|schedule| total.add(Overhead::COLLECTION, 1, schedule.spec.value.len()));
+    }
+
+    pub(super) fn page(&self, queue: &QueueId, after: &str, limit: u32) -> SchedulePage {
+        let of_queue = self.by_id.iter_from(&(queue.clone(), after.into())).take_while(|((of, _), _)| of == queue);
+        let later = of_queue.filter(|((_, name), _)| **name != *after);
+        let items = later.map(|((_, name), schedule)| (name.clone(), schedule.clone()));
+        let (schedules, more) = page(items, limit, |(name, schedule)| name.len() + schedule.spec.value.len());
+        SchedulePage { schedules, more }
+    }
+
+    /// Deletes the schedules of all queues of a group.
+    pub(super) fn delete_of_group(&mut self, name: &GroupName) {
+        let first = (QueueId { group: name.clone(), queue: QueueName::default() }, Arc::from(""));
+        let of_group = self.by_id.iter_from(&first).map(|(id, _)| id).take_while(|(queue, _)| queue.group == *name);
+        for id in of_group.cloned().collect::<Vec<_>>() {
+            self.remove(id);
+        }
+    }
+
+    fn insert(&mut self, id: ScheduleId, schedule: Schedule) {
+        let wake_ms = schedule.wake_ms;
+        if let Some(previous) = self.by_id.insert(id.clone(), schedule) {
+            self.wakes.remove(&(previous.wake_ms, id.clone()));
+        }
+        self.wakes.insert((wake_ms, id));
+    }
+
+    /// Removes a schedule. Returns whether it existed.
+    fn remove(&mut self, id: ScheduleId) -> bool {
+        self.by_id.remove(&id).is_some_and(|schedule| self.wakes.remove(&(schedule.wake_ms, id)))
+    }
+
+    fn set(&mut self, context: &ApplyContext, id: ScheduleId, spec: &ScheduleSpec) -> Outcome {
+        validate::schedule(spec)?;
+        let previous = self.by_id.get(&id);
+        let handled_ms = match previous {
+            Some(previous) if previous.spec == *spec => return Ok(Reply::Schedule(Box::new(previous.clone()))),
+            Some(previous) if previous.spec.recurrence == spec.recurrence => previous.handled_ms,
+            Some(previous) => previous.handled_ms.max(context.proposed_ms),
+            None if self.by_id.len() >= SCHEDULES_MAX => {
+                let message = format!("the partition has {SCHEDULES_MAX} schedules, which is the limit; delete some");
+                return Err(limit_reached(message));
+            }
+            // Not the machine's logical time, which stays ahead for good after one leader's clock has leapt.
+            None => context.proposed_ms,
+        };
+        let last = previous.and_then(|previous| previous.last);
+        let schedule = Schedule { spec: spec.clone(), revision: context.revision, handled_ms, wake_ms: 0, last };
+        self.insert(id, schedule.clone());
+        Ok(Reply::Schedule(Box::new(schedule)))
+    }
+}
+
+impl Machine {
+    /// Iterates over the schedules that need a step at `now_ms`, in Unix milliseconds, longest overdue first.
+    pub fn schedules_due(&self, now_ms: u64) -> impl Iterator<Item = (&ScheduleId, &Schedule)> {
+        let due = self.schedules.wakes.iter().take_while(move |(wake_ms, _)| *wake_ms <= now_ms);
+        due.filter_map(|(_, id)| Some((id, self.schedules.by_id.get(id)?)))
+    }
+
+    pub(super) fn change_schedule(&mut self, context: &mut ApplyContext, id: ScheduleId, op: &ScheduleOp) -> Outcome {
+        self.check_holds_primitives()?;
+        let (QueueId { group, queue }, name) = &id;
+        validate::name("group", group.as_str())?;
+        validate::name("queue", queue.as_str())?;
+        validate::name("schedule", name)?;
+        match op {
+            ScheduleOp::Set(_) if !self.groups.contains_key(group) => Err(group::unknown(group)),
+            ScheduleOp::Set(spec) => self.schedules.set(context, id, spec),
+            ScheduleOp::Delete => Ok(Reply::Count(self.schedules.remove(id).into())),
+            ScheduleOp::Advance { if_revision, step } => {
+                self.advance_schedule(context, id, *if_revision, *step);
+                Ok(Reply::Done)
+            }
+        }
+    }
+
+    fn advance_schedule(&mut self, context: &mut ApplyContext, id: ScheduleId, of: Revision, step: ScheduleStep) {
+        let Some(current) = self.schedules.by_id.get(&id).filter(|schedule| schedule.revision == of) else { return };
+        let mut schedule = Schedule { revision: context.revision, wake_ms: step.wake_ms, ..current.clone() };
+        let mut handled_ms = step.handled_ms;
+        if step.submits && step.handled_ms > schedule.handled_ms {
+            let due = DueTime { schedule: id.1.clone(), due_ms: step.handled_ms };
+            match self.submit_scheduled(context, &id.0, &submission(&schedule.spec), due) {
+                Ok(Reply::Task(task)) => schedule.last = Some((task, step.handled_ms)),
+                // The queues are full. The due time stays open, and may turn into a missed one.
+                _ => (handled_ms, schedule.wake_ms) = (0, context.proposed_ms.saturating_add(SCHEDULE_RETRY_MS)),
+            }
+            if is_on(Mutant::RepeatDueTime) && context.revision.0.is_multiple_of(4) {
+                (handled_ms, schedule.wake_ms) = (0, 0);
+            }
+        }
+        schedule.handled_ms = schedule.handled_ms.max(handled_ms);
+        self.schedules.insert(id, schedule);
+    }
+}
+
+fn submission(spec: &ScheduleSpec) -> Submission {
+    let &ScheduleSpec { ref value, priority, attempts_max, times, .. } = spec;
+    let (to, awaits) = (Addressee::Anyone, AwaitMode::Nothing);
+    Submission { to, value: value.clone(), priority, attempts_max, awaits, times, key: Arc::from("") }
+}

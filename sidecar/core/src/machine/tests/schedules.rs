@@ -1,0 +1,65 @@
+//! Schedules of queues, with the steps that a leader decides.
+
+use super::*;
+use crate::command::{MissedPolicy, Recurrence, ScheduleSpec, TaskTimes};
+use crate::due_times;
+use crate::ids::TaskId;
+
+fn queue() -> QueueId {
+    QueueId { group: "g".into(), queue: "q".into() }
+}
+
+fn set(recurrence: Recurrence, missed: MissedPolicy, grace_ms: u64) -> Command {
+    let (value, times) = ("report".into(), TaskTimes::default());
+    let spec = ScheduleSpec { recurrence, missed, grace_ms, value, priority: 0, attempts_max: 5, times };
+    Command::Schedule { queue: queue(), name: "s".into(), op: ScheduleOp::Set(Box::new(spec)) }
+}
+
+/// Sets a schedule at 1,000, and lets leaders look at it at these times. Each step is proposed twice. Returns the due times
+/// of the tasks.
+fn due_times_of(set: &Command, clock: &[u64]) -> Vec<u64> {
+    let mut partition = Partition::newest();
+    partition.ok(create("g"));
+    partition.ok(set.clone());
+    for &now_ms in clock {
+        partition.now_ms = now_ms;
+        partition.ok(set.clone());
+        loop {
+            let Some((_, schedule)) = partition.machine.schedules_due(now_ms).next() else { break };
+            let op = ScheduleOp::Advance {
+                if_revision: schedule.revision,
+                step: due_times::step(schedule, now_ms).unwrap(),
+            };
+            let command = Command::Schedule { queue: queue(), name: "s".into(), op };
+            partition.ok(command.clone());
+            partition.ok(command);
+        }
+        partition.assert_restorable();
+    }
+    let tasks = partition.machine.queues.waiting_tasks(&queue(), TaskId(0), 100).tasks;
+    let due_ms = tasks.iter().map(|it| partition.machine.queues.due_time(&queue(), it.task).unwrap().due_ms).collect();
+    partition.ok(op("g", GroupOp::Delete));
+    assert!(partition.machine.schedules_due(u64::MAX).next().is_none(), "a schedule goes with its group");
+    due_ms
+}
+
+#[test]
+fn a_clock_that_steps_back_repeats_no_due_time() {
+    let every_second = set(Recurrence::Interval(1_000), MissedPolicy::One, 0);
+    assert_eq!(due_times_of(&every_second, &[1_999, 2_000, 3_010, 1_500, 2_000, 3_000, 4_000]), [2_000, 3_000, 4_000]);
+}
+
+#[test]
+fn an_outage_gets_one_task_or_none_and_a_delay_within_the_grace_gets_all() {
+    let after_outage =
+        |missed, grace_ms| due_times_of(&set(Recurrence::Interval(1_000), missed, grace_ms), &[4_500, 5_000]);
+    assert_eq!(after_outage(MissedPolicy::One, 0), [4_000, 5_000]);
+    assert_eq!(after_outage(MissedPolicy::None, 0), [5_000]);
+    assert_eq!(after_outage(MissedPolicy::None, 3_000), [2_000, 3_000, 4_000, 5_000]);
+}
+
+#[test]
+fn a_cron_expression_follows_its_time_zone() {
+    let cron = Recurrence::Cron { expression: "30 0 6 * * *".to_owned(), time_zone: "Asia/Kolkata".to_owned() };
+    assert_eq!(due_times_of(&set(cron, MissedPolicy::None, 0), &[1_829_999, 1_830_020]), [1_830_000]);
+}

@@ -1,0 +1,38 @@
+//! The commands that a partition's leader proposes for the timers in its state machine. Pure: callers pass the time.
+
+use coterie_core::command::{Command, QueueOp, Schedule, ScheduleOp, ScheduleStep};
+use coterie_core::due_times;
+use coterie_core::machine::{Machine, ScheduleId};
+
+use crate::base::limits;
+
+/// The pause of a schedule that this release cannot evaluate. Another leader may be able to.
+const UNREADABLE_SCHEDULE_PAUSE_MS: u64 = 60_000;
+
+/// Returns the commands that are due at this partition time and this Unix time.
+pub(super) fn due(machine: &Machine, time_ms: u64, wall_ms: u64) -> Vec<Command> {
+    let queues = machine.queues_due(time_ms).take(limits::QUEUES_AT_ONCE);
+    let tasks = queues.map(|id| Command::Queue { id: id.clone(), op: QueueOp::AdvanceTime });
+    let entries = machine.are_entries_due(time_ms).then_some(Command::ExpireEntries);
+    let schedules = machine.schedules_due(wall_ms).take(limits::SCHEDULES_AT_ONCE);
+    tasks.chain(entries).chain(schedules.map(|(id, schedule)| advance(id, schedule, wall_ms))).collect()
+}
+
+/// Returns whether a timer may be urgent. Without sessions there are no consumers, so those of tasks are not.
+pub(super) fn needs_fast_ticks(machine: &Machine) -> bool {
+    machine.session_count() > 0 || machine.are_entries_due(u64::MAX) || machine.schedules_due(u64::MAX).next().is_some()
+}
+
+/// Returns whether a command submits the task of a schedule.
+pub(super) fn adds_task(command: &Command) -> bool {
+    matches!(command, Command::Schedule { op: ScheduleOp::Advance { if_revision: _, step }, .. } if step.submits)
+}
+
+fn advance((queue, name): &ScheduleId, schedule: &Schedule, wall_ms: u64) -> Command {
+    let step = due_times::step(schedule, wall_ms).unwrap_or_else(|rejection| {
+        tracing::error!(%queue, schedule = %name, %rejection, "schedule cannot be evaluated, pausing it");
+        ScheduleStep { handled_ms: 0, submits: false, wake_ms: wall_ms + UNREADABLE_SCHEDULE_PAUSE_MS }
+    });
+    let op = ScheduleOp::Advance { if_revision: schedule.revision, step };
+    Command::Schedule { queue: queue.clone(), name: name.clone(), op }
+}

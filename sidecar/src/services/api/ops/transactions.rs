@@ -1,0 +1,176 @@
+//! Transactions on a map, and the operations that run as one: a put with a lifetime, a touch and an addition.
+
+use std::sync::Arc;
+
+use coterie_core::command::{
+    ChangeResult, Condition, EntryChange, Expectation, MapOp, Reply, Transaction, TransactionResult,
+};
+use coterie_core::{ErrorCode, PrimitiveKind, Revision, validate, version};
+use coterie_proto::v1;
+
+use super::entries::condition;
+use super::fences::{check_fence, map_command};
+use super::{Caller, OperationClass, Ops, Result, unexpected_reply};
+use crate::base::rejections::invalid;
+use crate::services::api::call::ParsedMetadata;
+
+/// Returns whether a put asks for an entry that ends.
+pub(in crate::services::api) fn has_lifetime(request: &v1::PutRequest) -> bool {
+    request.ttl_ms != 0 || request.ephemeral
+}
+
+/// The map of a transaction, as a request names it.
+struct Target {
+    map: String,
+    partition_group: String,
+    fence: Option<v1::Fence>,
+}
+
+impl Ops {
+    /// Puts one key.
+    pub async fn put_entry(&self, call: ParsedMetadata, request: v1::PutRequest) -> Result<v1::PutResponse> {
+        if !has_lifetime(&request) {
+            return self.write_entry(call, request).await;
+        }
+        // Boxed, so that the future of a plain put does not grow.
+        Box::pin(self.run("put_entry", call, OperationClass::Ordinary, async |caller| {
+            let v1::PutRequest { map, partition_group, key, value, if_revision, if_absent, fence, ttl_ms, ephemeral } =
+                request;
+            let change = EntryChange::Put { value, ttl_ms, is_ephemeral: ephemeral };
+            let transaction = Transaction::single(key.into(), condition(if_revision, if_absent)?, change);
+            let feature = if ephemeral { "ephemeral: an entry that ends" } else { "ttl_ms: an entry that ends" };
+            let applied = self.apply(&caller, feature, Target { map, partition_group, fence }, transaction).await?;
+            Ok(v1::PutResponse { revision: applied.revision.0, previous_revision: only(&applied)?.previous.0 })
+        }))
+        .await
+    }
+
+    /// Restarts the time to live of an entry.
+    pub async fn touch(&self, call: ParsedMetadata, request: v1::TouchRequest) -> Result<v1::TouchResponse> {
+        self.run("touch_entry", call, OperationClass::Ordinary, async |caller| {
+            let v1::TouchRequest { map, partition_group, key, ttl_ms, if_revision, fence } = request;
+            let change = EntryChange::Touch { ttl_ms };
+            let transaction = Transaction::single(key.into(), condition(if_revision, false)?, change);
+            let applied = self.apply(&caller, "touch", Target { map, partition_group, fence }, transaction).await?;
+            let ChangeResult { previous, sum: _, ttl_ms } = only(&applied)?;
+            Ok(v1::TouchResponse { revision: previous.0, ttl_ms })
+        })
+        .await
+    }
+
+    /// Adds to the number in an entry.
+    pub async fn add(&self, call: ParsedMetadata, request: v1::AddRequest) -> Result<v1::AddResponse> {
+        self.run("add_to_entry", call, OperationClass::Ordinary, async |caller| {
+            let v1::AddRequest { map, partition_group, key, by, min, max, ttl_ms, fence } = request;
+            let change = addition(by.unwrap_or(1), min, max, ttl_ms);
+            let transaction = Transaction::single(key.into(), Condition::Always, change);
+            let applied = self.apply(&caller, "add", Target { map, partition_group, fence }, transaction).await?;
+            let ChangeResult { previous: _, sum, ttl_ms } = only(&applied)?;
+            Ok(v1::AddResponse { value: sum, revision: applied.revision.0, ttl_ms })
+        })
+        .await
+    }
+
+    /// Changes several entries together.
+    pub async fn transact(&self, call: ParsedMetadata, request: v1::TransactRequest) -> Result<v1::TransactResponse> {
+        self.run("transact", call, OperationClass::Ordinary, async |caller| {
+            let v1::TransactRequest { map, partition_group, conditions, changes, fence } = request;
+            let conditions = conditions.into_iter().enumerate().map(expectation).collect::<Result<_>>()?;
+            let changes = changes.into_iter().enumerate().map(change).collect::<Result<_>>()?;
+            let transaction = Transaction { conditions, changes, session: None, is_single: false };
+            let target = Target { map, partition_group, fence };
+            let applied = self.apply(&caller, "a transaction, or an entry that ends,", target, transaction).await?;
+            let result = |it: &ChangeResult| v1::ChangeResult { previous_revision: it.previous.0, sum: it.sum };
+            Ok(v1::TransactResponse {
+                revision: applied.revision.0,
+                results: applied.changes.iter().map(result).collect(),
+            })
+        })
+        .await
+    }
+
+    /// Validates and writes a transaction. `feature` names it while the cluster is too old for it.
+    async fn apply(
+        &self,
+        caller: &Caller,
+        feature: &str,
+        Target { map, partition_group, mut fence }: Target,
+        mut transaction: Transaction,
+    ) -> Result<TransactionResult> {
+        let (backend, deadline) = (self.backend(), caller.deadline);
+        let location = self.locate(PrimitiveKind::Map, &map, &partition_group)?;
+        validate::transaction(&transaction)?;
+        self.require_version(feature, version::V7)?;
+        self.resolve_fence(&mut fence, deadline).await?;
+        let location = match transaction.writes() {
+            true => backend.router.record(location, deadline).await?,
+            false => backend.router.confirm_location(location, deadline).await?,
+        };
+        loop {
+            let session = match transaction.needs_session() {
+                true => Some(backend.sessions.get_or_open(&location.partition, deadline).await?),
+                false => None,
+            };
+            transaction.session = session.as_ref().map(|session| session.id());
+            let op = MapOp::Transact(Box::new(transaction.clone()));
+            let command = check_fence(&location, map_command(&location, fence.clone(), op))?;
+            match (backend.router.write(caller.request, &location.partition, command, deadline).await, session) {
+                (Ok((_, Reply::Transacted(applied))), _) => return Ok(*applied),
+                (Ok(_), _) => return Err(unexpected_reply()),
+                // The partition does not store this rejection, so the same request ID works with the next session.
+                (Err(rejection), Some(session)) if rejection.code == ErrorCode::SessionUnknown => {
+                    if !session.lost_within(deadline.remaining(&backend.env)).await {
+                        return Err(rejection);
+                    }
+                }
+                (Err(rejection), _) => return Err(rejection),
+            }
+        }
+    }
+}
+
+fn only(applied: &TransactionResult) -> Result<ChangeResult> {
+    applied.changes.first().copied().ok_or_else(unexpected_reply)
+}
+
+fn addition(by: i64, min: Option<i64>, max: Option<i64>, ttl_ms: u64) -> EntryChange {
+    EntryChange::Add { by, min: min.unwrap_or(i64::MIN), max: max.unwrap_or(i64::MAX), ttl_ms }
+}
+
+/// Returns the only item that is set.
+fn exactly_one<T>(items: impl IntoIterator<Item = Option<T>>) -> Option<T> {
+    let mut set = items.into_iter().flatten();
+    set.next().filter(|_| set.next().is_none())
+}
+
+fn expectation((index, condition): (usize, v1::EntryCondition)) -> Result<(Arc<str>, Expectation)> {
+    let v1::EntryCondition { key, if_revision, if_absent, if_present, if_value, if_text } = condition;
+    let expectation = exactly_one([
+        (if_revision != 0).then_some(Expectation::Revision(Condition::At(Revision(if_revision)))),
+        if_absent.then_some(Expectation::Revision(Condition::Absent)),
+        if_present.then_some(Expectation::Present),
+        if_value.map(Expectation::Value),
+        if_text.map(|text| Expectation::Value(text.into())),
+    ]);
+    let problem = "set exactly one of if_revision (above 0), if_absent, if_present, if_value and if_text";
+    Ok((key.into(), expectation.ok_or_else(|| invalid(&format!("conditions[{index}]"), problem))?))
+}
+
+fn change((index, change): (usize, v1::EntryChange)) -> Result<(Arc<str>, EntryChange)> {
+    let v1::EntryChange { key, value, text, add, delete, min, max, ttl_ms, ephemeral } = change;
+    let put = |value| EntryChange::Put { value, ttl_ms, is_ephemeral: ephemeral };
+    let change = exactly_one([
+        value.map(put),
+        text.map(|text| put(text.into())),
+        add.map(|by| addition(by, min, max, ttl_ms)),
+        delete.then_some(EntryChange::Delete),
+    ]);
+    let problem = match change {
+        None => "set exactly one of value, text, add and delete",
+        Some(_) if add.is_none() && (min.is_some() || max.is_some()) => "min and max apply only to add; leave them out",
+        Some(_) if ephemeral && (add.is_some() || delete) => "ephemeral applies only to value and text; leave it out",
+        Some(_) if delete && ttl_ms != 0 => "ttl_ms does not apply to delete; leave it out",
+        Some(change) => return Ok((key.into(), change)),
+    };
+    Err(invalid(&format!("changes[{index}]"), problem))
+}
