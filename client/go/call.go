@@ -13,9 +13,6 @@ import (
 const (
 	// defaultTimeout limits each attempt of a call, and the whole call if its context has no deadline.
 	defaultTimeout = 5 * time.Second
-	// backoffMin is the first delay before a retry. The delay doubles up to backoffMax.
-	backoffMin = 10 * time.Millisecond
-	backoffMax = 250 * time.Millisecond
 	// cleanUpGrace is how long a call waits for its cleanup after the stream's context has ended.
 	cleanUpGrace = 250 * time.Millisecond
 )
@@ -162,20 +159,4 @@ func withMetadata(ctx context.Context, id *writeID, pairs ...string) context.Con
 		header.Set("coterie-request-id", id.request.String())
 	}
 	return metadata.NewOutgoingContext(ctx, header)
-}
-
-// retryBackoff is an exponentially growing delay.
-type retryBackoff struct{ next time.Duration }
-
-func newBackoff() retryBackoff { return retryBackoff{next: backoffMin} }
-
-// wait sleeps for the current delay, or until the context ends, and doubles the delay.
-func (b *retryBackoff) wait(ctx context.Context) {
-	timer := time.NewTimer(b.next)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	b.next = min(2*b.next, backoffMax)
 }

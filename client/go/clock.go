@@ -29,3 +29,11 @@ func milliseconds(ms uint64) time.Duration {
 	const most = uint64(1<<63-1) / uint64(time.Millisecond)
 	return time.Duration(min(ms, most)) * time.Millisecond
 }
+
+// optionalTime converts Unix milliseconds from the wire, where 0 means none, to a time or the zero time.
+func optionalTime(unixMs uint64) time.Time {
+	if unixMs == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(int64(unixMs))
+}

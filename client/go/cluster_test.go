@@ -3,6 +3,7 @@ package coterie
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -266,3 +267,40 @@ func (p *faultProxy) cut() {
 	}
 	clear(p.open)
 }
+
+// mustFail requires an error with this code.
+func mustFail(t *testing.T, err error, code Code) {
+	t.Helper()
+	if !errors.Is(err, code) {
+		t.Fatalf("got %v; want %s", err, code)
+	}
+}
+
+// inBackground starts a call, and returns the channel of its result.
+func inBackground(call func() error) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- call() }()
+	return result
+}
+
+// awaitItem waits for the next item of a channel.
+func awaitItem[T any](t *testing.T, items <-chan T) T {
+	t.Helper()
+	select {
+	case item := <-items:
+		return item
+	case <-time.After(testTimeout):
+		t.Fatalf("nothing arrived within %v", testTimeout)
+		panic("unreachable")
+	}
+}
+
+// briefly returns a context for a wait that must not succeed.
+func briefly(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// errorOf drops the result of a call.
+func errorOf[T any](_ T, err error) error { return err }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,6 +20,10 @@ type Code string
 
 // Common codes from the sidecar. It may also send others.
 const (
+	// ErrInvalidArgument means that an argument is invalid. The message names it and the fix.
+	ErrInvalidArgument Code = "invalid_argument"
+	// ErrNotInThisVersion means that the sidecar or the cluster is too old for the request. Nothing was applied.
+	ErrNotInThisVersion Code = "not_in_this_version"
 	// ErrGroupUnknown means that the group does not exist.
 	ErrGroupUnknown Code = "group_unknown"
 	// ErrMemberUnknown means that the member is not in the group. Stop acting as this member, and join again.
@@ -27,6 +32,8 @@ const (
 	ErrExistsDifferently Code = "exists_differently"
 	// ErrRevisionMismatch means that the revision condition of a write failed. Nothing was applied.
 	ErrRevisionMismatch Code = "revision_mismatch"
+	// ErrOutOfRange means that the sum of an addition is beyond its bounds. Nothing was applied.
+	ErrOutOfRange Code = "out_of_range"
 	// ErrStaleTerm means that the request carries an outdated term or fence.
 	ErrStaleTerm Code = "stale_term"
 	// ErrEntryUnknown means that the map has no entry for the key.
@@ -109,7 +116,7 @@ func (e *Error) Is(target error) bool {
 	return ok && code == e.Code
 }
 
-// Unwrap returns the context's error if the context ended the call.
+// Unwrap returns the context's error if the context ended the call, or the error of a [Codec].
 func (e *Error) Unwrap() error { return e.cause }
 
 // errorCode returns the code of an [Error], or "" for any other error.
@@ -139,10 +146,11 @@ func contextError(ctx context.Context, message string) *Error {
 // fromStatus converts a gRPC error. Without a Coterie code in the trailer, the connection broke.
 func fromStatus(err error, trailer metadata.MD) *Error {
 	grpcStatus := status.Convert(err)
-	if grpcStatus.Code() == codes.Unimplemented && grpcStatus.Message() == "" {
-		return &Error{Code: "not_in_this_version", Message: "the sidecar does not support this call: upgrade it", Retry: RetryNever}
+	code := trailer.Get("coterie-code")
+	if grpcStatus.Code() == codes.Unimplemented && !slices.Contains(code, string(ErrNotInThisVersion)) {
+		return unsupported(unnamedFeature)
 	}
-	if code := trailer.Get("coterie-code"); len(code) > 0 {
+	if len(code) > 0 {
 		retry := RetryNever
 		if advice := trailer.Get("coterie-retry"); len(advice) > 0 {
 			retry = Retry(advice[0])
@@ -158,6 +166,28 @@ func fromOpening(err error) *Error {
 		return &Error{Code: ErrUnreachable, Message: "the client was closed", Retry: RetryNever}
 	}
 	return fromStatus(err, nil)
+}
+
+// unnamedFeature stands for the feature of an unknown method, until [nameFeature] names it.
+const unnamedFeature = "this call"
+
+// unsupported builds the error for a feature that the sidecar is too old to know.
+func unsupported(feature string) *Error {
+	message := "the sidecar does not support " + feature + ": upgrade the sidecar"
+	return &Error{Code: ErrNotInThisVersion, Message: message, Retry: RetryNever}
+}
+
+// nameFeature names the feature in the error for an unknown method. It returns any other error unchanged.
+func nameFeature(feature string, err error) error {
+	if sdkError, ok := errors.AsType[*Error](err); ok && *sdkError == *unsupported(unnamedFeature) {
+		return unsupported(feature)
+	}
+	return err
+}
+
+// invalidArgument builds the error for an argument that this package rejects.
+func invalidArgument(format string, values ...any) *Error {
+	return &Error{Code: ErrInvalidArgument, Message: fmt.Sprintf(format, values...), Retry: RetryNever}
 }
 
 // missing builds the error for a response that lacks a required field.

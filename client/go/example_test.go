@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"time"
 
 	coterie "coterie.dev/client/go"
 )
@@ -156,4 +157,133 @@ func ExampleMessages() {
 		break
 	}
 	// Output: I do
+}
+
+func ExampleWorker() {
+	ctx := context.Background()
+	client, err := coterie.FromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	if _, err := client.Group("shop").Create(ctx, nil); err != nil {
+		log.Fatal(err)
+	}
+	running, stop := context.WithCancel(ctx) // usually signal.NotifyContext
+	stopped := make(chan error)
+
+	worker := client.Group("shop").Worker(coterie.WorkerOptions{})
+	coterie.Handle(worker, "prices", coterie.HandlerOptions{Concurrency: 8},
+		func(ctx context.Context, task *coterie.Task, items []int) (int, error) {
+			if len(items) == 0 {
+				return 0, coterie.Permanent(errors.New("no items")) // a dead letter; any other error requeues the task
+			}
+			return 10 * len(items), nil
+		})
+	go func() { stopped <- worker.Run(running) }() // stops gracefully when its context ends
+
+	order, err := coterie.NewTypedQueue[[]int, int](client.Group("shop").Queue("prices"), nil).Submit(ctx, []int{4, 7})
+	if err != nil {
+		log.Fatal(err)
+	}
+	price, err := order.End(ctx)
+	stop()
+	fmt.Println(price, err, <-stopped)
+	// Output: 20 <nil> <nil>
+}
+
+func ExampleQueue_SetSchedule() {
+	ctx := context.Background()
+	client, err := coterie.FromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	if _, err := client.Group("office").Create(ctx, nil); err != nil {
+		log.Fatal(err)
+	}
+	reports := client.Group("office").Queue("reports")
+	nightly, err := reports.SetSchedule(ctx, "nightly", nil, coterie.ScheduleOptions{Cron: "30 2 * * *"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(nightly.NextDue.UTC().Format("15:04"))
+	// Output: 02:30
+}
+
+func ExampleSemaphore() {
+	ctx := context.Background()
+	client, err := coterie.FromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	share, err := client.Semaphore("exports", 3).Acquire(ctx, 2) // waits for two of three permits
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer share.Release(ctx)
+	_, err = client.Semaphore("exports", 3).TryAcquire(ctx, 2)
+	fmt.Println(errors.Is(err, coterie.ErrLockHeld))
+	// Output: true
+}
+
+func ExampleMap_Transact() {
+	ctx := context.Background()
+	client, err := coterie.FromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	seats := client.Map("seats")
+	defer seats.Transact(ctx, new(coterie.Transaction).Delete("12A").Delete("sold"))
+	result, err := seats.Transact(ctx, new(coterie.Transaction).
+		IfAbsent("12A").
+		Put("12A", []byte("Ada")).
+		Add("sold", 1, coterie.AddOptions{Max: new(int64(180))}))
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("sold:", result.Changes[1].Sum)
+	// Output: sold: 1
+}
+
+func ExampleRateLimiter() {
+	ctx := context.Background()
+	client, err := coterie.FromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	defer client.Map("limits").Delete(ctx, "ada")
+	limiter := client.Map("limits").RateLimiter("ada", 2, time.Hour)
+	for range 3 {
+		fmt.Println(limiter.TryAcquire(ctx, 1)) // or Acquire, which waits for the next window
+	}
+	// Output:
+	// true <nil>
+	// true <nil>
+	// false <nil>
+}
+
+func ExampleRetryPolicy() {
+	ctx := context.Background()
+	client, err := coterie.FromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	policy := coterie.RetryPolicy{FirstPause: 100 * time.Millisecond, Jitter: 0.5, Total: time.Minute}
+	err = policy.Do(ctx, func(ctx context.Context) error {
+		_, err := client.Map("visits").Counter("home").Add(ctx, 1) // repeated only if it certainly had no effect
+		return err
+	})
+	fmt.Println(err)
+	// Output: <nil>
 }

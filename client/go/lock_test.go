@@ -132,7 +132,7 @@ func TestAHolderLearnsThatItsLockWasRevoked(t *testing.T) {
 	lock := dial(t, 0).Lock(name(t))
 	guard, err := lock.Acquire(within(t))
 	must(t, err)
-	thief := &LockGuard{lock: dial(t, 1).Lock(name(t)), token: guard.Token()}
+	thief := &lockLease{lock: dial(t, 1).Lock(name(t)), token: guard.Token()}
 	must(t, thief.sendRelease(within(t)))
 	awaitClosed(t, "the holder learns of the loss", guard.Lost())
 	if !errors.Is(guard.Err(), ErrTokenUnknown) || guard.IsHeld() {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"iter"
 
-	"google.golang.org/grpc"
-
 	"coterie.dev/client/go/internal/wire"
 )
 
@@ -56,7 +54,7 @@ func (m *Map) InPartitionGroup(name string) *Map {
 	return &Map{client: m.client, name: m.name, partitionGroup: name, fence: m.fence}
 }
 
-// Fenced returns a handle whose puts and deletes carry a fence.
+// Fenced returns a handle whose writes carry a fence.
 //
 // Once the map has seen a newer fence of the same group or lock, these writes fail with [ErrStaleTerm]. So a deposed
 // leader cannot overwrite its successor's data. Writes without a fence are not checked.
@@ -86,19 +84,26 @@ func (m *Map) Get(ctx context.Context, key string) (Entry, error) {
 
 // Read is like [Map.Get], with the given consistency.
 func (m *Map) Read(ctx context.Context, key string, consistency Consistency) (Entry, error) {
+	found, err := m.get(ctx, key, consistency)
+	return entry(found.GetEntry()), err
+}
+
+// get returns a response that has an entry, or an error.
+func (m *Map) get(ctx context.Context, key string, consistency Consistency) (*wire.GetEntryResponse, error) {
 	request := &wire.GetEntryRequest{Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Consistency: consistency.wire()}
 	found, err := read(ctx, m.client, m.client.maps.Get, request)
 	if err != nil {
-		return Entry{}, err
+		return nil, err
 	}
 	if found.Entry == nil {
 		message := fmt.Sprintf("the map %q has no entry %q", m.name, key)
-		return Entry{}, &Error{Code: ErrEntryUnknown, Message: message, Retry: RetryNever}
+		return nil, &Error{Code: ErrEntryUnknown, Message: message, Retry: RetryNever}
 	}
-	return entry(found.Entry), nil
+	return found, nil
 }
 
-// Put sets key unconditionally, and returns the entry's new revision.
+// Put sets key unconditionally, and returns the entry's new revision. The entry is permanent, even if it had a time to
+// live; see [Map.PutWith].
 func (m *Map) Put(ctx context.Context, key string, value []byte) (Revision, error) {
 	return m.put(ctx, &wire.PutRequest{Key: key, Value: value})
 }
@@ -122,7 +127,7 @@ func (m *Map) Delete(ctx context.Context, key string) error { return m.delete(ct
 // fails with [ErrRevisionMismatch].
 func (m *Map) DeleteIf(ctx context.Context, key string, revision Revision) error {
 	if revision == 0 {
-		return &Error{Code: "invalid_argument", Message: "revision: no entry has revision 0; use Delete to delete unconditionally", Retry: RetryNever}
+		return invalidArgument("revision: no entry has revision 0; use Delete to delete unconditionally")
 	}
 	return m.delete(ctx, key, revision)
 }
@@ -160,104 +165,4 @@ func (m *Map) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
 			}
 		}
 	}
-}
-
-// Watch yields the current entries whose keys start with prefix, then every change in order. An empty prefix watches
-// all keys.
-//
-// While the sidecar is unreachable, the watch reports [Connection], and then resumes automatically. It ends after
-// [Deleted], or with an error when the context ends or the failure is permanent.
-func (m *Map) Watch(ctx context.Context, prefix string) iter.Seq2[MapEvent, error] {
-	return m.WatchAfter(ctx, prefix, "")
-}
-
-// WatchAfter yields the changes after the event with this ID. If that event is too old, the watch starts with all
-// [Entries].
-func (m *Map) WatchAfter(ctx context.Context, prefix, id string) iter.Seq2[MapEvent, error] {
-	return func(yield func(MapEvent, error) bool) {
-		inSnapshot := false // a snapshot has started, and its last part is still to come
-		watch(ctx, watchSource[wire.MapEvent, MapEvent]{
-			open: func(ctx context.Context, after string) (grpc.ServerStreamingClient[wire.MapEvent], error) {
-				inSnapshot = false
-				request := &wire.WatchMapRequest{Map: m.name, PartitionGroup: m.partitionGroup, Prefix: prefix, After: after}
-				return m.client.maps.Watch(ctx, request)
-			},
-			decode: func(event *wire.MapEvent) (MapEvent, eventRole, error) {
-				decoded, role, err := mapEvent(event)
-				if part, ok := decoded.Change.(Entries); ok {
-					part.First = !inSnapshot
-					inSnapshot = !part.Last
-					decoded.Change = part
-				}
-				return decoded, role, err
-			},
-			connection: func(state SessionState) MapEvent { return MapEvent{Change: Connection{state}} },
-		}, id)(yield)
-	}
-}
-
-// MapEvent is an event of [Map.Watch].
-type MapEvent struct {
-	// ID is the event's position, for [Map.WatchAfter]. It is empty for [Connection].
-	ID string
-	// Revision is the revision of the change.
-	Revision Revision
-	// Change says what changed. Inspect it with a type switch.
-	Change MapChange
-}
-
-// MapChange is what changed in a map: [Entries], [Put], [Removed], [Deleted] or [Connection].
-type MapChange interface{ ofMap() }
-
-type (
-	// Entries is one part of a snapshot of the map, in key order. A watch sends a snapshot when it starts, and when it
-	// may have skipped changes.
-	Entries struct {
-		Entries []Entry
-		// First marks the first part. Clear your copy before you apply it.
-		First bool
-		// Last marks the last part.
-		Last bool
-	}
-	// Put reports that a key was set.
-	Put struct{ Entry Entry }
-	// Removed reports that a key was deleted.
-	Removed struct{ Key string }
-)
-
-func (Entries) ofMap()    {}
-func (Put) ofMap()        {}
-func (Removed) ofMap()    {}
-func (Deleted) ofMap()    {}
-func (Connection) ofMap() {}
-
-func mapEvent(event *wire.MapEvent) (MapEvent, eventRole, error) {
-	role := eventRole{id: event.Id}
-	var change MapChange
-	switch kind := event.Kind.(type) {
-	case *wire.MapEvent_Snapshot:
-		change = entries(kind.Snapshot)
-	case *wire.MapEvent_Resync:
-		change = entries(kind.Resync)
-	case *wire.MapEvent_Put:
-		change = Put{entry(kind.Put)}
-	case *wire.MapEvent_Deleted:
-		change = Removed{kind.Deleted}
-	case *wire.MapEvent_Dropped:
-		change, role.last = Deleted{}, true
-	case *wire.MapEvent_Connection:
-		role.session = sessionState(kind.Connection.GetState())
-		change = Connection{role.session}
-	default:
-		return MapEvent{}, role, missing("event of a known kind")
-	}
-	return MapEvent{ID: event.Id, Revision: Revision(event.Revision), Change: change}, role, nil
-}
-
-func entries(part *wire.Entries) Entries {
-	decoded := Entries{Last: part.GetLast()}
-	for _, found := range part.GetEntries() {
-		decoded.Entries = append(decoded.Entries, entry(found))
-	}
-	return decoded
 }

@@ -90,7 +90,7 @@ func TestAMapWatchYieldsTheEntriesAndThenEveryChange(t *testing.T) {
 		t.Errorf("%s came instead of %s", got, want)
 	}
 	must(t, settings.Delete(within(t), "a/1"))
-	if got, want := changed(), "coterie.Removed {Key:a/1}"; got != want {
+	if got, want := changed(), "coterie.Removed {Key:a/1 Expired:false}"; got != want {
 		t.Errorf("%s came instead of %s", got, want)
 	}
 }

@@ -30,7 +30,7 @@ type Messages struct {
 // error it may have been, and sending it again can deliver it twice.
 func (m *Messages) Send(ctx context.Context, member MemberID, value []byte) ([]byte, error) {
 	if member == 0 {
-		return nil, &Error{Code: "invalid_argument", Message: "member: 0 is not a member ID; use SendToLeader for the leader", Retry: RetryNever}
+		return nil, invalidArgument("member: 0 is not a member ID; use SendToLeader for the leader")
 	}
 	return m.send(ctx, member, value)
 }

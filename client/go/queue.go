@@ -2,7 +2,6 @@ package coterie
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"time"
 
@@ -143,13 +142,10 @@ func (q *Queue) Get(ctx context.Context) (QueueInfo, error) {
 }
 
 func queueInfo(found *wire.Queue) QueueInfo {
-	info := QueueInfo{
+	return QueueInfo{
 		Ready: found.Ready, Delayed: found.Delayed, Held: found.Held, Dead: found.Dead, Consumers: found.Consumers,
+		Oldest: optionalTime(found.OldestMs),
 	}
-	if found.OldestMs != 0 {
-		info.Oldest = time.UnixMilli(int64(found.OldestMs))
-	}
-	return info
 }
 
 // Submitted is a handle to a submitted task, with which a producer waits for the outcome.
@@ -254,8 +250,7 @@ func (q *Queue) Consume(ctx context.Context, credit int) iter.Seq2[*Task, error]
 // it has to reconnect after the member has left, it ends with [ErrMemberUnknown].
 func (q *Queue) ConsumeAs(ctx context.Context, member MemberID, credit int) iter.Seq2[*Task, error] {
 	if credit < 1 || credit > creditMax {
-		message := fmt.Sprintf("credit: is %d; choose 1 to %d", credit, creditMax)
-		err := &Error{Code: "invalid_argument", Message: message, Retry: RetryNever}
+		err := invalidArgument("credit: is %d; choose 1 to %d", credit, creditMax)
 		return func(yield func(*Task, error) bool) { yield(nil, err) }
 	}
 	return reconnectingStream(ctx,
@@ -295,6 +290,12 @@ func (t *Task) ID() uint64 { return t.task.Task }
 // Attempt returns the number of this delivery, starting at 1. Above 1, an earlier consumer may have done part of the
 // work.
 func (t *Task) Attempt() int { return int(t.task.Attempt) }
+
+// Schedule returns the name of the schedule that submitted the task, or "" if a producer did.
+func (t *Task) Schedule() string { return t.task.Schedule }
+
+// Due returns the due time for which a schedule submitted the task, or the zero time if a producer did.
+func (t *Task) Due() time.Time { return optionalTime(t.task.DueMs) }
 
 // Fence returns the fence of this attempt for [Map.Fenced].
 func (t *Task) Fence() Fence {

@@ -23,9 +23,11 @@ type eventRole struct {
 	id      string       // the watch resumes after this ID, unless it is empty
 	session SessionState // set if the event only reports the connection's state
 	last    bool
+	// incomplete is set if the decoder holds the event back, and returns it with a later one.
+	incomplete bool
 }
 
-// watch yields the events after the given ID, across broken connections. It runs no goroutine and buffers nothing:
+// watch yields the events after the given ID, across broken connections. It runs no goroutine and does not read ahead:
 // unread events stay in the sidecar.
 func watch[W, E any](ctx context.Context, source watchSource[W, E], after string) iter.Seq2[E, error] {
 	return func(yield func(E, error) bool) {
@@ -90,7 +92,7 @@ func readWatchStream[W, E any](
 		if err != nil {
 			return err
 		}
-		if !handle(event, role) {
+		if !role.incomplete && !handle(event, role) {
 			return nil
 		}
 	}

@@ -1,7 +1,7 @@
 // The application API of Coterie. An application calls the sidecar beside it, on localhost.
 //
 // The same port serves the same operations as HTTP/JSON under /v1; GET /openapi.json describes them. In JSON, a
-// `uint64` is a decimal string, `bytes` are base64, and an enum value is its last words in lower case.
+// 64-bit number is a decimal string, `bytes` are base64, and an enum value is its last words in lower case.
 //
 // Errors: a failed call has a gRPC status, a message, and two metadata keys. `coterie-code` is the stable error code,
 // such as `group_unknown`. `coterie-retry` is `later` if the same request may succeed later, and `never` if not.
@@ -361,6 +361,56 @@ func (x TaskStatus) Number() protoreflect.EnumNumber {
 // Deprecated: Use TaskStatus.Descriptor instead.
 func (TaskStatus) EnumDescriptor() ([]byte, []int) {
 	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{5}
+}
+
+// What a schedule does about the due times of an outage.
+type Missed int32
+
+const (
+	Missed_MISSED_UNSPECIFIED Missed = 0 // The same as one.
+	Missed_MISSED_ONE         Missed = 1 // It submits one task for all of them, with the last due time.
+	Missed_MISSED_NONE        Missed = 2 // It submits no task for them.
+)
+
+// Enum value maps for Missed.
+var (
+	Missed_name = map[int32]string{
+		0: "MISSED_UNSPECIFIED",
+		1: "MISSED_ONE",
+		2: "MISSED_NONE",
+	}
+	Missed_value = map[string]int32{
+		"MISSED_UNSPECIFIED": 0,
+		"MISSED_ONE":         1,
+		"MISSED_NONE":        2,
+	}
+)
+
+func (x Missed) Enum() *Missed {
+	p := new(Missed)
+	*p = x
+	return p
+}
+
+func (x Missed) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Missed) Descriptor() protoreflect.EnumDescriptor {
+	return file_coterie_v1_coterie_proto_enumTypes[6].Descriptor()
+}
+
+func (Missed) Type() protoreflect.EnumType {
+	return &file_coterie_v1_coterie_proto_enumTypes[6]
+}
+
+func (x Missed) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Missed.Descriptor instead.
+func (Missed) EnumDescriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{6}
 }
 
 // A group with its members and its leader.
@@ -3848,9 +3898,13 @@ type PutRequest struct {
 	Key            string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                                             // The key of the entry.
 	Value          []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`                                         // The new value, up to 1 MiB.
 	// Fails with `revision_mismatch` unless the entry was last changed at this revision. 0: no condition.
-	IfRevision    uint64 `protobuf:"varint,5,opt,name=if_revision,json=ifRevision,proto3" json:"if_revision,omitempty"`
-	IfAbsent      bool   `protobuf:"varint,6,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"` // Fails with `revision_mismatch` if the entry exists. Excludes `if_revision`.
-	Fence         *Fence `protobuf:"bytes,7,opt,name=fence,proto3" json:"fence,omitempty"`                        // Rejects the write with `stale_term` if the map has seen a newer token.
+	IfRevision uint64 `protobuf:"varint,5,opt,name=if_revision,json=ifRevision,proto3" json:"if_revision,omitempty"`
+	IfAbsent   bool   `protobuf:"varint,6,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"` // Fails with `revision_mismatch` if the entry exists. Excludes `if_revision`.
+	Fence      *Fence `protobuf:"bytes,7,opt,name=fence,proto3" json:"fence,omitempty"`                        // Rejects the write with `stale_term` if the map has seen a newer token.
+	// The time to live, 100 ms to 366 days. The entry is then deleted, unless it is touched or put again. 0: no limit.
+	TtlMs uint64 `protobuf:"varint,8,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// Deletes the entry when this sidecar's session ends: when the sidecar stops, or is cut off for the session timeout.
+	Ephemeral     bool `protobuf:"varint,9,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3932,6 +3986,20 @@ func (x *PutRequest) GetFence() *Fence {
 		return x.Fence
 	}
 	return nil
+}
+
+func (x *PutRequest) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *PutRequest) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
+	}
+	return false
 }
 
 // The result of writing an entry.
@@ -4058,10 +4126,13 @@ func (x *GetEntryRequest) GetConsistency() Consistency {
 
 // The result of reading an entry.
 type GetEntryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Entry         *Entry                 `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`                     // The entry. Unset: the key does not exist.
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`              // The revision of the partition at the time of the read.
-	StaleMs       uint64                 `protobuf:"varint,3,opt,name=stale_ms,json=staleMs,proto3" json:"stale_ms,omitempty"` // For a stale read, how long ago the replica was last known to be current.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Entry    *Entry                 `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`                     // The entry. Unset: the key does not exist.
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`              // The revision of the partition at the time of the read.
+	StaleMs  uint64                 `protobuf:"varint,3,opt,name=stale_ms,json=staleMs,proto3" json:"stale_ms,omitempty"` // For a stale read, how long ago the replica was last known to be current.
+	// When the entry's time to live ends, in Unix milliseconds by the clock of the partition's leader. 0: it has none.
+	ExpiresMs     uint64 `protobuf:"varint,4,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	Ephemeral     bool   `protobuf:"varint,5,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"` // Whether the entry ends with the session of the sidecar that wrote it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4115,6 +4186,20 @@ func (x *GetEntryResponse) GetStaleMs() uint64 {
 		return x.StaleMs
 	}
 	return 0
+}
+
+func (x *GetEntryResponse) GetExpiresMs() uint64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *GetEntryResponse) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
+	}
+	return false
 }
 
 // The request of `Maps.Delete`.
@@ -4257,6 +4342,685 @@ func (x *DeleteEntryResponse) GetPreviousRevision() uint64 {
 	return 0
 }
 
+// The request of `Maps.Touch`.
+type TouchRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Map            string                 `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`                                             // The name of the map.
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group. Empty: the cluster's default.
+	Key            string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                                             // The key of the entry.
+	TtlMs          uint64                 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`                           // The new time to live, counted from this request, 100 ms to 366 days. Default: the entry's own.
+	// Fails with `revision_mismatch` unless the entry was last changed at this revision. 0: no condition.
+	IfRevision    uint64 `protobuf:"varint,5,opt,name=if_revision,json=ifRevision,proto3" json:"if_revision,omitempty"`
+	Fence         *Fence `protobuf:"bytes,6,opt,name=fence,proto3" json:"fence,omitempty"` // Rejects the request with `stale_term` if the map has seen a newer token.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TouchRequest) Reset() {
+	*x = TouchRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TouchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TouchRequest) ProtoMessage() {}
+
+func (x *TouchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TouchRequest.ProtoReflect.Descriptor instead.
+func (*TouchRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *TouchRequest) GetMap() string {
+	if x != nil {
+		return x.Map
+	}
+	return ""
+}
+
+func (x *TouchRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *TouchRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *TouchRequest) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *TouchRequest) GetIfRevision() uint64 {
+	if x != nil {
+		return x.IfRevision
+	}
+	return 0
+}
+
+func (x *TouchRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// The result of touching an entry.
+type TouchResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`        // The revision of the last change to the entry.
+	TtlMs         uint64                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // The time to live that has begun.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TouchResponse) Reset() {
+	*x = TouchResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TouchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TouchResponse) ProtoMessage() {}
+
+func (x *TouchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TouchResponse.ProtoReflect.Descriptor instead.
+func (*TouchResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *TouchResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *TouchResponse) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+// The request of `Maps.Add`.
+type AddRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Map            string                 `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`                                             // The name of the map.
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group. Empty: the cluster's default.
+	Key            string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                                             // The key of the entry.
+	By             *int64                 `protobuf:"zigzag64,4,opt,name=by,proto3,oneof" json:"by,omitempty"`                                      // The number to add, which may be negative. Default: 1.
+	Min            *int64                 `protobuf:"zigzag64,5,opt,name=min,proto3,oneof" json:"min,omitempty"`                                    // The smallest sum that is allowed. Default: that of 64 bits.
+	Max            *int64                 `protobuf:"zigzag64,6,opt,name=max,proto3,oneof" json:"max,omitempty"`                                    // The largest sum that is allowed. Default: that of 64 bits.
+	// The time to live for an entry that has none, 100 ms to 366 days. One that is already running is not extended.
+	TtlMs         uint64 `protobuf:"varint,7,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	Fence         *Fence `protobuf:"bytes,8,opt,name=fence,proto3" json:"fence,omitempty"` // Rejects the write with `stale_term` if the map has seen a newer token.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddRequest) Reset() {
+	*x = AddRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddRequest) ProtoMessage() {}
+
+func (x *AddRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
+func (*AddRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *AddRequest) GetMap() string {
+	if x != nil {
+		return x.Map
+	}
+	return ""
+}
+
+func (x *AddRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *AddRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *AddRequest) GetBy() int64 {
+	if x != nil && x.By != nil {
+		return *x.By
+	}
+	return 0
+}
+
+func (x *AddRequest) GetMin() int64 {
+	if x != nil && x.Min != nil {
+		return *x.Min
+	}
+	return 0
+}
+
+func (x *AddRequest) GetMax() int64 {
+	if x != nil && x.Max != nil {
+		return *x.Max
+	}
+	return 0
+}
+
+func (x *AddRequest) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *AddRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// The result of an addition.
+type AddResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Value         int64                  `protobuf:"zigzag64,1,opt,name=value,proto3" json:"value,omitempty"`            // The sum.
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`        // The revision of the change.
+	TtlMs         uint64                 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // What was left of the entry's time to live, at least 1. 0: it has none.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddResponse) Reset() {
+	*x = AddResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddResponse) ProtoMessage() {}
+
+func (x *AddResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
+func (*AddResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *AddResponse) GetValue() int64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
+func (x *AddResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *AddResponse) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+// The request of `Maps.Transact`. Its keys and values have up to 1 MiB in total.
+type TransactRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Map            string                 `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`                                             // The name of the map.
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group. Empty: the cluster's default.
+	Conditions     []*EntryCondition      `protobuf:"bytes,3,rep,name=conditions,proto3" json:"conditions,omitempty"`                               // What must hold before the changes, at most 128.
+	Changes        []*EntryChange         `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`                                     // The changes, at most 128, each of another key.
+	Fence          *Fence                 `protobuf:"bytes,5,opt,name=fence,proto3" json:"fence,omitempty"`                                         // Rejects the transaction with `stale_term` if the map has seen a newer token.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *TransactRequest) Reset() {
+	*x = TransactRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactRequest) ProtoMessage() {}
+
+func (x *TransactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
+func (*TransactRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *TransactRequest) GetMap() string {
+	if x != nil {
+		return x.Map
+	}
+	return ""
+}
+
+func (x *TransactRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *TransactRequest) GetConditions() []*EntryCondition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetChanges() []*EntryChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// A condition of a transaction. Set exactly one field besides `key`.
+type EntryCondition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                                  // The key of the entry.
+	IfRevision    uint64                 `protobuf:"varint,2,opt,name=if_revision,json=ifRevision,proto3" json:"if_revision,omitempty"` // The entry was last changed at this revision.
+	IfAbsent      bool                   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`       // The entry does not exist.
+	IfPresent     bool                   `protobuf:"varint,4,opt,name=if_present,json=ifPresent,proto3" json:"if_present,omitempty"`    // The entry exists.
+	IfValue       []byte                 `protobuf:"bytes,5,opt,name=if_value,json=ifValue,proto3,oneof" json:"if_value,omitempty"`     // The entry has this value.
+	IfText        *string                `protobuf:"bytes,6,opt,name=if_text,json=ifText,proto3,oneof" json:"if_text,omitempty"`        // The entry has this text as its value, in UTF-8.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EntryCondition) Reset() {
+	*x = EntryCondition{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EntryCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EntryCondition) ProtoMessage() {}
+
+func (x *EntryCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EntryCondition.ProtoReflect.Descriptor instead.
+func (*EntryCondition) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *EntryCondition) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *EntryCondition) GetIfRevision() uint64 {
+	if x != nil {
+		return x.IfRevision
+	}
+	return 0
+}
+
+func (x *EntryCondition) GetIfAbsent() bool {
+	if x != nil {
+		return x.IfAbsent
+	}
+	return false
+}
+
+func (x *EntryCondition) GetIfPresent() bool {
+	if x != nil {
+		return x.IfPresent
+	}
+	return false
+}
+
+func (x *EntryCondition) GetIfValue() []byte {
+	if x != nil {
+		return x.IfValue
+	}
+	return nil
+}
+
+func (x *EntryCondition) GetIfText() string {
+	if x != nil && x.IfText != nil {
+		return *x.IfText
+	}
+	return ""
+}
+
+// A change of a transaction. Set exactly one of `value`, `text`, `add` and `delete`.
+type EntryChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                   // The key of the entry.
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`         // Puts this value.
+	Text          *string                `protobuf:"bytes,3,opt,name=text,proto3,oneof" json:"text,omitempty"`           // Puts this text as the value, in UTF-8.
+	Add           *int64                 `protobuf:"zigzag64,4,opt,name=add,proto3,oneof" json:"add,omitempty"`          // Adds this number, as `Maps.Add` does.
+	Delete        bool                   `protobuf:"varint,5,opt,name=delete,proto3" json:"delete,omitempty"`            // Deletes the entry, if it exists.
+	Min           *int64                 `protobuf:"zigzag64,6,opt,name=min,proto3,oneof" json:"min,omitempty"`          // For `add`, the smallest sum that is allowed.
+	Max           *int64                 `protobuf:"zigzag64,7,opt,name=max,proto3,oneof" json:"max,omitempty"`          // For `add`, the largest sum that is allowed.
+	TtlMs         uint64                 `protobuf:"varint,8,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // The time to live, as in `Maps.Put` or `Maps.Add`.
+	Ephemeral     bool                   `protobuf:"varint,9,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`      // For a put, ends the entry with this sidecar's session.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EntryChange) Reset() {
+	*x = EntryChange{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EntryChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EntryChange) ProtoMessage() {}
+
+func (x *EntryChange) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EntryChange.ProtoReflect.Descriptor instead.
+func (*EntryChange) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *EntryChange) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *EntryChange) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *EntryChange) GetText() string {
+	if x != nil && x.Text != nil {
+		return *x.Text
+	}
+	return ""
+}
+
+func (x *EntryChange) GetAdd() int64 {
+	if x != nil && x.Add != nil {
+		return *x.Add
+	}
+	return 0
+}
+
+func (x *EntryChange) GetDelete() bool {
+	if x != nil {
+		return x.Delete
+	}
+	return false
+}
+
+func (x *EntryChange) GetMin() int64 {
+	if x != nil && x.Min != nil {
+		return *x.Min
+	}
+	return 0
+}
+
+func (x *EntryChange) GetMax() int64 {
+	if x != nil && x.Max != nil {
+		return *x.Max
+	}
+	return 0
+}
+
+func (x *EntryChange) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *EntryChange) GetEphemeral() bool {
+	if x != nil {
+		return x.Ephemeral
+	}
+	return false
+}
+
+// The result of a transaction.
+type TransactResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // The revision of all its changes.
+	Results       []*ChangeResult        `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`    // The result of each change, in the order of the request.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactResponse) Reset() {
+	*x = TransactResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactResponse) ProtoMessage() {}
+
+func (x *TransactResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
+func (*TransactResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *TransactResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *TransactResponse) GetResults() []*ChangeResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// The result of one change of a transaction.
+type ChangeResult struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	PreviousRevision uint64                 `protobuf:"varint,1,opt,name=previous_revision,json=previousRevision,proto3" json:"previous_revision,omitempty"` // The revision of the entry before the change. 0: there was no entry.
+	Sum              int64                  `protobuf:"zigzag64,2,opt,name=sum,proto3" json:"sum,omitempty"`                                                 // For `add`, the sum.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ChangeResult) Reset() {
+	*x = ChangeResult{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeResult) ProtoMessage() {}
+
+func (x *ChangeResult) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeResult.ProtoReflect.Descriptor instead.
+func (*ChangeResult) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *ChangeResult) GetPreviousRevision() uint64 {
+	if x != nil {
+		return x.PreviousRevision
+	}
+	return 0
+}
+
+func (x *ChangeResult) GetSum() int64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
 // The request of `Maps.List`.
 type ListEntriesRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -4272,7 +5036,7 @@ type ListEntriesRequest struct {
 
 func (x *ListEntriesRequest) Reset() {
 	*x = ListEntriesRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[53]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +5048,7 @@ func (x *ListEntriesRequest) String() string {
 func (*ListEntriesRequest) ProtoMessage() {}
 
 func (x *ListEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[53]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +5061,7 @@ func (x *ListEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEntriesRequest.ProtoReflect.Descriptor instead.
 func (*ListEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{53}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListEntriesRequest) GetMap() string {
@@ -4355,7 +5119,7 @@ type ListEntriesResponse struct {
 
 func (x *ListEntriesResponse) Reset() {
 	*x = ListEntriesResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[54]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4367,7 +5131,7 @@ func (x *ListEntriesResponse) String() string {
 func (*ListEntriesResponse) ProtoMessage() {}
 
 func (x *ListEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[54]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4380,7 +5144,7 @@ func (x *ListEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEntriesResponse.ProtoReflect.Descriptor instead.
 func (*ListEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{54}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListEntriesResponse) GetEntries() []*Entry {
@@ -4424,7 +5188,7 @@ type WatchMapRequest struct {
 
 func (x *WatchMapRequest) Reset() {
 	*x = WatchMapRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[55]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4436,7 +5200,7 @@ func (x *WatchMapRequest) String() string {
 func (*WatchMapRequest) ProtoMessage() {}
 
 func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[55]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4449,7 +5213,7 @@ func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMapRequest.ProtoReflect.Descriptor instead.
 func (*WatchMapRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{55}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WatchMapRequest) GetMap() string {
@@ -4480,7 +5244,7 @@ func (x *WatchMapRequest) GetAfter() string {
 	return ""
 }
 
-// A change of a map. Exactly one field besides `id` and `revision` is set.
+// A change of a map. Exactly one field of `kind` is set.
 type MapEvent struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`              // Resumes a watch after this event. Pass it back unchanged. Empty: a watch cannot resume here.
@@ -4493,14 +5257,18 @@ type MapEvent struct {
 	//	*MapEvent_Deleted
 	//	*MapEvent_Dropped
 	//	*MapEvent_Connection
-	Kind          isMapEvent_Kind `protobuf_oneof:"kind"`
+	Kind isMapEvent_Kind `protobuf_oneof:"kind"`
+	// Whether the next event belongs to the same transaction, or to entries that ended together. Only the last event of
+	// these has an `id`, so a watch never resumes among them.
+	More          bool `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`
+	Expired       bool `protobuf:"varint,10,opt,name=expired,proto3" json:"expired,omitempty"` // For `deleted`, whether the entry's time to live or its session ended.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MapEvent) Reset() {
 	*x = MapEvent{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[56]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4512,7 +5280,7 @@ func (x *MapEvent) String() string {
 func (*MapEvent) ProtoMessage() {}
 
 func (x *MapEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[56]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4525,7 +5293,7 @@ func (x *MapEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEvent.ProtoReflect.Descriptor instead.
 func (*MapEvent) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{56}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MapEvent) GetId() string {
@@ -4603,6 +5371,20 @@ func (x *MapEvent) GetConnection() *Connection {
 	return nil
 }
 
+func (x *MapEvent) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *MapEvent) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
 type isMapEvent_Kind interface {
 	isMapEvent_Kind()
 }
@@ -4655,7 +5437,7 @@ type Entries struct {
 
 func (x *Entries) Reset() {
 	*x = Entries{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[57]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +5449,7 @@ func (x *Entries) String() string {
 func (*Entries) ProtoMessage() {}
 
 func (x *Entries) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[57]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +5462,7 @@ func (x *Entries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entries.ProtoReflect.Descriptor instead.
 func (*Entries) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{57}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Entries) GetEntries() []*Entry {
@@ -4709,7 +5491,7 @@ type DropMapRequest struct {
 
 func (x *DropMapRequest) Reset() {
 	*x = DropMapRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[58]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4721,7 +5503,7 @@ func (x *DropMapRequest) String() string {
 func (*DropMapRequest) ProtoMessage() {}
 
 func (x *DropMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[58]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4734,7 +5516,7 @@ func (x *DropMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropMapRequest.ProtoReflect.Descriptor instead.
 func (*DropMapRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{58}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DropMapRequest) GetMap() string {
@@ -4768,7 +5550,7 @@ type DropMapResponse struct {
 
 func (x *DropMapResponse) Reset() {
 	*x = DropMapResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[59]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4780,7 +5562,7 @@ func (x *DropMapResponse) String() string {
 func (*DropMapResponse) ProtoMessage() {}
 
 func (x *DropMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[59]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4793,7 +5575,7 @@ func (x *DropMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropMapResponse.ProtoReflect.Descriptor instead.
 func (*DropMapResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{59}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DropMapResponse) GetRevision() uint64 {
@@ -4816,7 +5598,7 @@ type ListMapsRequest struct {
 
 func (x *ListMapsRequest) Reset() {
 	*x = ListMapsRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[60]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4828,7 +5610,7 @@ func (x *ListMapsRequest) String() string {
 func (*ListMapsRequest) ProtoMessage() {}
 
 func (x *ListMapsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[60]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4841,7 +5623,7 @@ func (x *ListMapsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMapsRequest.ProtoReflect.Descriptor instead.
 func (*ListMapsRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{60}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListMapsRequest) GetPartitionGroup() string {
@@ -4884,7 +5666,7 @@ type ListMapsResponse struct {
 
 func (x *ListMapsResponse) Reset() {
 	*x = ListMapsResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[61]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +5678,7 @@ func (x *ListMapsResponse) String() string {
 func (*ListMapsResponse) ProtoMessage() {}
 
 func (x *ListMapsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[61]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +5691,7 @@ func (x *ListMapsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMapsResponse.ProtoReflect.Descriptor instead.
 func (*ListMapsResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{61}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListMapsResponse) GetMaps() []*MapSummary {
@@ -4945,7 +5727,7 @@ type MapSummary struct {
 
 func (x *MapSummary) Reset() {
 	*x = MapSummary{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[62]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5739,7 @@ func (x *MapSummary) String() string {
 func (*MapSummary) ProtoMessage() {}
 
 func (x *MapSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[62]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5752,7 @@ func (x *MapSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapSummary.ProtoReflect.Descriptor instead.
 func (*MapSummary) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{62}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *MapSummary) GetName() string {
@@ -5006,7 +5788,7 @@ type CreateLockRequest struct {
 
 func (x *CreateLockRequest) Reset() {
 	*x = CreateLockRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[63]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5018,7 +5800,7 @@ func (x *CreateLockRequest) String() string {
 func (*CreateLockRequest) ProtoMessage() {}
 
 func (x *CreateLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[63]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5031,7 +5813,7 @@ func (x *CreateLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLockRequest.ProtoReflect.Descriptor instead.
 func (*CreateLockRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{63}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CreateLockRequest) GetLock() string {
@@ -5066,7 +5848,7 @@ type CreateLockResponse struct {
 
 func (x *CreateLockResponse) Reset() {
 	*x = CreateLockResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[64]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5078,7 +5860,7 @@ func (x *CreateLockResponse) String() string {
 func (*CreateLockResponse) ProtoMessage() {}
 
 func (x *CreateLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[64]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5091,7 +5873,7 @@ func (x *CreateLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLockResponse.ProtoReflect.Descriptor instead.
 func (*CreateLockResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{64}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CreateLockResponse) GetPartitionGroup() string {
@@ -5118,14 +5900,18 @@ type AcquireRequest struct {
 	WaitMs uint64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// The duration of the lease, 1,000 to 3,600,000. Default: 5,000. On the stream of operations, 0 holds the lock for as
 	// long as the stream is open.
-	TtlMs         uint64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlMs uint64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// Acquires a share of so many permits: 1 for a reader, or for one place of a semaphore. 0 or `all`: the whole lock.
+	Permits uint32 `protobuf:"varint,5,opt,name=permits,proto3" json:"permits,omitempty"`
+	// Grants the share once the permits that are held, with its own, are at most this many. 0 or `all`: no limit.
+	Of            uint32 `protobuf:"varint,6,opt,name=of,proto3" json:"of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[65]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5137,7 +5923,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[65]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5150,7 +5936,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{65}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *AcquireRequest) GetLock() string {
@@ -5181,22 +5967,37 @@ func (x *AcquireRequest) GetTtlMs() uint64 {
 	return 0
 }
 
+func (x *AcquireRequest) GetPermits() uint32 {
+	if x != nil {
+		return x.Permits
+	}
+	return 0
+}
+
+func (x *AcquireRequest) GetOf() uint32 {
+	if x != nil {
+		return x.Of
+	}
+	return 0
+}
+
 // A granted lock.
 type AcquireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Token uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The fencing token, larger than that of every earlier holder.
+	Token uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The fencing token, larger than that of every earlier holder. 0 for a share, which has none.
 	// How long the lock is guaranteed to have no other holder. This is less than the lease if the sidecar's session is
 	// confirmed for a shorter time; each renewal returns a new guarantee. A lock that a stream holds is released earlier
 	// if the stream ends.
 	TtlMs         uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"` // The revision of the change.
+	Share         uint64 `protobuf:"varint,4,opt,name=share,proto3" json:"share,omitempty"`       // The ID of the share, to renew and release it. It is no fencing token. 0 for a whole lock.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcquireResponse) Reset() {
 	*x = AcquireResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[66]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +6009,7 @@ func (x *AcquireResponse) String() string {
 func (*AcquireResponse) ProtoMessage() {}
 
 func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[66]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +6022,7 @@ func (x *AcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireResponse.ProtoReflect.Descriptor instead.
 func (*AcquireResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{66}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AcquireResponse) GetToken() uint64 {
@@ -5245,19 +6046,27 @@ func (x *AcquireResponse) GetRevision() uint64 {
 	return 0
 }
 
+func (x *AcquireResponse) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
 // The request of `Locks.Renew`.
 type RenewLockRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Lock           string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`                                           // The name of the lock.
 	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group. Empty: the cluster's default.
 	Token          uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`                                        // The fencing token of the holder.
+	Share          uint64                 `protobuf:"varint,4,opt,name=share,proto3" json:"share,omitempty"`                                        // The ID of a share, in place of `token`.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RenewLockRequest) Reset() {
 	*x = RenewLockRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[67]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5269,7 +6078,7 @@ func (x *RenewLockRequest) String() string {
 func (*RenewLockRequest) ProtoMessage() {}
 
 func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[67]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5282,7 +6091,7 @@ func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockRequest.ProtoReflect.Descriptor instead.
 func (*RenewLockRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{67}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RenewLockRequest) GetLock() string {
@@ -5306,6 +6115,13 @@ func (x *RenewLockRequest) GetToken() uint64 {
 	return 0
 }
 
+func (x *RenewLockRequest) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
 // The result of renewing a lock's lease.
 type RenewLockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5316,7 +6132,7 @@ type RenewLockResponse struct {
 
 func (x *RenewLockResponse) Reset() {
 	*x = RenewLockResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[68]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5328,7 +6144,7 @@ func (x *RenewLockResponse) String() string {
 func (*RenewLockResponse) ProtoMessage() {}
 
 func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[68]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5341,7 +6157,7 @@ func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockResponse.ProtoReflect.Descriptor instead.
 func (*RenewLockResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{68}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RenewLockResponse) GetTtlMs() uint64 {
@@ -5357,13 +6173,14 @@ type ReleaseLockRequest struct {
 	Lock           string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`                                           // The name of the lock.
 	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group. Empty: the cluster's default.
 	Token          uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`                                        // The fencing token of the holder.
+	Share          uint64                 `protobuf:"varint,4,opt,name=share,proto3" json:"share,omitempty"`                                        // The ID of a share, in place of `token`.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReleaseLockRequest) Reset() {
 	*x = ReleaseLockRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[69]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5375,7 +6192,7 @@ func (x *ReleaseLockRequest) String() string {
 func (*ReleaseLockRequest) ProtoMessage() {}
 
 func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[69]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5388,7 +6205,7 @@ func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLockRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{69}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReleaseLockRequest) GetLock() string {
@@ -5412,6 +6229,13 @@ func (x *ReleaseLockRequest) GetToken() uint64 {
 	return 0
 }
 
+func (x *ReleaseLockRequest) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
 // The result of a write.
 type ReleaseLockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5422,7 +6246,7 @@ type ReleaseLockResponse struct {
 
 func (x *ReleaseLockResponse) Reset() {
 	*x = ReleaseLockResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[70]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +6258,7 @@ func (x *ReleaseLockResponse) String() string {
 func (*ReleaseLockResponse) ProtoMessage() {}
 
 func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[70]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +6271,7 @@ func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{70}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReleaseLockResponse) GetRevision() uint64 {
@@ -5469,7 +6293,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[71]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +6305,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[71]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +6318,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{71}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *GetLockRequest) GetLock() string {
@@ -5531,7 +6355,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[72]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5543,7 +6367,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[72]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5556,7 +6380,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{72}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListLocksRequest) GetPartitionGroup() string {
@@ -5599,7 +6423,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[73]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5611,7 +6435,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[73]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5624,7 +6448,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{73}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -5653,18 +6477,20 @@ type Lock struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                           // The name of the lock.
 	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group that stores the lock.
-	Token          uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`                                        // The fencing token of the holder. 0: the lock is free.
+	Token          uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`                                        // The fencing token of the holder. 0: the lock is free, or held in shares.
 	Sidecar        string                 `protobuf:"bytes,4,opt,name=sidecar,proto3" json:"sidecar,omitempty"`                                     // The name of the sidecar through which the holder acquired the lock.
 	Waiting        uint32                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`                                    // The number of waiters.
 	Revision       uint64                 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`                                  // The revision of the partition at the time of the read.
 	StaleMs        uint64                 `protobuf:"varint,7,opt,name=stale_ms,json=staleMs,proto3" json:"stale_ms,omitempty"`                     // For a stale read, how long ago the replica was last known to be current.
+	Shares         uint32                 `protobuf:"varint,8,opt,name=shares,proto3" json:"shares,omitempty"`                                      // The number of shares that are held.
+	Permits        uint64                 `protobuf:"varint,9,opt,name=permits,proto3" json:"permits,omitempty"`                                    // The permits of those shares, in total.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[74]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5676,7 +6502,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[74]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5689,7 +6515,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{74}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Lock) GetName() string {
@@ -5741,6 +6567,20 @@ func (x *Lock) GetStaleMs() uint64 {
 	return 0
 }
 
+func (x *Lock) GetShares() uint32 {
+	if x != nil {
+		return x.Shares
+	}
+	return 0
+}
+
+func (x *Lock) GetPermits() uint64 {
+	if x != nil {
+		return x.Permits
+	}
+	return 0
+}
+
 // The request of `Tasks.Submit`. Durations have a precision of 100 ms and may be up to 366 days.
 type SubmitRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -5771,7 +6611,7 @@ type SubmitRequest struct {
 
 func (x *SubmitRequest) Reset() {
 	*x = SubmitRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[75]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5783,7 +6623,7 @@ func (x *SubmitRequest) String() string {
 func (*SubmitRequest) ProtoMessage() {}
 
 func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[75]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5796,7 +6636,7 @@ func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitRequest.ProtoReflect.Descriptor instead.
 func (*SubmitRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{75}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SubmitRequest) GetGroup() string {
@@ -5911,7 +6751,7 @@ type TaskState struct {
 
 func (x *TaskState) Reset() {
 	*x = TaskState{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[76]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5923,7 +6763,7 @@ func (x *TaskState) String() string {
 func (*TaskState) ProtoMessage() {}
 
 func (x *TaskState) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[76]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5936,7 +6776,7 @@ func (x *TaskState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskState.ProtoReflect.Descriptor instead.
 func (*TaskState) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{76}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TaskState) GetTask() uint64 {
@@ -5987,7 +6827,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[77]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5999,7 +6839,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[77]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6012,7 +6852,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{77}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *MemberState) GetMember() uint64 {
@@ -6056,7 +6896,7 @@ type WaitTaskRequest struct {
 
 func (x *WaitTaskRequest) Reset() {
 	*x = WaitTaskRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[78]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6068,7 +6908,7 @@ func (x *WaitTaskRequest) String() string {
 func (*WaitTaskRequest) ProtoMessage() {}
 
 func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[78]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6081,7 +6921,7 @@ func (x *WaitTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTaskRequest.ProtoReflect.Descriptor instead.
 func (*WaitTaskRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{78}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *WaitTaskRequest) GetGroup() string {
@@ -6126,7 +6966,7 @@ type ConsumeRequest struct {
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[79]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6138,7 +6978,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[79]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6151,7 +6991,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{79}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ConsumeRequest) GetGroup() string {
@@ -6203,7 +7043,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[80]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6215,7 +7055,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[80]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6228,7 +7068,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{80}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ConsumeResponse) GetKind() isConsumeResponse_Kind {
@@ -6276,16 +7116,18 @@ func (*ConsumeResponse_Session) isConsumeResponse_Kind() {}
 // A delivered task.
 type Task struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`       // The ID of the task.
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"` // The attempt number. It starts at 1 and never repeats. Pass it when you settle the task.
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`      // The payload.
+	Task          uint64                 `protobuf:"varint,1,opt,name=task,proto3" json:"task,omitempty"`                // The ID of the task.
+	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`          // The attempt number. It starts at 1 and never repeats. Pass it when you settle the task.
+	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`               // The payload.
+	Schedule      string                 `protobuf:"bytes,4,opt,name=schedule,proto3" json:"schedule,omitempty"`         // The name of the schedule that submitted the task. Empty: a producer did.
+	DueMs         uint64                 `protobuf:"varint,5,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"` // For the task of a schedule, its due time in Unix milliseconds.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[81]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +7139,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[81]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +7152,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{81}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Task) GetTask() uint64 {
@@ -6334,6 +7176,20 @@ func (x *Task) GetValue() []byte {
 	return nil
 }
 
+func (x *Task) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *Task) GetDueMs() uint64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
 // The request of `Tasks.Ack`.
 type AckRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -6349,7 +7205,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[82]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6361,7 +7217,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[82]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6374,7 +7230,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{82}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *AckRequest) GetGroup() string {
@@ -6434,7 +7290,7 @@ type FailRequest struct {
 
 func (x *FailRequest) Reset() {
 	*x = FailRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[83]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6446,7 +7302,7 @@ func (x *FailRequest) String() string {
 func (*FailRequest) ProtoMessage() {}
 
 func (x *FailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[83]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6459,7 +7315,7 @@ func (x *FailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailRequest.ProtoReflect.Descriptor instead.
 func (*FailRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{83}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FailRequest) GetGroup() string {
@@ -6521,7 +7377,7 @@ type RequeueRequest struct {
 
 func (x *RequeueRequest) Reset() {
 	*x = RequeueRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[84]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6533,7 +7389,7 @@ func (x *RequeueRequest) String() string {
 func (*RequeueRequest) ProtoMessage() {}
 
 func (x *RequeueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[84]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6546,7 +7402,7 @@ func (x *RequeueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueRequest.ProtoReflect.Descriptor instead.
 func (*RequeueRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{84}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RequeueRequest) GetGroup() string {
@@ -6607,7 +7463,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[85]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6619,7 +7475,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[85]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6632,7 +7488,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{85}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ExtendRequest) GetGroup() string {
@@ -6690,7 +7546,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[86]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +7558,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[86]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +7571,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{86}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SettleResponse) GetRevision() uint64 {
@@ -6745,7 +7601,7 @@ type GetQueueRequest struct {
 
 func (x *GetQueueRequest) Reset() {
 	*x = GetQueueRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[87]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6757,7 +7613,7 @@ func (x *GetQueueRequest) String() string {
 func (*GetQueueRequest) ProtoMessage() {}
 
 func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[87]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6770,7 +7626,7 @@ func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{87}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetQueueRequest) GetGroup() string {
@@ -6815,7 +7671,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6827,7 +7683,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[88]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6840,7 +7696,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{88}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListQueuesRequest) GetPartitionGroup() string {
@@ -6890,7 +7746,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6902,7 +7758,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6915,7 +7771,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{89}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -6959,7 +7815,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6971,7 +7827,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6984,7 +7840,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{90}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Queue) GetName() string {
@@ -7078,7 +7934,7 @@ type ListDeadRequest struct {
 
 func (x *ListDeadRequest) Reset() {
 	*x = ListDeadRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7090,7 +7946,7 @@ func (x *ListDeadRequest) String() string {
 func (*ListDeadRequest) ProtoMessage() {}
 
 func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7103,7 +7959,7 @@ func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{91}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListDeadRequest) GetGroup() string {
@@ -7152,7 +8008,7 @@ type ListDeadResponse struct {
 
 func (x *ListDeadResponse) Reset() {
 	*x = ListDeadResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7164,7 +8020,7 @@ func (x *ListDeadResponse) String() string {
 func (*ListDeadResponse) ProtoMessage() {}
 
 func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7177,7 +8033,7 @@ func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{92}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListDeadResponse) GetLetters() []*DeadLetter {
@@ -7208,7 +8064,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7220,7 +8076,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7233,7 +8089,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{93}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DeadLetter) GetTask() uint64 {
@@ -7284,7 +8140,7 @@ type DeadRequest struct {
 
 func (x *DeadRequest) Reset() {
 	*x = DeadRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7296,7 +8152,7 @@ func (x *DeadRequest) String() string {
 func (*DeadRequest) ProtoMessage() {}
 
 func (x *DeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7309,7 +8165,7 @@ func (x *DeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRequest.ProtoReflect.Descriptor instead.
 func (*DeadRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{94}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *DeadRequest) GetGroup() string {
@@ -7350,7 +8206,7 @@ type DeadResponse struct {
 
 func (x *DeadResponse) Reset() {
 	*x = DeadResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7362,7 +8218,7 @@ func (x *DeadResponse) String() string {
 func (*DeadResponse) ProtoMessage() {}
 
 func (x *DeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7375,7 +8231,7 @@ func (x *DeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadResponse.ProtoReflect.Descriptor instead.
 func (*DeadResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{95}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DeadResponse) GetCount() uint64 {
@@ -7399,7 +8255,7 @@ type ListWaitingRequest struct {
 
 func (x *ListWaitingRequest) Reset() {
 	*x = ListWaitingRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7411,7 +8267,7 @@ func (x *ListWaitingRequest) String() string {
 func (*ListWaitingRequest) ProtoMessage() {}
 
 func (x *ListWaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7424,7 +8280,7 @@ func (x *ListWaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWaitingRequest.ProtoReflect.Descriptor instead.
 func (*ListWaitingRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{96}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ListWaitingRequest) GetGroup() string {
@@ -7473,7 +8329,7 @@ type ListWaitingResponse struct {
 
 func (x *ListWaitingResponse) Reset() {
 	*x = ListWaitingResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7485,7 +8341,7 @@ func (x *ListWaitingResponse) String() string {
 func (*ListWaitingResponse) ProtoMessage() {}
 
 func (x *ListWaitingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7498,7 +8354,7 @@ func (x *ListWaitingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWaitingResponse.ProtoReflect.Descriptor instead.
 func (*ListWaitingResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{97}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListWaitingResponse) GetTasks() []*WaitingTask {
@@ -7531,7 +8387,7 @@ type WaitingTask struct {
 
 func (x *WaitingTask) Reset() {
 	*x = WaitingTask{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7543,7 +8399,7 @@ func (x *WaitingTask) String() string {
 func (*WaitingTask) ProtoMessage() {}
 
 func (x *WaitingTask) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7556,7 +8412,7 @@ func (x *WaitingTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingTask.ProtoReflect.Descriptor instead.
 func (*WaitingTask) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{98}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *WaitingTask) GetTask() uint64 {
@@ -7621,7 +8477,7 @@ type CancelTaskRequest struct {
 
 func (x *CancelTaskRequest) Reset() {
 	*x = CancelTaskRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7633,7 +8489,7 @@ func (x *CancelTaskRequest) String() string {
 func (*CancelTaskRequest) ProtoMessage() {}
 
 func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7646,7 +8502,7 @@ func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskRequest.ProtoReflect.Descriptor instead.
 func (*CancelTaskRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{99}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CancelTaskRequest) GetGroup() string {
@@ -7689,7 +8545,7 @@ type PurgeWaitingRequest struct {
 
 func (x *PurgeWaitingRequest) Reset() {
 	*x = PurgeWaitingRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7701,7 +8557,7 @@ func (x *PurgeWaitingRequest) String() string {
 func (*PurgeWaitingRequest) ProtoMessage() {}
 
 func (x *PurgeWaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7714,7 +8570,7 @@ func (x *PurgeWaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeWaitingRequest.ProtoReflect.Descriptor instead.
 func (*PurgeWaitingRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{100}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PurgeWaitingRequest) GetGroup() string {
@@ -7748,7 +8604,7 @@ type CancelTasksResponse struct {
 
 func (x *CancelTasksResponse) Reset() {
 	*x = CancelTasksResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7760,7 +8616,7 @@ func (x *CancelTasksResponse) String() string {
 func (*CancelTasksResponse) ProtoMessage() {}
 
 func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7773,7 +8629,7 @@ func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
 func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{101}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CancelTasksResponse) GetCount() uint64 {
@@ -7781,6 +8637,552 @@ func (x *CancelTasksResponse) GetCount() uint64 {
 		return x.Count
 	}
 	return 0
+}
+
+// The request of `Tasks.SetSchedule`. Set `cron` or `interval_ms`.
+type SetScheduleRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                                         // The name of the group.
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group. Empty: the cluster's default.
+	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`                                         // The name of the queue.
+	Schedule       string                 `protobuf:"bytes,4,opt,name=schedule,proto3" json:"schedule,omitempty"`                                   // The name of the schedule.
+	// Minute, hour, day, month and weekday, as in `30 2 * * MON-FRI`, or a name such as `@daily`. With six fields, the
+	// first is the second.
+	Cron       string `protobuf:"bytes,5,opt,name=cron,proto3" json:"cron,omitempty"`
+	TimeZone   string `protobuf:"bytes,6,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`        // The IANA time zone of `cron`, such as `Europe/Berlin`. Default: UTC.
+	IntervalMs uint64 `protobuf:"varint,7,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"` // Due at each multiple of this in Unix time, 100 ms to 366 days.
+	Missed     Missed `protobuf:"varint,8,opt,name=missed,proto3,enum=coterie.v1.Missed" json:"missed,omitempty"`    // What to do after an outage. Default: one.
+	// How late a task may be submitted before the delay counts as an outage, up to an hour. Default: until the following
+	// due time, at most a minute.
+	GraceMs       uint64 `protobuf:"varint,9,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`
+	Value         []byte `protobuf:"bytes,10,opt,name=value,proto3" json:"value,omitempty"`                                 // The payload of each task, up to 64 KiB.
+	MaxAttempts   uint32 `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"` // How often each task may be delivered, 1 to 1,000. Default: 5.
+	Priority      uint32 `protobuf:"varint,12,opt,name=priority,proto3" json:"priority,omitempty"`                          // The priority of each task, 0 to 255.
+	RetentionMs   uint64 `protobuf:"varint,13,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"` // How long each task waits for a consumer before it becomes a dead letter. 0: no limit.
+	HoldMs        uint64 `protobuf:"varint,14,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                // How long a consumer may hold each task without an extension, 1,000 or more. 0: no limit.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetScheduleRequest) Reset() {
+	*x = SetScheduleRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetScheduleRequest) ProtoMessage() {}
+
+func (x *SetScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetScheduleRequest.ProtoReflect.Descriptor instead.
+func (*SetScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *SetScheduleRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SetScheduleRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *SetScheduleRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *SetScheduleRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *SetScheduleRequest) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *SetScheduleRequest) GetTimeZone() string {
+	if x != nil {
+		return x.TimeZone
+	}
+	return ""
+}
+
+func (x *SetScheduleRequest) GetIntervalMs() uint64 {
+	if x != nil {
+		return x.IntervalMs
+	}
+	return 0
+}
+
+func (x *SetScheduleRequest) GetMissed() Missed {
+	if x != nil {
+		return x.Missed
+	}
+	return Missed_MISSED_UNSPECIFIED
+}
+
+func (x *SetScheduleRequest) GetGraceMs() uint64 {
+	if x != nil {
+		return x.GraceMs
+	}
+	return 0
+}
+
+func (x *SetScheduleRequest) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *SetScheduleRequest) GetMaxAttempts() uint32 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *SetScheduleRequest) GetPriority() uint32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *SetScheduleRequest) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
+func (x *SetScheduleRequest) GetHoldMs() uint64 {
+	if x != nil {
+		return x.HoldMs
+	}
+	return 0
+}
+
+// A schedule of a queue.
+type Schedule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                    // The name of the schedule.
+	Cron          string                 `protobuf:"bytes,2,opt,name=cron,proto3" json:"cron,omitempty"`                                    // The cron expression. Empty: the schedule has an interval.
+	TimeZone      string                 `protobuf:"bytes,3,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`            // The time zone of `cron`.
+	IntervalMs    uint64                 `protobuf:"varint,4,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`     // The interval. 0: the schedule has a cron expression.
+	Missed        Missed                 `protobuf:"varint,5,opt,name=missed,proto3,enum=coterie.v1.Missed" json:"missed,omitempty"`        // What it does after an outage.
+	GraceMs       uint64                 `protobuf:"varint,6,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`              // How late a task may be submitted. 0: the default.
+	Value         []byte                 `protobuf:"bytes,7,opt,name=value,proto3" json:"value,omitempty"`                                  // The payload of each task.
+	MaxAttempts   uint32                 `protobuf:"varint,8,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`  // How often each task may be delivered.
+	Priority      uint32                 `protobuf:"varint,9,opt,name=priority,proto3" json:"priority,omitempty"`                           // The priority of each task.
+	RetentionMs   uint64                 `protobuf:"varint,10,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"` // How long each task waits for a consumer. 0: no limit.
+	HoldMs        uint64                 `protobuf:"varint,11,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                // How long a consumer may hold each task. 0: no limit.
+	NextDueMs     uint64                 `protobuf:"varint,12,opt,name=next_due_ms,json=nextDueMs,proto3" json:"next_due_ms,omitempty"`     // The next due time, in Unix milliseconds.
+	LastDueMs     uint64                 `protobuf:"varint,13,opt,name=last_due_ms,json=lastDueMs,proto3" json:"last_due_ms,omitempty"`     // The due time of the last task that it submitted. 0: none yet.
+	LastTask      uint64                 `protobuf:"varint,14,opt,name=last_task,json=lastTask,proto3" json:"last_task,omitempty"`          // The ID of that task.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Schedule) Reset() {
+	*x = Schedule{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Schedule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Schedule) ProtoMessage() {}
+
+func (x *Schedule) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
+func (*Schedule) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *Schedule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Schedule) GetCron() string {
+	if x != nil {
+		return x.Cron
+	}
+	return ""
+}
+
+func (x *Schedule) GetTimeZone() string {
+	if x != nil {
+		return x.TimeZone
+	}
+	return ""
+}
+
+func (x *Schedule) GetIntervalMs() uint64 {
+	if x != nil {
+		return x.IntervalMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetMissed() Missed {
+	if x != nil {
+		return x.Missed
+	}
+	return Missed_MISSED_UNSPECIFIED
+}
+
+func (x *Schedule) GetGraceMs() uint64 {
+	if x != nil {
+		return x.GraceMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Schedule) GetMaxAttempts() uint32 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *Schedule) GetPriority() uint32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *Schedule) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetHoldMs() uint64 {
+	if x != nil {
+		return x.HoldMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetNextDueMs() uint64 {
+	if x != nil {
+		return x.NextDueMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetLastDueMs() uint64 {
+	if x != nil {
+		return x.LastDueMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetLastTask() uint64 {
+	if x != nil {
+		return x.LastTask
+	}
+	return 0
+}
+
+// The request of `Tasks.DeleteSchedule`.
+type DeleteScheduleRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                                         // The name of the group.
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group. Empty: the cluster's default.
+	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`                                         // The name of the queue.
+	Schedule       string                 `protobuf:"bytes,4,opt,name=schedule,proto3" json:"schedule,omitempty"`                                   // The name of the schedule.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DeleteScheduleRequest) Reset() {
+	*x = DeleteScheduleRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteScheduleRequest) ProtoMessage() {}
+
+func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
+func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *DeleteScheduleRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DeleteScheduleRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *DeleteScheduleRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *DeleteScheduleRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+// The result of deleting a schedule.
+type DeleteScheduleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Deleted       bool                   `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"` // Whether the schedule existed.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteScheduleResponse) Reset() {
+	*x = DeleteScheduleResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteScheduleResponse) ProtoMessage() {}
+
+func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
+func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{114}
+}
+
+func (x *DeleteScheduleResponse) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
+// The request of `Tasks.ListSchedules`.
+type ListSchedulesRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                                         // The name of the group.
+	PartitionGroup string                 `protobuf:"bytes,2,opt,name=partition_group,json=partitionGroup,proto3" json:"partition_group,omitempty"` // The partition group. Empty: the cluster's default.
+	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`                                         // The name of the queue.
+	After          string                 `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`                                         // The last name of the previous page. Empty: the first page.
+	Limit          uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                                        // The page size, 1 to 1,000. Default: 100.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListSchedulesRequest) Reset() {
+	*x = ListSchedulesRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSchedulesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSchedulesRequest) ProtoMessage() {}
+
+func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
+func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *ListSchedulesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListSchedulesRequest) GetPartitionGroup() string {
+	if x != nil {
+		return x.PartitionGroup
+	}
+	return ""
+}
+
+func (x *ListSchedulesRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *ListSchedulesRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *ListSchedulesRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// A page of schedules.
+type ListSchedulesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schedules     []*Schedule            `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"` // The schedules, ordered by name.
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`          // Whether another page follows.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListSchedulesResponse) Reset() {
+	*x = ListSchedulesResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSchedulesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSchedulesResponse) ProtoMessage() {}
+
+func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
+func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{116}
+}
+
+func (x *ListSchedulesResponse) GetSchedules() []*Schedule {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *ListSchedulesResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
 }
 
 // The operations that a client has ready to send.
@@ -7793,7 +9195,7 @@ type OperationBatch struct {
 
 func (x *OperationBatch) Reset() {
 	*x = OperationBatch{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7805,7 +9207,7 @@ func (x *OperationBatch) String() string {
 func (*OperationBatch) ProtoMessage() {}
 
 func (x *OperationBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7818,7 +9220,7 @@ func (x *OperationBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationBatch.ProtoReflect.Descriptor instead.
 func (*OperationBatch) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{102}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *OperationBatch) GetOperations() []*Operation {
@@ -7886,6 +9288,12 @@ type Operation struct {
 	//	*Operation_ListMaps
 	//	*Operation_ListLocks
 	//	*Operation_ListQueues
+	//	*Operation_Touch
+	//	*Operation_Add
+	//	*Operation_Transact
+	//	*Operation_SetSchedule
+	//	*Operation_DeleteSchedule
+	//	*Operation_ListSchedules
 	Request       isOperation_Request `protobuf_oneof:"request"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7893,7 +9301,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7905,7 +9313,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7918,7 +9326,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{103}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -8395,6 +9803,60 @@ func (x *Operation) GetListQueues() *ListQueuesRequest {
 	return nil
 }
 
+func (x *Operation) GetTouch() *TouchRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_Touch); ok {
+			return x.Touch
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetAdd() *AddRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_Add); ok {
+			return x.Add
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetTransact() *TransactRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_Transact); ok {
+			return x.Transact
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetSetSchedule() *SetScheduleRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_SetSchedule); ok {
+			return x.SetSchedule
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetDeleteSchedule() *DeleteScheduleRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_DeleteSchedule); ok {
+			return x.DeleteSchedule
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetListSchedules() *ListSchedulesRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_ListSchedules); ok {
+			return x.ListSchedules
+		}
+	}
+	return nil
+}
+
 type isOperation_Request interface {
 	isOperation_Request()
 }
@@ -8593,6 +10055,30 @@ type Operation_ListQueues struct {
 	ListQueues *ListQueuesRequest `protobuf:"bytes,56,opt,name=list_queues,json=listQueues,proto3,oneof"` // Calls `Tasks.ListQueues`.
 }
 
+type Operation_Touch struct {
+	Touch *TouchRequest `protobuf:"bytes,57,opt,name=touch,proto3,oneof"` // Calls `Maps.Touch`.
+}
+
+type Operation_Add struct {
+	Add *AddRequest `protobuf:"bytes,58,opt,name=add,proto3,oneof"` // Calls `Maps.Add`.
+}
+
+type Operation_Transact struct {
+	Transact *TransactRequest `protobuf:"bytes,59,opt,name=transact,proto3,oneof"` // Calls `Maps.Transact`.
+}
+
+type Operation_SetSchedule struct {
+	SetSchedule *SetScheduleRequest `protobuf:"bytes,60,opt,name=set_schedule,json=setSchedule,proto3,oneof"` // Calls `Tasks.SetSchedule`.
+}
+
+type Operation_DeleteSchedule struct {
+	DeleteSchedule *DeleteScheduleRequest `protobuf:"bytes,61,opt,name=delete_schedule,json=deleteSchedule,proto3,oneof"` // Calls `Tasks.DeleteSchedule`.
+}
+
+type Operation_ListSchedules struct {
+	ListSchedules *ListSchedulesRequest `protobuf:"bytes,62,opt,name=list_schedules,json=listSchedules,proto3,oneof"` // Calls `Tasks.ListSchedules`.
+}
+
 func (*Operation_Put) isOperation_Request() {}
 
 func (*Operation_Get) isOperation_Request() {}
@@ -8689,6 +10175,18 @@ func (*Operation_ListLocks) isOperation_Request() {}
 
 func (*Operation_ListQueues) isOperation_Request() {}
 
+func (*Operation_Touch) isOperation_Request() {}
+
+func (*Operation_Add) isOperation_Request() {}
+
+func (*Operation_Transact) isOperation_Request() {}
+
+func (*Operation_SetSchedule) isOperation_Request() {}
+
+func (*Operation_DeleteSchedule) isOperation_Request() {}
+
+func (*Operation_ListSchedules) isOperation_Request() {}
+
 // Cancels an open operation.
 type Cancel struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8698,7 +10196,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8710,7 +10208,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8723,7 +10221,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{104}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{119}
 }
 
 // The results that a sidecar has ready to send.
@@ -8736,7 +10234,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8748,7 +10246,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8761,7 +10259,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{105}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ResultBatch) GetResults() []*Result {
@@ -8827,6 +10325,12 @@ type Result struct {
 	//	*Result_ListMaps
 	//	*Result_ListLocks
 	//	*Result_ListQueues
+	//	*Result_Touch
+	//	*Result_Add
+	//	*Result_Transact
+	//	*Result_SetSchedule
+	//	*Result_DeleteSchedule
+	//	*Result_ListSchedules
 	Response      isResult_Response `protobuf_oneof:"response"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8834,7 +10338,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8846,7 +10350,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8859,7 +10363,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{106}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Result) GetId() uint64 {
@@ -9326,6 +10830,60 @@ func (x *Result) GetListQueues() *ListQueuesResponse {
 	return nil
 }
 
+func (x *Result) GetTouch() *TouchResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_Touch); ok {
+			return x.Touch
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetAdd() *AddResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_Add); ok {
+			return x.Add
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetTransact() *TransactResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_Transact); ok {
+			return x.Transact
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetSetSchedule() *Schedule {
+	if x != nil {
+		if x, ok := x.Response.(*Result_SetSchedule); ok {
+			return x.SetSchedule
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetDeleteSchedule() *DeleteScheduleResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_DeleteSchedule); ok {
+			return x.DeleteSchedule
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetListSchedules() *ListSchedulesResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_ListSchedules); ok {
+			return x.ListSchedules
+		}
+	}
+	return nil
+}
+
 type isResult_Response interface {
 	isResult_Response()
 }
@@ -9530,6 +11088,30 @@ type Result_ListQueues struct {
 	ListQueues *ListQueuesResponse `protobuf:"bytes,56,opt,name=list_queues,json=listQueues,proto3,oneof"` // The result of `Tasks.ListQueues`.
 }
 
+type Result_Touch struct {
+	Touch *TouchResponse `protobuf:"bytes,57,opt,name=touch,proto3,oneof"` // The result of `Maps.Touch`.
+}
+
+type Result_Add struct {
+	Add *AddResponse `protobuf:"bytes,58,opt,name=add,proto3,oneof"` // The result of `Maps.Add`.
+}
+
+type Result_Transact struct {
+	Transact *TransactResponse `protobuf:"bytes,59,opt,name=transact,proto3,oneof"` // The result of `Maps.Transact`.
+}
+
+type Result_SetSchedule struct {
+	SetSchedule *Schedule `protobuf:"bytes,60,opt,name=set_schedule,json=setSchedule,proto3,oneof"` // The result of `Tasks.SetSchedule`.
+}
+
+type Result_DeleteSchedule struct {
+	DeleteSchedule *DeleteScheduleResponse `protobuf:"bytes,61,opt,name=delete_schedule,json=deleteSchedule,proto3,oneof"` // The result of `Tasks.DeleteSchedule`.
+}
+
+type Result_ListSchedules struct {
+	ListSchedules *ListSchedulesResponse `protobuf:"bytes,62,opt,name=list_schedules,json=listSchedules,proto3,oneof"` // The result of `Tasks.ListSchedules`.
+}
+
 func (*Result_Failure) isResult_Response() {}
 
 func (*Result_Put) isResult_Response() {}
@@ -9630,6 +11212,18 @@ func (*Result_ListLocks) isResult_Response() {}
 
 func (*Result_ListQueues) isResult_Response() {}
 
+func (*Result_Touch) isResult_Response() {}
+
+func (*Result_Add) isResult_Response() {}
+
+func (*Result_Transact) isResult_Response() {}
+
+func (*Result_SetSchedule) isResult_Response() {}
+
+func (*Result_DeleteSchedule) isResult_Response() {}
+
+func (*Result_ListSchedules) isResult_Response() {}
+
 // The start of a streaming operation.
 type Begun struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9639,7 +11233,7 @@ type Begun struct {
 
 func (x *Begun) Reset() {
 	*x = Begun{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9651,7 +11245,7 @@ func (x *Begun) String() string {
 func (*Begun) ProtoMessage() {}
 
 func (x *Begun) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9664,7 +11258,7 @@ func (x *Begun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Begun.ProtoReflect.Descriptor instead.
 func (*Begun) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{107}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{122}
 }
 
 // The end of a streaming or cancelled operation.
@@ -9676,7 +11270,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9688,7 +11282,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9701,7 +11295,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{108}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{123}
 }
 
 // The error of an operation.
@@ -9716,7 +11310,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9728,7 +11322,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9741,7 +11335,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{109}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Failure) GetCode() string {
@@ -9779,7 +11373,7 @@ type SendRequest struct {
 
 func (x *SendRequest) Reset() {
 	*x = SendRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9791,7 +11385,7 @@ func (x *SendRequest) String() string {
 func (*SendRequest) ProtoMessage() {}
 
 func (x *SendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9804,7 +11398,7 @@ func (x *SendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendRequest.ProtoReflect.Descriptor instead.
 func (*SendRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{110}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SendRequest) GetGroup() string {
@@ -9853,7 +11447,7 @@ type SendResponse struct {
 
 func (x *SendResponse) Reset() {
 	*x = SendResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9865,7 +11459,7 @@ func (x *SendResponse) String() string {
 func (*SendResponse) ProtoMessage() {}
 
 func (x *SendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9878,7 +11472,7 @@ func (x *SendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendResponse.ProtoReflect.Descriptor instead.
 func (*SendResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{111}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SendResponse) GetMember() uint64 {
@@ -9908,7 +11502,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9920,7 +11514,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9933,7 +11527,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{112}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ReceiveRequest) GetGroup() string {
@@ -9978,7 +11572,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9990,7 +11584,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10003,7 +11597,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{113}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ReceiveResponse) GetKind() isReceiveResponse_Kind {
@@ -10058,7 +11652,7 @@ type DirectMessage struct {
 
 func (x *DirectMessage) Reset() {
 	*x = DirectMessage{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10070,7 +11664,7 @@ func (x *DirectMessage) String() string {
 func (*DirectMessage) ProtoMessage() {}
 
 func (x *DirectMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10083,7 +11677,7 @@ func (x *DirectMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectMessage.ProtoReflect.Descriptor instead.
 func (*DirectMessage) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{114}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *DirectMessage) GetMessage() uint64 {
@@ -10111,7 +11705,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10123,7 +11717,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10136,7 +11730,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{115}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ReplyRequest) GetMessage() uint64 {
@@ -10162,7 +11756,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10174,7 +11768,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10187,7 +11781,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{116}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{131}
 }
 
 var File_coterie_v1_coterie_proto protoreflect.FileDescriptor
@@ -10471,7 +12065,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\vreplication\x18\x03 \x01(\v2\x17.coterie.v1.ReplicationR\vreplication\"w\n" +
 	"\x11CreateMapResponse\x12'\n" +
 	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\x129\n" +
-	"\vreplication\x18\x02 \x01(\v2\x17.coterie.v1.ReplicationR\vreplication\"\xd6\x01\n" +
+	"\vreplication\x18\x02 \x01(\v2\x17.coterie.v1.ReplicationR\vreplication\"\x8b\x02\n" +
 	"\n" +
 	"PutRequest\x12\x10\n" +
 	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
@@ -10481,7 +12075,9 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\vif_revision\x18\x05 \x01(\x04R\n" +
 	"ifRevision\x12\x1b\n" +
 	"\tif_absent\x18\x06 \x01(\bR\bifAbsent\x12'\n" +
-	"\x05fence\x18\a \x01(\v2\x11.coterie.v1.FenceR\x05fence\"V\n" +
+	"\x05fence\x18\a \x01(\v2\x11.coterie.v1.FenceR\x05fence\x12\x15\n" +
+	"\x06ttl_ms\x18\b \x01(\x04R\x05ttlMs\x12\x1c\n" +
+	"\tephemeral\x18\t \x01(\bR\tephemeral\"V\n" +
 	"\vPutResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
 	"\x11previous_revision\x18\x02 \x01(\x04R\x10previousRevision\"\x99\x01\n" +
@@ -10489,11 +12085,14 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x129\n" +
-	"\vconsistency\x18\x04 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"r\n" +
+	"\vconsistency\x18\x04 \x01(\x0e2\x17.coterie.v1.ConsistencyR\vconsistency\"\xaf\x01\n" +
 	"\x10GetEntryResponse\x12'\n" +
 	"\x05entry\x18\x01 \x01(\v2\x11.coterie.v1.EntryR\x05entry\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
-	"\bstale_ms\x18\x03 \x01(\x04R\astaleMs\"\xc8\x01\n" +
+	"\bstale_ms\x18\x03 \x01(\x04R\astaleMs\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x04 \x01(\x04R\texpiresMs\x12\x1c\n" +
+	"\tephemeral\x18\x05 \x01(\bR\tephemeral\"\xc8\x01\n" +
 	"\x12DeleteEntryRequest\x12\x10\n" +
 	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x10\n" +
@@ -10504,7 +12103,76 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\tif_absent\x18\x06 \x01(\bR\bifAbsent\"^\n" +
 	"\x13DeleteEntryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
-	"\x11previous_revision\x18\x02 \x01(\x04R\x10previousRevision\"\xce\x01\n" +
+	"\x11previous_revision\x18\x02 \x01(\x04R\x10previousRevision\"\xbc\x01\n" +
+	"\fTouchRequest\x12\x10\n" +
+	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x15\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\x12\x1f\n" +
+	"\vif_revision\x18\x05 \x01(\x04R\n" +
+	"ifRevision\x12'\n" +
+	"\x05fence\x18\x06 \x01(\v2\x11.coterie.v1.FenceR\x05fence\"B\n" +
+	"\rTouchResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x15\n" +
+	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"\xf3\x01\n" +
+	"\n" +
+	"AddRequest\x12\x10\n" +
+	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x13\n" +
+	"\x02by\x18\x04 \x01(\x12H\x00R\x02by\x88\x01\x01\x12\x15\n" +
+	"\x03min\x18\x05 \x01(\x12H\x01R\x03min\x88\x01\x01\x12\x15\n" +
+	"\x03max\x18\x06 \x01(\x12H\x02R\x03max\x88\x01\x01\x12\x15\n" +
+	"\x06ttl_ms\x18\a \x01(\x04R\x05ttlMs\x12'\n" +
+	"\x05fence\x18\b \x01(\v2\x11.coterie.v1.FenceR\x05fenceB\x05\n" +
+	"\x03_byB\x06\n" +
+	"\x04_minB\x06\n" +
+	"\x04_max\"V\n" +
+	"\vAddResponse\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\x12R\x05value\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x15\n" +
+	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\"\xe4\x01\n" +
+	"\x0fTransactRequest\x12\x10\n" +
+	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12:\n" +
+	"\n" +
+	"conditions\x18\x03 \x03(\v2\x1a.coterie.v1.EntryConditionR\n" +
+	"conditions\x121\n" +
+	"\achanges\x18\x04 \x03(\v2\x17.coterie.v1.EntryChangeR\achanges\x12'\n" +
+	"\x05fence\x18\x05 \x01(\v2\x11.coterie.v1.FenceR\x05fence\"\xd6\x01\n" +
+	"\x0eEntryCondition\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x1f\n" +
+	"\vif_revision\x18\x02 \x01(\x04R\n" +
+	"ifRevision\x12\x1b\n" +
+	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12\x1d\n" +
+	"\n" +
+	"if_present\x18\x04 \x01(\bR\tifPresent\x12\x1e\n" +
+	"\bif_value\x18\x05 \x01(\fH\x00R\aifValue\x88\x01\x01\x12\x1c\n" +
+	"\aif_text\x18\x06 \x01(\tH\x01R\x06ifText\x88\x01\x01B\v\n" +
+	"\t_if_valueB\n" +
+	"\n" +
+	"\b_if_text\"\x90\x02\n" +
+	"\vEntryChange\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x19\n" +
+	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x17\n" +
+	"\x04text\x18\x03 \x01(\tH\x01R\x04text\x88\x01\x01\x12\x15\n" +
+	"\x03add\x18\x04 \x01(\x12H\x02R\x03add\x88\x01\x01\x12\x16\n" +
+	"\x06delete\x18\x05 \x01(\bR\x06delete\x12\x15\n" +
+	"\x03min\x18\x06 \x01(\x12H\x03R\x03min\x88\x01\x01\x12\x15\n" +
+	"\x03max\x18\a \x01(\x12H\x04R\x03max\x88\x01\x01\x12\x15\n" +
+	"\x06ttl_ms\x18\b \x01(\x04R\x05ttlMs\x12\x1c\n" +
+	"\tephemeral\x18\t \x01(\bR\tephemeralB\b\n" +
+	"\x06_valueB\a\n" +
+	"\x05_textB\x06\n" +
+	"\x04_addB\x06\n" +
+	"\x04_minB\x06\n" +
+	"\x04_max\"b\n" +
+	"\x10TransactResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x122\n" +
+	"\aresults\x18\x02 \x03(\v2\x18.coterie.v1.ChangeResultR\aresults\"M\n" +
+	"\fChangeResult\x12+\n" +
+	"\x11previous_revision\x18\x01 \x01(\x04R\x10previousRevision\x12\x10\n" +
+	"\x03sum\x18\x02 \x01(\x12R\x03sum\"\xce\x01\n" +
 	"\x12ListEntriesRequest\x12\x10\n" +
 	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x16\n" +
@@ -10521,7 +12189,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x03map\x18\x01 \x01(\tR\x03map\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\tR\x06prefix\x12\x14\n" +
-	"\x05after\x18\x04 \x01(\tR\x05after\"\xce\x02\n" +
+	"\x05after\x18\x04 \x01(\tR\x05after\"\xfc\x02\n" +
 	"\bMapEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x121\n" +
@@ -10532,7 +12200,10 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\adropped\x18\a \x01(\v2\x13.coterie.v1.DeletedH\x00R\adropped\x128\n" +
 	"\n" +
 	"connection\x18\b \x01(\v2\x16.coterie.v1.ConnectionH\x00R\n" +
-	"connectionB\x06\n" +
+	"connection\x12\x12\n" +
+	"\x04more\x18\t \x01(\bR\x04more\x12\x18\n" +
+	"\aexpired\x18\n" +
+	" \x01(\bR\aexpiredB\x06\n" +
 	"\x04kind\"J\n" +
 	"\aEntries\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.coterie.v1.EntryR\aentries\x12\x12\n" +
@@ -10564,26 +12235,31 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\vreplication\x18\x03 \x01(\v2\x17.coterie.v1.ReplicationR\vreplication\"x\n" +
 	"\x12CreateLockResponse\x12'\n" +
 	"\x0fpartition_group\x18\x01 \x01(\tR\x0epartitionGroup\x129\n" +
-	"\vreplication\x18\x02 \x01(\v2\x17.coterie.v1.ReplicationR\vreplication\"}\n" +
+	"\vreplication\x18\x02 \x01(\v2\x17.coterie.v1.ReplicationR\vreplication\"\xa7\x01\n" +
 	"\x0eAcquireRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x17\n" +
 	"\await_ms\x18\x03 \x01(\x04R\x06waitMs\x12\x15\n" +
-	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\"Z\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\x12\x18\n" +
+	"\apermits\x18\x05 \x01(\rR\apermits\x12\x0e\n" +
+	"\x02of\x18\x06 \x01(\rR\x02of\"p\n" +
 	"\x0fAcquireResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"e\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x14\n" +
+	"\x05share\x18\x04 \x01(\x04R\x05share\"{\n" +
 	"\x10RenewLockRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\x04R\x05token\"*\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x14\n" +
+	"\x05share\x18\x04 \x01(\x04R\x05share\"*\n" +
 	"\x11RenewLockResponse\x12\x15\n" +
-	"\x06ttl_ms\x18\x01 \x01(\x04R\x05ttlMs\"g\n" +
+	"\x06ttl_ms\x18\x01 \x01(\x04R\x05ttlMs\"}\n" +
 	"\x12ReleaseLockRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\x04R\x05token\"1\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x14\n" +
+	"\x05share\x18\x04 \x01(\x04R\x05share\"1\n" +
 	"\x13ReleaseLockResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\x88\x01\n" +
 	"\x0eGetLockRequest\x12\x12\n" +
@@ -10599,7 +12275,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05locks\x18\x01 \x03(\v2\x10.coterie.v1.LockR\x05locks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1d\n" +
 	"\n" +
-	"next_after\x18\x03 \x01(\tR\tnextAfter\"\xc4\x01\n" +
+	"next_after\x18\x03 \x01(\tR\tnextAfter\"\xf6\x01\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
@@ -10607,7 +12283,9 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\asidecar\x18\x04 \x01(\tR\asidecar\x12\x18\n" +
 	"\awaiting\x18\x05 \x01(\rR\awaiting\x12\x1a\n" +
 	"\brevision\x18\x06 \x01(\x04R\brevision\x12\x19\n" +
-	"\bstale_ms\x18\a \x01(\x04R\astaleMs\"\xb1\x03\n" +
+	"\bstale_ms\x18\a \x01(\x04R\astaleMs\x12\x16\n" +
+	"\x06shares\x18\b \x01(\rR\x06shares\x12\x18\n" +
+	"\apermits\x18\t \x01(\x04R\apermits\"\xb1\x03\n" +
 	"\rSubmitRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
@@ -10651,11 +12329,13 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x04task\x18\x01 \x01(\v2\x10.coterie.v1.TaskH\x00R\x04task\x124\n" +
 	"\asession\x18\x02 \x01(\x0e2\x18.coterie.v1.SessionStateH\x00R\asessionB\x06\n" +
-	"\x04kind\"J\n" +
+	"\x04kind\"}\n" +
 	"\x04Task\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\x04R\x04task\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\"\xb4\x01\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x1a\n" +
+	"\bschedule\x18\x04 \x01(\tR\bschedule\x12\x15\n" +
+	"\x06due_ms\x18\x05 \x01(\x04R\x05dueMs\"\xb4\x01\n" +
 	"\n" +
 	"AckRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
@@ -10769,11 +12449,61 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\"+\n" +
 	"\x13CancelTasksResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"G\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\xaf\x03\n" +
+	"\x12SetScheduleRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x1a\n" +
+	"\bschedule\x18\x04 \x01(\tR\bschedule\x12\x12\n" +
+	"\x04cron\x18\x05 \x01(\tR\x04cron\x12\x1b\n" +
+	"\ttime_zone\x18\x06 \x01(\tR\btimeZone\x12\x1f\n" +
+	"\vinterval_ms\x18\a \x01(\x04R\n" +
+	"intervalMs\x12*\n" +
+	"\x06missed\x18\b \x01(\x0e2\x12.coterie.v1.MissedR\x06missed\x12\x19\n" +
+	"\bgrace_ms\x18\t \x01(\x04R\agraceMs\x12\x14\n" +
+	"\x05value\x18\n" +
+	" \x01(\fR\x05value\x12!\n" +
+	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\x12\x1a\n" +
+	"\bpriority\x18\f \x01(\rR\bpriority\x12!\n" +
+	"\fretention_ms\x18\r \x01(\x04R\vretentionMs\x12\x17\n" +
+	"\ahold_ms\x18\x0e \x01(\x04R\x06holdMs\"\xa5\x03\n" +
+	"\bSchedule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
+	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\x12\x1f\n" +
+	"\vinterval_ms\x18\x04 \x01(\x04R\n" +
+	"intervalMs\x12*\n" +
+	"\x06missed\x18\x05 \x01(\x0e2\x12.coterie.v1.MissedR\x06missed\x12\x19\n" +
+	"\bgrace_ms\x18\x06 \x01(\x04R\agraceMs\x12\x14\n" +
+	"\x05value\x18\a \x01(\fR\x05value\x12!\n" +
+	"\fmax_attempts\x18\b \x01(\rR\vmaxAttempts\x12\x1a\n" +
+	"\bpriority\x18\t \x01(\rR\bpriority\x12!\n" +
+	"\fretention_ms\x18\n" +
+	" \x01(\x04R\vretentionMs\x12\x17\n" +
+	"\ahold_ms\x18\v \x01(\x04R\x06holdMs\x12\x1e\n" +
+	"\vnext_due_ms\x18\f \x01(\x04R\tnextDueMs\x12\x1e\n" +
+	"\vlast_due_ms\x18\r \x01(\x04R\tlastDueMs\x12\x1b\n" +
+	"\tlast_task\x18\x0e \x01(\x04R\blastTask\"\x88\x01\n" +
+	"\x15DeleteScheduleRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x1a\n" +
+	"\bschedule\x18\x04 \x01(\tR\bschedule\"2\n" +
+	"\x16DeleteScheduleResponse\x12\x18\n" +
+	"\adeleted\x18\x01 \x01(\bR\adeleted\"\x97\x01\n" +
+	"\x14ListSchedulesRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
+	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\tR\x05after\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\"_\n" +
+	"\x15ListSchedulesResponse\x122\n" +
+	"\tschedules\x18\x01 \x03(\v2\x14.coterie.v1.ScheduleR\tschedules\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"G\n" +
 	"\x0eOperationBatch\x125\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x15.coterie.v1.OperationR\n" +
-	"operations\"\xfa\x16\n" +
+	"operations\"\xf1\x19\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -10838,11 +12568,17 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\n" +
 	"list_locks\x187 \x01(\v2\x1c.coterie.v1.ListLocksRequestH\x00R\tlistLocks\x12@\n" +
 	"\vlist_queues\x188 \x01(\v2\x1d.coterie.v1.ListQueuesRequestH\x00R\n" +
-	"listQueuesB\t\n" +
+	"listQueues\x120\n" +
+	"\x05touch\x189 \x01(\v2\x18.coterie.v1.TouchRequestH\x00R\x05touch\x12*\n" +
+	"\x03add\x18: \x01(\v2\x16.coterie.v1.AddRequestH\x00R\x03add\x129\n" +
+	"\btransact\x18; \x01(\v2\x1b.coterie.v1.TransactRequestH\x00R\btransact\x12C\n" +
+	"\fset_schedule\x18< \x01(\v2\x1e.coterie.v1.SetScheduleRequestH\x00R\vsetSchedule\x12L\n" +
+	"\x0fdelete_schedule\x18= \x01(\v2!.coterie.v1.DeleteScheduleRequestH\x00R\x0edeleteSchedule\x12I\n" +
+	"\x0elist_schedules\x18> \x01(\v2 .coterie.v1.ListSchedulesRequestH\x00R\rlistSchedulesB\t\n" +
 	"\arequest\"\b\n" +
 	"\x06Cancel\";\n" +
 	"\vResultBatch\x12,\n" +
-	"\aresults\x18\x01 \x03(\v2\x12.coterie.v1.ResultR\aresults\"\xf4\x15\n" +
+	"\aresults\x18\x01 \x03(\v2\x12.coterie.v1.ResultR\aresults\"\xe6\x18\n" +
 	"\x06Result\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\afailure\x18\a \x01(\v2\x13.coterie.v1.FailureH\x00R\afailure\x12+\n" +
@@ -10903,7 +12639,13 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\n" +
 	"list_locks\x187 \x01(\v2\x1d.coterie.v1.ListLocksResponseH\x00R\tlistLocks\x12A\n" +
 	"\vlist_queues\x188 \x01(\v2\x1e.coterie.v1.ListQueuesResponseH\x00R\n" +
-	"listQueuesB\n" +
+	"listQueues\x121\n" +
+	"\x05touch\x189 \x01(\v2\x19.coterie.v1.TouchResponseH\x00R\x05touch\x12+\n" +
+	"\x03add\x18: \x01(\v2\x17.coterie.v1.AddResponseH\x00R\x03add\x12:\n" +
+	"\btransact\x18; \x01(\v2\x1c.coterie.v1.TransactResponseH\x00R\btransact\x129\n" +
+	"\fset_schedule\x18< \x01(\v2\x14.coterie.v1.ScheduleH\x00R\vsetSchedule\x12M\n" +
+	"\x0fdelete_schedule\x18= \x01(\v2\".coterie.v1.DeleteScheduleResponseH\x00R\x0edeleteSchedule\x12J\n" +
+	"\x0elist_schedules\x18> \x01(\v2!.coterie.v1.ListSchedulesResponseH\x00R\rlistSchedulesB\n" +
 	"\n" +
 	"\bresponse\"\a\n" +
 	"\x05Begun\"\a\n" +
@@ -10975,7 +12717,12 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x10TASK_STATUS_DONE\x10\x03\x12\x16\n" +
 	"\x12TASK_STATUS_FAILED\x10\x04\x12\x17\n" +
 	"\x13TASK_STATUS_DELAYED\x10\x05\x12\x14\n" +
-	"\x10TASK_STATUS_LEFT\x10\x062\xb7\b\n" +
+	"\x10TASK_STATUS_LEFT\x10\x06*A\n" +
+	"\x06Missed\x12\x16\n" +
+	"\x12MISSED_UNSPECIFIED\x10\x00\x12\x0e\n" +
+	"\n" +
+	"MISSED_ONE\x10\x01\x12\x0f\n" +
+	"\vMISSED_NONE\x10\x022\xb7\b\n" +
 	"\x06Groups\x12;\n" +
 	"\x06Create\x12\x1e.coterie.v1.CreateGroupRequest\x1a\x11.coterie.v1.Group\x125\n" +
 	"\x03Get\x12\x1b.coterie.v1.GetGroupRequest\x1a\x11.coterie.v1.Group\x12E\n" +
@@ -10994,7 +12741,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05Evict\x12\x18.coterie.v1.EvictRequest\x1a\x11.coterie.v1.Group\x12C\n" +
 	"\fSetCandidate\x12\x1f.coterie.v1.SetCandidateRequest\x1a\x12.coterie.v1.Member\x12;\n" +
 	"\x05Watch\x12\x18.coterie.v1.WatchRequest\x1a\x16.coterie.v1.GroupEvent0\x01\x129\n" +
-	"\x04Self\x12\x17.coterie.v1.SelfRequest\x1a\x18.coterie.v1.SelfResponse2\xa1\x04\n" +
+	"\x04Self\x12\x17.coterie.v1.SelfRequest\x1a\x18.coterie.v1.SelfResponse2\xde\x05\n" +
 	"\x04Maps\x12E\n" +
 	"\x06Create\x12\x1c.coterie.v1.CreateMapRequest\x1a\x1d.coterie.v1.CreateMapResponse\x126\n" +
 	"\x03Put\x12\x16.coterie.v1.PutRequest\x1a\x17.coterie.v1.PutResponse\x12@\n" +
@@ -11003,14 +12750,17 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x04List\x12\x1e.coterie.v1.ListEntriesRequest\x1a\x1f.coterie.v1.ListEntriesResponse\x12<\n" +
 	"\x05Watch\x12\x1b.coterie.v1.WatchMapRequest\x1a\x14.coterie.v1.MapEvent0\x01\x12?\n" +
 	"\x04Drop\x12\x1a.coterie.v1.DropMapRequest\x1a\x1b.coterie.v1.DropMapResponse\x12E\n" +
-	"\bListMaps\x12\x1b.coterie.v1.ListMapsRequest\x1a\x1c.coterie.v1.ListMapsResponse2\xa5\x03\n" +
+	"\bListMaps\x12\x1b.coterie.v1.ListMapsRequest\x1a\x1c.coterie.v1.ListMapsResponse\x12<\n" +
+	"\x05Touch\x12\x18.coterie.v1.TouchRequest\x1a\x19.coterie.v1.TouchResponse\x126\n" +
+	"\x03Add\x12\x16.coterie.v1.AddRequest\x1a\x17.coterie.v1.AddResponse\x12E\n" +
+	"\bTransact\x12\x1b.coterie.v1.TransactRequest\x1a\x1c.coterie.v1.TransactResponse2\xa5\x03\n" +
 	"\x05Locks\x12G\n" +
 	"\x06Create\x12\x1d.coterie.v1.CreateLockRequest\x1a\x1e.coterie.v1.CreateLockResponse\x12B\n" +
 	"\aAcquire\x12\x1a.coterie.v1.AcquireRequest\x1a\x1b.coterie.v1.AcquireResponse\x12D\n" +
 	"\x05Renew\x12\x1c.coterie.v1.RenewLockRequest\x1a\x1d.coterie.v1.RenewLockResponse\x12J\n" +
 	"\aRelease\x12\x1e.coterie.v1.ReleaseLockRequest\x1a\x1f.coterie.v1.ReleaseLockResponse\x123\n" +
 	"\x03Get\x12\x1a.coterie.v1.GetLockRequest\x1a\x10.coterie.v1.Lock\x12H\n" +
-	"\tListLocks\x12\x1c.coterie.v1.ListLocksRequest\x1a\x1d.coterie.v1.ListLocksResponse2\xf6\a\n" +
+	"\tListLocks\x12\x1c.coterie.v1.ListLocksRequest\x1a\x1d.coterie.v1.ListLocksResponse2\xea\t\n" +
 	"\x05Tasks\x12:\n" +
 	"\x06Submit\x12\x19.coterie.v1.SubmitRequest\x1a\x15.coterie.v1.TaskState\x12:\n" +
 	"\x04Wait\x12\x1b.coterie.v1.WaitTaskRequest\x1a\x15.coterie.v1.TaskState\x12D\n" +
@@ -11028,7 +12778,10 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\vListWaiting\x12\x1e.coterie.v1.ListWaitingRequest\x1a\x1f.coterie.v1.ListWaitingResponse\x12L\n" +
 	"\n" +
 	"CancelTask\x12\x1d.coterie.v1.CancelTaskRequest\x1a\x1f.coterie.v1.CancelTasksResponse\x12P\n" +
-	"\fPurgeWaiting\x12\x1f.coterie.v1.PurgeWaitingRequest\x1a\x1f.coterie.v1.CancelTasksResponse2\xc9\x01\n" +
+	"\fPurgeWaiting\x12\x1f.coterie.v1.PurgeWaitingRequest\x1a\x1f.coterie.v1.CancelTasksResponse\x12C\n" +
+	"\vSetSchedule\x12\x1e.coterie.v1.SetScheduleRequest\x1a\x14.coterie.v1.Schedule\x12W\n" +
+	"\x0eDeleteSchedule\x12!.coterie.v1.DeleteScheduleRequest\x1a\".coterie.v1.DeleteScheduleResponse\x12T\n" +
+	"\rListSchedules\x12 .coterie.v1.ListSchedulesRequest\x1a!.coterie.v1.ListSchedulesResponse2\xc9\x01\n" +
 	"\bMessages\x129\n" +
 	"\x04Send\x12\x17.coterie.v1.SendRequest\x1a\x18.coterie.v1.SendResponse\x12D\n" +
 	"\aReceive\x12\x1a.coterie.v1.ReceiveRequest\x1a\x1b.coterie.v1.ReceiveResponse0\x01\x12<\n" +
@@ -11051,418 +12804,467 @@ func file_coterie_v1_coterie_proto_rawDescGZIP() []byte {
 	return file_coterie_v1_coterie_proto_rawDescData
 }
 
-var file_coterie_v1_coterie_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_coterie_v1_coterie_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
+var file_coterie_v1_coterie_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_coterie_v1_coterie_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
 var file_coterie_v1_coterie_proto_goTypes = []any{
-	(Consistency)(0),              // 0: coterie.v1.Consistency
-	(Presence)(0),                 // 1: coterie.v1.Presence
-	(SessionState)(0),             // 2: coterie.v1.SessionState
-	(ReplicationMode)(0),          // 3: coterie.v1.ReplicationMode
-	(CompleteWhen)(0),             // 4: coterie.v1.CompleteWhen
-	(TaskStatus)(0),               // 5: coterie.v1.TaskStatus
-	(*Group)(nil),                 // 6: coterie.v1.Group
-	(*GroupConfig)(nil),           // 7: coterie.v1.GroupConfig
-	(*Member)(nil),                // 8: coterie.v1.Member
-	(*CreateGroupRequest)(nil),    // 9: coterie.v1.CreateGroupRequest
-	(*GetGroupRequest)(nil),       // 10: coterie.v1.GetGroupRequest
-	(*ListGroupsRequest)(nil),     // 11: coterie.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),    // 12: coterie.v1.ListGroupsResponse
-	(*ConfigureGroupRequest)(nil), // 13: coterie.v1.ConfigureGroupRequest
-	(*DeleteGroupRequest)(nil),    // 14: coterie.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),   // 15: coterie.v1.DeleteGroupResponse
-	(*JoinRequest)(nil),           // 16: coterie.v1.JoinRequest
-	(*JoinResponse)(nil),          // 17: coterie.v1.JoinResponse
-	(*JoinStreamResponse)(nil),    // 18: coterie.v1.JoinStreamResponse
-	(*RenewRequest)(nil),          // 19: coterie.v1.RenewRequest
-	(*RenewResponse)(nil),         // 20: coterie.v1.RenewResponse
-	(*LeaveRequest)(nil),          // 21: coterie.v1.LeaveRequest
-	(*LeaveResponse)(nil),         // 22: coterie.v1.LeaveResponse
-	(*SetMetadataRequest)(nil),    // 23: coterie.v1.SetMetadataRequest
-	(*StepDownRequest)(nil),       // 24: coterie.v1.StepDownRequest
-	(*ReleaseRequest)(nil),        // 25: coterie.v1.ReleaseRequest
-	(*PromoteRequest)(nil),        // 26: coterie.v1.PromoteRequest
-	(*EvictRequest)(nil),          // 27: coterie.v1.EvictRequest
-	(*SetCandidateRequest)(nil),   // 28: coterie.v1.SetCandidateRequest
-	(*WatchRequest)(nil),          // 29: coterie.v1.WatchRequest
-	(*GroupEvent)(nil),            // 30: coterie.v1.GroupEvent
-	(*MemberLeft)(nil),            // 31: coterie.v1.MemberLeft
-	(*Promoted)(nil),              // 32: coterie.v1.Promoted
-	(*Elected)(nil),               // 33: coterie.v1.Elected
-	(*Vacated)(nil),               // 34: coterie.v1.Vacated
-	(*Releasing)(nil),             // 35: coterie.v1.Releasing
-	(*ConfigChanged)(nil),         // 36: coterie.v1.ConfigChanged
-	(*Deleted)(nil),               // 37: coterie.v1.Deleted
-	(*Connection)(nil),            // 38: coterie.v1.Connection
-	(*SelfRequest)(nil),           // 39: coterie.v1.SelfRequest
-	(*SelfResponse)(nil),          // 40: coterie.v1.SelfResponse
-	(*SelfState)(nil),             // 41: coterie.v1.SelfState
-	(*StatusRequest)(nil),         // 42: coterie.v1.StatusRequest
-	(*StatusResponse)(nil),        // 43: coterie.v1.StatusResponse
-	(*LookAlikeNames)(nil),        // 44: coterie.v1.LookAlikeNames
-	(*ClusterMember)(nil),         // 45: coterie.v1.ClusterMember
-	(*PartitionGroupStatus)(nil),  // 46: coterie.v1.PartitionGroupStatus
-	(*PartitionStatus)(nil),       // 47: coterie.v1.PartitionStatus
-	(*Entry)(nil),                 // 48: coterie.v1.Entry
-	(*Fence)(nil),                 // 49: coterie.v1.Fence
-	(*Replication)(nil),           // 50: coterie.v1.Replication
-	(*CreateMapRequest)(nil),      // 51: coterie.v1.CreateMapRequest
-	(*CreateMapResponse)(nil),     // 52: coterie.v1.CreateMapResponse
-	(*PutRequest)(nil),            // 53: coterie.v1.PutRequest
-	(*PutResponse)(nil),           // 54: coterie.v1.PutResponse
-	(*GetEntryRequest)(nil),       // 55: coterie.v1.GetEntryRequest
-	(*GetEntryResponse)(nil),      // 56: coterie.v1.GetEntryResponse
-	(*DeleteEntryRequest)(nil),    // 57: coterie.v1.DeleteEntryRequest
-	(*DeleteEntryResponse)(nil),   // 58: coterie.v1.DeleteEntryResponse
-	(*ListEntriesRequest)(nil),    // 59: coterie.v1.ListEntriesRequest
-	(*ListEntriesResponse)(nil),   // 60: coterie.v1.ListEntriesResponse
-	(*WatchMapRequest)(nil),       // 61: coterie.v1.WatchMapRequest
-	(*MapEvent)(nil),              // 62: coterie.v1.MapEvent
-	(*Entries)(nil),               // 63: coterie.v1.Entries
-	(*DropMapRequest)(nil),        // 64: coterie.v1.DropMapRequest
-	(*DropMapResponse)(nil),       // 65: coterie.v1.DropMapResponse
-	(*ListMapsRequest)(nil),       // 66: coterie.v1.ListMapsRequest
-	(*ListMapsResponse)(nil),      // 67: coterie.v1.ListMapsResponse
-	(*MapSummary)(nil),            // 68: coterie.v1.MapSummary
-	(*CreateLockRequest)(nil),     // 69: coterie.v1.CreateLockRequest
-	(*CreateLockResponse)(nil),    // 70: coterie.v1.CreateLockResponse
-	(*AcquireRequest)(nil),        // 71: coterie.v1.AcquireRequest
-	(*AcquireResponse)(nil),       // 72: coterie.v1.AcquireResponse
-	(*RenewLockRequest)(nil),      // 73: coterie.v1.RenewLockRequest
-	(*RenewLockResponse)(nil),     // 74: coterie.v1.RenewLockResponse
-	(*ReleaseLockRequest)(nil),    // 75: coterie.v1.ReleaseLockRequest
-	(*ReleaseLockResponse)(nil),   // 76: coterie.v1.ReleaseLockResponse
-	(*GetLockRequest)(nil),        // 77: coterie.v1.GetLockRequest
-	(*ListLocksRequest)(nil),      // 78: coterie.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),     // 79: coterie.v1.ListLocksResponse
-	(*Lock)(nil),                  // 80: coterie.v1.Lock
-	(*SubmitRequest)(nil),         // 81: coterie.v1.SubmitRequest
-	(*TaskState)(nil),             // 82: coterie.v1.TaskState
-	(*MemberState)(nil),           // 83: coterie.v1.MemberState
-	(*WaitTaskRequest)(nil),       // 84: coterie.v1.WaitTaskRequest
-	(*ConsumeRequest)(nil),        // 85: coterie.v1.ConsumeRequest
-	(*ConsumeResponse)(nil),       // 86: coterie.v1.ConsumeResponse
-	(*Task)(nil),                  // 87: coterie.v1.Task
-	(*AckRequest)(nil),            // 88: coterie.v1.AckRequest
-	(*FailRequest)(nil),           // 89: coterie.v1.FailRequest
-	(*RequeueRequest)(nil),        // 90: coterie.v1.RequeueRequest
-	(*ExtendRequest)(nil),         // 91: coterie.v1.ExtendRequest
-	(*SettleResponse)(nil),        // 92: coterie.v1.SettleResponse
-	(*GetQueueRequest)(nil),       // 93: coterie.v1.GetQueueRequest
-	(*ListQueuesRequest)(nil),     // 94: coterie.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),    // 95: coterie.v1.ListQueuesResponse
-	(*Queue)(nil),                 // 96: coterie.v1.Queue
-	(*ListDeadRequest)(nil),       // 97: coterie.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),      // 98: coterie.v1.ListDeadResponse
-	(*DeadLetter)(nil),            // 99: coterie.v1.DeadLetter
-	(*DeadRequest)(nil),           // 100: coterie.v1.DeadRequest
-	(*DeadResponse)(nil),          // 101: coterie.v1.DeadResponse
-	(*ListWaitingRequest)(nil),    // 102: coterie.v1.ListWaitingRequest
-	(*ListWaitingResponse)(nil),   // 103: coterie.v1.ListWaitingResponse
-	(*WaitingTask)(nil),           // 104: coterie.v1.WaitingTask
-	(*CancelTaskRequest)(nil),     // 105: coterie.v1.CancelTaskRequest
-	(*PurgeWaitingRequest)(nil),   // 106: coterie.v1.PurgeWaitingRequest
-	(*CancelTasksResponse)(nil),   // 107: coterie.v1.CancelTasksResponse
-	(*OperationBatch)(nil),        // 108: coterie.v1.OperationBatch
-	(*Operation)(nil),             // 109: coterie.v1.Operation
-	(*Cancel)(nil),                // 110: coterie.v1.Cancel
-	(*ResultBatch)(nil),           // 111: coterie.v1.ResultBatch
-	(*Result)(nil),                // 112: coterie.v1.Result
-	(*Begun)(nil),                 // 113: coterie.v1.Begun
-	(*Ended)(nil),                 // 114: coterie.v1.Ended
-	(*Failure)(nil),               // 115: coterie.v1.Failure
-	(*SendRequest)(nil),           // 116: coterie.v1.SendRequest
-	(*SendResponse)(nil),          // 117: coterie.v1.SendResponse
-	(*ReceiveRequest)(nil),        // 118: coterie.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),       // 119: coterie.v1.ReceiveResponse
-	(*DirectMessage)(nil),         // 120: coterie.v1.DirectMessage
-	(*ReplyRequest)(nil),          // 121: coterie.v1.ReplyRequest
-	(*ReplyResponse)(nil),         // 122: coterie.v1.ReplyResponse
-	nil,                           // 123: coterie.v1.Member.MetadataEntry
-	nil,                           // 124: coterie.v1.JoinRequest.MetadataEntry
-	nil,                           // 125: coterie.v1.SetMetadataRequest.MetadataEntry
+	(Consistency)(0),               // 0: coterie.v1.Consistency
+	(Presence)(0),                  // 1: coterie.v1.Presence
+	(SessionState)(0),              // 2: coterie.v1.SessionState
+	(ReplicationMode)(0),           // 3: coterie.v1.ReplicationMode
+	(CompleteWhen)(0),              // 4: coterie.v1.CompleteWhen
+	(TaskStatus)(0),                // 5: coterie.v1.TaskStatus
+	(Missed)(0),                    // 6: coterie.v1.Missed
+	(*Group)(nil),                  // 7: coterie.v1.Group
+	(*GroupConfig)(nil),            // 8: coterie.v1.GroupConfig
+	(*Member)(nil),                 // 9: coterie.v1.Member
+	(*CreateGroupRequest)(nil),     // 10: coterie.v1.CreateGroupRequest
+	(*GetGroupRequest)(nil),        // 11: coterie.v1.GetGroupRequest
+	(*ListGroupsRequest)(nil),      // 12: coterie.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),     // 13: coterie.v1.ListGroupsResponse
+	(*ConfigureGroupRequest)(nil),  // 14: coterie.v1.ConfigureGroupRequest
+	(*DeleteGroupRequest)(nil),     // 15: coterie.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),    // 16: coterie.v1.DeleteGroupResponse
+	(*JoinRequest)(nil),            // 17: coterie.v1.JoinRequest
+	(*JoinResponse)(nil),           // 18: coterie.v1.JoinResponse
+	(*JoinStreamResponse)(nil),     // 19: coterie.v1.JoinStreamResponse
+	(*RenewRequest)(nil),           // 20: coterie.v1.RenewRequest
+	(*RenewResponse)(nil),          // 21: coterie.v1.RenewResponse
+	(*LeaveRequest)(nil),           // 22: coterie.v1.LeaveRequest
+	(*LeaveResponse)(nil),          // 23: coterie.v1.LeaveResponse
+	(*SetMetadataRequest)(nil),     // 24: coterie.v1.SetMetadataRequest
+	(*StepDownRequest)(nil),        // 25: coterie.v1.StepDownRequest
+	(*ReleaseRequest)(nil),         // 26: coterie.v1.ReleaseRequest
+	(*PromoteRequest)(nil),         // 27: coterie.v1.PromoteRequest
+	(*EvictRequest)(nil),           // 28: coterie.v1.EvictRequest
+	(*SetCandidateRequest)(nil),    // 29: coterie.v1.SetCandidateRequest
+	(*WatchRequest)(nil),           // 30: coterie.v1.WatchRequest
+	(*GroupEvent)(nil),             // 31: coterie.v1.GroupEvent
+	(*MemberLeft)(nil),             // 32: coterie.v1.MemberLeft
+	(*Promoted)(nil),               // 33: coterie.v1.Promoted
+	(*Elected)(nil),                // 34: coterie.v1.Elected
+	(*Vacated)(nil),                // 35: coterie.v1.Vacated
+	(*Releasing)(nil),              // 36: coterie.v1.Releasing
+	(*ConfigChanged)(nil),          // 37: coterie.v1.ConfigChanged
+	(*Deleted)(nil),                // 38: coterie.v1.Deleted
+	(*Connection)(nil),             // 39: coterie.v1.Connection
+	(*SelfRequest)(nil),            // 40: coterie.v1.SelfRequest
+	(*SelfResponse)(nil),           // 41: coterie.v1.SelfResponse
+	(*SelfState)(nil),              // 42: coterie.v1.SelfState
+	(*StatusRequest)(nil),          // 43: coterie.v1.StatusRequest
+	(*StatusResponse)(nil),         // 44: coterie.v1.StatusResponse
+	(*LookAlikeNames)(nil),         // 45: coterie.v1.LookAlikeNames
+	(*ClusterMember)(nil),          // 46: coterie.v1.ClusterMember
+	(*PartitionGroupStatus)(nil),   // 47: coterie.v1.PartitionGroupStatus
+	(*PartitionStatus)(nil),        // 48: coterie.v1.PartitionStatus
+	(*Entry)(nil),                  // 49: coterie.v1.Entry
+	(*Fence)(nil),                  // 50: coterie.v1.Fence
+	(*Replication)(nil),            // 51: coterie.v1.Replication
+	(*CreateMapRequest)(nil),       // 52: coterie.v1.CreateMapRequest
+	(*CreateMapResponse)(nil),      // 53: coterie.v1.CreateMapResponse
+	(*PutRequest)(nil),             // 54: coterie.v1.PutRequest
+	(*PutResponse)(nil),            // 55: coterie.v1.PutResponse
+	(*GetEntryRequest)(nil),        // 56: coterie.v1.GetEntryRequest
+	(*GetEntryResponse)(nil),       // 57: coterie.v1.GetEntryResponse
+	(*DeleteEntryRequest)(nil),     // 58: coterie.v1.DeleteEntryRequest
+	(*DeleteEntryResponse)(nil),    // 59: coterie.v1.DeleteEntryResponse
+	(*TouchRequest)(nil),           // 60: coterie.v1.TouchRequest
+	(*TouchResponse)(nil),          // 61: coterie.v1.TouchResponse
+	(*AddRequest)(nil),             // 62: coterie.v1.AddRequest
+	(*AddResponse)(nil),            // 63: coterie.v1.AddResponse
+	(*TransactRequest)(nil),        // 64: coterie.v1.TransactRequest
+	(*EntryCondition)(nil),         // 65: coterie.v1.EntryCondition
+	(*EntryChange)(nil),            // 66: coterie.v1.EntryChange
+	(*TransactResponse)(nil),       // 67: coterie.v1.TransactResponse
+	(*ChangeResult)(nil),           // 68: coterie.v1.ChangeResult
+	(*ListEntriesRequest)(nil),     // 69: coterie.v1.ListEntriesRequest
+	(*ListEntriesResponse)(nil),    // 70: coterie.v1.ListEntriesResponse
+	(*WatchMapRequest)(nil),        // 71: coterie.v1.WatchMapRequest
+	(*MapEvent)(nil),               // 72: coterie.v1.MapEvent
+	(*Entries)(nil),                // 73: coterie.v1.Entries
+	(*DropMapRequest)(nil),         // 74: coterie.v1.DropMapRequest
+	(*DropMapResponse)(nil),        // 75: coterie.v1.DropMapResponse
+	(*ListMapsRequest)(nil),        // 76: coterie.v1.ListMapsRequest
+	(*ListMapsResponse)(nil),       // 77: coterie.v1.ListMapsResponse
+	(*MapSummary)(nil),             // 78: coterie.v1.MapSummary
+	(*CreateLockRequest)(nil),      // 79: coterie.v1.CreateLockRequest
+	(*CreateLockResponse)(nil),     // 80: coterie.v1.CreateLockResponse
+	(*AcquireRequest)(nil),         // 81: coterie.v1.AcquireRequest
+	(*AcquireResponse)(nil),        // 82: coterie.v1.AcquireResponse
+	(*RenewLockRequest)(nil),       // 83: coterie.v1.RenewLockRequest
+	(*RenewLockResponse)(nil),      // 84: coterie.v1.RenewLockResponse
+	(*ReleaseLockRequest)(nil),     // 85: coterie.v1.ReleaseLockRequest
+	(*ReleaseLockResponse)(nil),    // 86: coterie.v1.ReleaseLockResponse
+	(*GetLockRequest)(nil),         // 87: coterie.v1.GetLockRequest
+	(*ListLocksRequest)(nil),       // 88: coterie.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),      // 89: coterie.v1.ListLocksResponse
+	(*Lock)(nil),                   // 90: coterie.v1.Lock
+	(*SubmitRequest)(nil),          // 91: coterie.v1.SubmitRequest
+	(*TaskState)(nil),              // 92: coterie.v1.TaskState
+	(*MemberState)(nil),            // 93: coterie.v1.MemberState
+	(*WaitTaskRequest)(nil),        // 94: coterie.v1.WaitTaskRequest
+	(*ConsumeRequest)(nil),         // 95: coterie.v1.ConsumeRequest
+	(*ConsumeResponse)(nil),        // 96: coterie.v1.ConsumeResponse
+	(*Task)(nil),                   // 97: coterie.v1.Task
+	(*AckRequest)(nil),             // 98: coterie.v1.AckRequest
+	(*FailRequest)(nil),            // 99: coterie.v1.FailRequest
+	(*RequeueRequest)(nil),         // 100: coterie.v1.RequeueRequest
+	(*ExtendRequest)(nil),          // 101: coterie.v1.ExtendRequest
+	(*SettleResponse)(nil),         // 102: coterie.v1.SettleResponse
+	(*GetQueueRequest)(nil),        // 103: coterie.v1.GetQueueRequest
+	(*ListQueuesRequest)(nil),      // 104: coterie.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),     // 105: coterie.v1.ListQueuesResponse
+	(*Queue)(nil),                  // 106: coterie.v1.Queue
+	(*ListDeadRequest)(nil),        // 107: coterie.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),       // 108: coterie.v1.ListDeadResponse
+	(*DeadLetter)(nil),             // 109: coterie.v1.DeadLetter
+	(*DeadRequest)(nil),            // 110: coterie.v1.DeadRequest
+	(*DeadResponse)(nil),           // 111: coterie.v1.DeadResponse
+	(*ListWaitingRequest)(nil),     // 112: coterie.v1.ListWaitingRequest
+	(*ListWaitingResponse)(nil),    // 113: coterie.v1.ListWaitingResponse
+	(*WaitingTask)(nil),            // 114: coterie.v1.WaitingTask
+	(*CancelTaskRequest)(nil),      // 115: coterie.v1.CancelTaskRequest
+	(*PurgeWaitingRequest)(nil),    // 116: coterie.v1.PurgeWaitingRequest
+	(*CancelTasksResponse)(nil),    // 117: coterie.v1.CancelTasksResponse
+	(*SetScheduleRequest)(nil),     // 118: coterie.v1.SetScheduleRequest
+	(*Schedule)(nil),               // 119: coterie.v1.Schedule
+	(*DeleteScheduleRequest)(nil),  // 120: coterie.v1.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil), // 121: coterie.v1.DeleteScheduleResponse
+	(*ListSchedulesRequest)(nil),   // 122: coterie.v1.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),  // 123: coterie.v1.ListSchedulesResponse
+	(*OperationBatch)(nil),         // 124: coterie.v1.OperationBatch
+	(*Operation)(nil),              // 125: coterie.v1.Operation
+	(*Cancel)(nil),                 // 126: coterie.v1.Cancel
+	(*ResultBatch)(nil),            // 127: coterie.v1.ResultBatch
+	(*Result)(nil),                 // 128: coterie.v1.Result
+	(*Begun)(nil),                  // 129: coterie.v1.Begun
+	(*Ended)(nil),                  // 130: coterie.v1.Ended
+	(*Failure)(nil),                // 131: coterie.v1.Failure
+	(*SendRequest)(nil),            // 132: coterie.v1.SendRequest
+	(*SendResponse)(nil),           // 133: coterie.v1.SendResponse
+	(*ReceiveRequest)(nil),         // 134: coterie.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),        // 135: coterie.v1.ReceiveResponse
+	(*DirectMessage)(nil),          // 136: coterie.v1.DirectMessage
+	(*ReplyRequest)(nil),           // 137: coterie.v1.ReplyRequest
+	(*ReplyResponse)(nil),          // 138: coterie.v1.ReplyResponse
+	nil,                            // 139: coterie.v1.Member.MetadataEntry
+	nil,                            // 140: coterie.v1.JoinRequest.MetadataEntry
+	nil,                            // 141: coterie.v1.SetMetadataRequest.MetadataEntry
 }
 var file_coterie_v1_coterie_proto_depIdxs = []int32{
-	8,   // 0: coterie.v1.Group.members:type_name -> coterie.v1.Member
-	7,   // 1: coterie.v1.Group.config:type_name -> coterie.v1.GroupConfig
+	9,   // 0: coterie.v1.Group.members:type_name -> coterie.v1.Member
+	8,   // 1: coterie.v1.Group.config:type_name -> coterie.v1.GroupConfig
 	0,   // 2: coterie.v1.Group.consistency:type_name -> coterie.v1.Consistency
-	123, // 3: coterie.v1.Member.metadata:type_name -> coterie.v1.Member.MetadataEntry
+	139, // 3: coterie.v1.Member.metadata:type_name -> coterie.v1.Member.MetadataEntry
 	1,   // 4: coterie.v1.Member.presence:type_name -> coterie.v1.Presence
-	7,   // 5: coterie.v1.CreateGroupRequest.config:type_name -> coterie.v1.GroupConfig
-	50,  // 6: coterie.v1.CreateGroupRequest.replication:type_name -> coterie.v1.Replication
+	8,   // 5: coterie.v1.CreateGroupRequest.config:type_name -> coterie.v1.GroupConfig
+	51,  // 6: coterie.v1.CreateGroupRequest.replication:type_name -> coterie.v1.Replication
 	0,   // 7: coterie.v1.GetGroupRequest.consistency:type_name -> coterie.v1.Consistency
-	6,   // 8: coterie.v1.ListGroupsResponse.groups:type_name -> coterie.v1.Group
-	7,   // 9: coterie.v1.ConfigureGroupRequest.config:type_name -> coterie.v1.GroupConfig
-	124, // 10: coterie.v1.JoinRequest.metadata:type_name -> coterie.v1.JoinRequest.MetadataEntry
-	8,   // 11: coterie.v1.JoinResponse.member:type_name -> coterie.v1.Member
-	6,   // 12: coterie.v1.JoinResponse.group:type_name -> coterie.v1.Group
-	17,  // 13: coterie.v1.JoinStreamResponse.joined:type_name -> coterie.v1.JoinResponse
-	30,  // 14: coterie.v1.JoinStreamResponse.event:type_name -> coterie.v1.GroupEvent
+	7,   // 8: coterie.v1.ListGroupsResponse.groups:type_name -> coterie.v1.Group
+	8,   // 9: coterie.v1.ConfigureGroupRequest.config:type_name -> coterie.v1.GroupConfig
+	140, // 10: coterie.v1.JoinRequest.metadata:type_name -> coterie.v1.JoinRequest.MetadataEntry
+	9,   // 11: coterie.v1.JoinResponse.member:type_name -> coterie.v1.Member
+	7,   // 12: coterie.v1.JoinResponse.group:type_name -> coterie.v1.Group
+	18,  // 13: coterie.v1.JoinStreamResponse.joined:type_name -> coterie.v1.JoinResponse
+	31,  // 14: coterie.v1.JoinStreamResponse.event:type_name -> coterie.v1.GroupEvent
 	2,   // 15: coterie.v1.JoinStreamResponse.session:type_name -> coterie.v1.SessionState
-	41,  // 16: coterie.v1.JoinStreamResponse.self:type_name -> coterie.v1.SelfState
+	42,  // 16: coterie.v1.JoinStreamResponse.self:type_name -> coterie.v1.SelfState
 	2,   // 17: coterie.v1.RenewResponse.session:type_name -> coterie.v1.SessionState
-	125, // 18: coterie.v1.SetMetadataRequest.metadata:type_name -> coterie.v1.SetMetadataRequest.MetadataEntry
-	6,   // 19: coterie.v1.GroupEvent.snapshot:type_name -> coterie.v1.Group
-	6,   // 20: coterie.v1.GroupEvent.resync:type_name -> coterie.v1.Group
-	8,   // 21: coterie.v1.GroupEvent.joined:type_name -> coterie.v1.Member
-	31,  // 22: coterie.v1.GroupEvent.left:type_name -> coterie.v1.MemberLeft
-	33,  // 23: coterie.v1.GroupEvent.elected:type_name -> coterie.v1.Elected
-	34,  // 24: coterie.v1.GroupEvent.vacated:type_name -> coterie.v1.Vacated
-	35,  // 25: coterie.v1.GroupEvent.releasing:type_name -> coterie.v1.Releasing
-	36,  // 26: coterie.v1.GroupEvent.config:type_name -> coterie.v1.ConfigChanged
-	8,   // 27: coterie.v1.GroupEvent.updated:type_name -> coterie.v1.Member
-	37,  // 28: coterie.v1.GroupEvent.deleted:type_name -> coterie.v1.Deleted
-	38,  // 29: coterie.v1.GroupEvent.connection:type_name -> coterie.v1.Connection
-	32,  // 30: coterie.v1.GroupEvent.promoted:type_name -> coterie.v1.Promoted
-	41,  // 31: coterie.v1.GroupEvent.self_state:type_name -> coterie.v1.SelfState
-	7,   // 32: coterie.v1.ConfigChanged.config:type_name -> coterie.v1.GroupConfig
+	141, // 18: coterie.v1.SetMetadataRequest.metadata:type_name -> coterie.v1.SetMetadataRequest.MetadataEntry
+	7,   // 19: coterie.v1.GroupEvent.snapshot:type_name -> coterie.v1.Group
+	7,   // 20: coterie.v1.GroupEvent.resync:type_name -> coterie.v1.Group
+	9,   // 21: coterie.v1.GroupEvent.joined:type_name -> coterie.v1.Member
+	32,  // 22: coterie.v1.GroupEvent.left:type_name -> coterie.v1.MemberLeft
+	34,  // 23: coterie.v1.GroupEvent.elected:type_name -> coterie.v1.Elected
+	35,  // 24: coterie.v1.GroupEvent.vacated:type_name -> coterie.v1.Vacated
+	36,  // 25: coterie.v1.GroupEvent.releasing:type_name -> coterie.v1.Releasing
+	37,  // 26: coterie.v1.GroupEvent.config:type_name -> coterie.v1.ConfigChanged
+	9,   // 27: coterie.v1.GroupEvent.updated:type_name -> coterie.v1.Member
+	38,  // 28: coterie.v1.GroupEvent.deleted:type_name -> coterie.v1.Deleted
+	39,  // 29: coterie.v1.GroupEvent.connection:type_name -> coterie.v1.Connection
+	33,  // 30: coterie.v1.GroupEvent.promoted:type_name -> coterie.v1.Promoted
+	42,  // 31: coterie.v1.GroupEvent.self_state:type_name -> coterie.v1.SelfState
+	8,   // 32: coterie.v1.ConfigChanged.config:type_name -> coterie.v1.GroupConfig
 	2,   // 33: coterie.v1.Connection.state:type_name -> coterie.v1.SessionState
-	41,  // 34: coterie.v1.SelfResponse.members:type_name -> coterie.v1.SelfState
+	42,  // 34: coterie.v1.SelfResponse.members:type_name -> coterie.v1.SelfState
 	2,   // 35: coterie.v1.SelfState.session:type_name -> coterie.v1.SessionState
-	45,  // 36: coterie.v1.StatusResponse.members:type_name -> coterie.v1.ClusterMember
-	46,  // 37: coterie.v1.StatusResponse.partition_groups:type_name -> coterie.v1.PartitionGroupStatus
-	44,  // 38: coterie.v1.StatusResponse.look_alike_names:type_name -> coterie.v1.LookAlikeNames
-	47,  // 39: coterie.v1.PartitionGroupStatus.partitions:type_name -> coterie.v1.PartitionStatus
+	46,  // 36: coterie.v1.StatusResponse.members:type_name -> coterie.v1.ClusterMember
+	47,  // 37: coterie.v1.StatusResponse.partition_groups:type_name -> coterie.v1.PartitionGroupStatus
+	45,  // 38: coterie.v1.StatusResponse.look_alike_names:type_name -> coterie.v1.LookAlikeNames
+	48,  // 39: coterie.v1.PartitionGroupStatus.partitions:type_name -> coterie.v1.PartitionStatus
 	3,   // 40: coterie.v1.Replication.mode:type_name -> coterie.v1.ReplicationMode
-	50,  // 41: coterie.v1.CreateMapRequest.replication:type_name -> coterie.v1.Replication
-	50,  // 42: coterie.v1.CreateMapResponse.replication:type_name -> coterie.v1.Replication
-	49,  // 43: coterie.v1.PutRequest.fence:type_name -> coterie.v1.Fence
+	51,  // 41: coterie.v1.CreateMapRequest.replication:type_name -> coterie.v1.Replication
+	51,  // 42: coterie.v1.CreateMapResponse.replication:type_name -> coterie.v1.Replication
+	50,  // 43: coterie.v1.PutRequest.fence:type_name -> coterie.v1.Fence
 	0,   // 44: coterie.v1.GetEntryRequest.consistency:type_name -> coterie.v1.Consistency
-	48,  // 45: coterie.v1.GetEntryResponse.entry:type_name -> coterie.v1.Entry
-	49,  // 46: coterie.v1.DeleteEntryRequest.fence:type_name -> coterie.v1.Fence
-	0,   // 47: coterie.v1.ListEntriesRequest.consistency:type_name -> coterie.v1.Consistency
-	48,  // 48: coterie.v1.ListEntriesResponse.entries:type_name -> coterie.v1.Entry
-	63,  // 49: coterie.v1.MapEvent.snapshot:type_name -> coterie.v1.Entries
-	63,  // 50: coterie.v1.MapEvent.resync:type_name -> coterie.v1.Entries
-	48,  // 51: coterie.v1.MapEvent.put:type_name -> coterie.v1.Entry
-	37,  // 52: coterie.v1.MapEvent.dropped:type_name -> coterie.v1.Deleted
-	38,  // 53: coterie.v1.MapEvent.connection:type_name -> coterie.v1.Connection
-	48,  // 54: coterie.v1.Entries.entries:type_name -> coterie.v1.Entry
-	49,  // 55: coterie.v1.DropMapRequest.fence:type_name -> coterie.v1.Fence
-	68,  // 56: coterie.v1.ListMapsResponse.maps:type_name -> coterie.v1.MapSummary
-	50,  // 57: coterie.v1.CreateLockRequest.replication:type_name -> coterie.v1.Replication
-	50,  // 58: coterie.v1.CreateLockResponse.replication:type_name -> coterie.v1.Replication
-	0,   // 59: coterie.v1.GetLockRequest.consistency:type_name -> coterie.v1.Consistency
-	80,  // 60: coterie.v1.ListLocksResponse.locks:type_name -> coterie.v1.Lock
-	4,   // 61: coterie.v1.SubmitRequest.complete_when:type_name -> coterie.v1.CompleteWhen
-	5,   // 62: coterie.v1.TaskState.status:type_name -> coterie.v1.TaskStatus
-	83,  // 63: coterie.v1.TaskState.members:type_name -> coterie.v1.MemberState
-	5,   // 64: coterie.v1.MemberState.status:type_name -> coterie.v1.TaskStatus
-	87,  // 65: coterie.v1.ConsumeResponse.task:type_name -> coterie.v1.Task
-	2,   // 66: coterie.v1.ConsumeResponse.session:type_name -> coterie.v1.SessionState
-	0,   // 67: coterie.v1.GetQueueRequest.consistency:type_name -> coterie.v1.Consistency
-	96,  // 68: coterie.v1.ListQueuesResponse.queues:type_name -> coterie.v1.Queue
-	99,  // 69: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
-	104, // 70: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
-	5,   // 71: coterie.v1.WaitingTask.status:type_name -> coterie.v1.TaskStatus
-	109, // 72: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
-	53,  // 73: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
-	55,  // 74: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
-	57,  // 75: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
-	59,  // 76: coterie.v1.Operation.list:type_name -> coterie.v1.ListEntriesRequest
-	61,  // 77: coterie.v1.Operation.watch:type_name -> coterie.v1.WatchMapRequest
-	71,  // 78: coterie.v1.Operation.acquire:type_name -> coterie.v1.AcquireRequest
-	73,  // 79: coterie.v1.Operation.renew_lock:type_name -> coterie.v1.RenewLockRequest
-	75,  // 80: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
-	77,  // 81: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
-	10,  // 82: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
-	110, // 83: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
-	64,  // 84: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
-	81,  // 85: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
-	84,  // 86: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
-	85,  // 87: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
-	88,  // 88: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
-	89,  // 89: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
-	90,  // 90: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
-	91,  // 91: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
-	93,  // 92: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
-	97,  // 93: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
-	100, // 94: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
-	100, // 95: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
-	116, // 96: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
-	118, // 97: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
-	121, // 98: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
-	9,   // 99: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
-	11,  // 100: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
-	13,  // 101: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
-	14,  // 102: coterie.v1.Operation.delete_group:type_name -> coterie.v1.DeleteGroupRequest
-	16,  // 103: coterie.v1.Operation.join_lease:type_name -> coterie.v1.JoinRequest
-	16,  // 104: coterie.v1.Operation.join:type_name -> coterie.v1.JoinRequest
-	19,  // 105: coterie.v1.Operation.renew:type_name -> coterie.v1.RenewRequest
-	21,  // 106: coterie.v1.Operation.leave:type_name -> coterie.v1.LeaveRequest
-	23,  // 107: coterie.v1.Operation.set_metadata:type_name -> coterie.v1.SetMetadataRequest
-	24,  // 108: coterie.v1.Operation.step_down:type_name -> coterie.v1.StepDownRequest
-	25,  // 109: coterie.v1.Operation.release:type_name -> coterie.v1.ReleaseRequest
-	26,  // 110: coterie.v1.Operation.promote:type_name -> coterie.v1.PromoteRequest
-	27,  // 111: coterie.v1.Operation.evict:type_name -> coterie.v1.EvictRequest
-	28,  // 112: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
-	29,  // 113: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
-	39,  // 114: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
-	102, // 115: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
-	105, // 116: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
-	106, // 117: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
-	66,  // 118: coterie.v1.Operation.list_maps:type_name -> coterie.v1.ListMapsRequest
-	78,  // 119: coterie.v1.Operation.list_locks:type_name -> coterie.v1.ListLocksRequest
-	94,  // 120: coterie.v1.Operation.list_queues:type_name -> coterie.v1.ListQueuesRequest
-	112, // 121: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
-	115, // 122: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
-	54,  // 123: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
-	56,  // 124: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
-	58,  // 125: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
-	60,  // 126: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
-	62,  // 127: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
-	72,  // 128: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
-	74,  // 129: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
-	76,  // 130: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
-	80,  // 131: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
-	6,   // 132: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
-	114, // 133: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
-	65,  // 134: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
-	82,  // 135: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
-	82,  // 136: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
-	86,  // 137: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
-	92,  // 138: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
-	92,  // 139: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
-	92,  // 140: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
-	92,  // 141: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
-	96,  // 142: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
-	98,  // 143: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
-	101, // 144: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
-	101, // 145: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
-	117, // 146: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
-	119, // 147: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
-	122, // 148: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
-	6,   // 149: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
-	12,  // 150: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
-	6,   // 151: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
-	15,  // 152: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
-	17,  // 153: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
-	18,  // 154: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
-	20,  // 155: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
-	22,  // 156: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
-	8,   // 157: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
-	6,   // 158: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
-	6,   // 159: coterie.v1.Result.release:type_name -> coterie.v1.Group
-	6,   // 160: coterie.v1.Result.promote:type_name -> coterie.v1.Group
-	6,   // 161: coterie.v1.Result.evict:type_name -> coterie.v1.Group
-	8,   // 162: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
-	30,  // 163: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
-	40,  // 164: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
-	113, // 165: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
-	103, // 166: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
-	107, // 167: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
-	107, // 168: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
-	67,  // 169: coterie.v1.Result.list_maps:type_name -> coterie.v1.ListMapsResponse
-	79,  // 170: coterie.v1.Result.list_locks:type_name -> coterie.v1.ListLocksResponse
-	95,  // 171: coterie.v1.Result.list_queues:type_name -> coterie.v1.ListQueuesResponse
-	120, // 172: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
-	2,   // 173: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
-	9,   // 174: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
-	10,  // 175: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
-	11,  // 176: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
-	13,  // 177: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
-	14,  // 178: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
-	16,  // 179: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
-	16,  // 180: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
-	19,  // 181: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
-	21,  // 182: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
-	23,  // 183: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
-	24,  // 184: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
-	25,  // 185: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
-	26,  // 186: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
-	27,  // 187: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
-	28,  // 188: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
-	29,  // 189: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
-	39,  // 190: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
-	51,  // 191: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
-	53,  // 192: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
-	55,  // 193: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
-	57,  // 194: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
-	59,  // 195: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
-	61,  // 196: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
-	64,  // 197: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
-	66,  // 198: coterie.v1.Maps.ListMaps:input_type -> coterie.v1.ListMapsRequest
-	69,  // 199: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
-	71,  // 200: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
-	73,  // 201: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
-	75,  // 202: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
-	77,  // 203: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
-	78,  // 204: coterie.v1.Locks.ListLocks:input_type -> coterie.v1.ListLocksRequest
-	81,  // 205: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
-	84,  // 206: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
-	85,  // 207: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
-	88,  // 208: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
-	89,  // 209: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
-	90,  // 210: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
-	91,  // 211: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
-	93,  // 212: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
-	94,  // 213: coterie.v1.Tasks.ListQueues:input_type -> coterie.v1.ListQueuesRequest
-	97,  // 214: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
-	100, // 215: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
-	100, // 216: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
-	102, // 217: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
-	105, // 218: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
-	106, // 219: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
-	116, // 220: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
-	118, // 221: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
-	121, // 222: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
-	108, // 223: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
-	42,  // 224: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
-	6,   // 225: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
-	6,   // 226: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
-	12,  // 227: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
-	6,   // 228: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
-	15,  // 229: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
-	17,  // 230: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
-	18,  // 231: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
-	20,  // 232: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
-	22,  // 233: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
-	8,   // 234: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
-	6,   // 235: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
-	6,   // 236: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
-	6,   // 237: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
-	6,   // 238: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
-	8,   // 239: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
-	30,  // 240: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
-	40,  // 241: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
-	52,  // 242: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
-	54,  // 243: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
-	56,  // 244: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
-	58,  // 245: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
-	60,  // 246: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
-	62,  // 247: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
-	65,  // 248: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
-	67,  // 249: coterie.v1.Maps.ListMaps:output_type -> coterie.v1.ListMapsResponse
-	70,  // 250: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
-	72,  // 251: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
-	74,  // 252: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
-	76,  // 253: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
-	80,  // 254: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
-	79,  // 255: coterie.v1.Locks.ListLocks:output_type -> coterie.v1.ListLocksResponse
-	82,  // 256: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
-	82,  // 257: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
-	86,  // 258: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
-	92,  // 259: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
-	92,  // 260: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
-	92,  // 261: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
-	92,  // 262: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
-	96,  // 263: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
-	95,  // 264: coterie.v1.Tasks.ListQueues:output_type -> coterie.v1.ListQueuesResponse
-	98,  // 265: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
-	101, // 266: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
-	101, // 267: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
-	103, // 268: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
-	107, // 269: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
-	107, // 270: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
-	117, // 271: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
-	119, // 272: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
-	122, // 273: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
-	111, // 274: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
-	43,  // 275: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
-	225, // [225:276] is the sub-list for method output_type
-	174, // [174:225] is the sub-list for method input_type
-	174, // [174:174] is the sub-list for extension type_name
-	174, // [174:174] is the sub-list for extension extendee
-	0,   // [0:174] is the sub-list for field type_name
+	49,  // 45: coterie.v1.GetEntryResponse.entry:type_name -> coterie.v1.Entry
+	50,  // 46: coterie.v1.DeleteEntryRequest.fence:type_name -> coterie.v1.Fence
+	50,  // 47: coterie.v1.TouchRequest.fence:type_name -> coterie.v1.Fence
+	50,  // 48: coterie.v1.AddRequest.fence:type_name -> coterie.v1.Fence
+	65,  // 49: coterie.v1.TransactRequest.conditions:type_name -> coterie.v1.EntryCondition
+	66,  // 50: coterie.v1.TransactRequest.changes:type_name -> coterie.v1.EntryChange
+	50,  // 51: coterie.v1.TransactRequest.fence:type_name -> coterie.v1.Fence
+	68,  // 52: coterie.v1.TransactResponse.results:type_name -> coterie.v1.ChangeResult
+	0,   // 53: coterie.v1.ListEntriesRequest.consistency:type_name -> coterie.v1.Consistency
+	49,  // 54: coterie.v1.ListEntriesResponse.entries:type_name -> coterie.v1.Entry
+	73,  // 55: coterie.v1.MapEvent.snapshot:type_name -> coterie.v1.Entries
+	73,  // 56: coterie.v1.MapEvent.resync:type_name -> coterie.v1.Entries
+	49,  // 57: coterie.v1.MapEvent.put:type_name -> coterie.v1.Entry
+	38,  // 58: coterie.v1.MapEvent.dropped:type_name -> coterie.v1.Deleted
+	39,  // 59: coterie.v1.MapEvent.connection:type_name -> coterie.v1.Connection
+	49,  // 60: coterie.v1.Entries.entries:type_name -> coterie.v1.Entry
+	50,  // 61: coterie.v1.DropMapRequest.fence:type_name -> coterie.v1.Fence
+	78,  // 62: coterie.v1.ListMapsResponse.maps:type_name -> coterie.v1.MapSummary
+	51,  // 63: coterie.v1.CreateLockRequest.replication:type_name -> coterie.v1.Replication
+	51,  // 64: coterie.v1.CreateLockResponse.replication:type_name -> coterie.v1.Replication
+	0,   // 65: coterie.v1.GetLockRequest.consistency:type_name -> coterie.v1.Consistency
+	90,  // 66: coterie.v1.ListLocksResponse.locks:type_name -> coterie.v1.Lock
+	4,   // 67: coterie.v1.SubmitRequest.complete_when:type_name -> coterie.v1.CompleteWhen
+	5,   // 68: coterie.v1.TaskState.status:type_name -> coterie.v1.TaskStatus
+	93,  // 69: coterie.v1.TaskState.members:type_name -> coterie.v1.MemberState
+	5,   // 70: coterie.v1.MemberState.status:type_name -> coterie.v1.TaskStatus
+	97,  // 71: coterie.v1.ConsumeResponse.task:type_name -> coterie.v1.Task
+	2,   // 72: coterie.v1.ConsumeResponse.session:type_name -> coterie.v1.SessionState
+	0,   // 73: coterie.v1.GetQueueRequest.consistency:type_name -> coterie.v1.Consistency
+	106, // 74: coterie.v1.ListQueuesResponse.queues:type_name -> coterie.v1.Queue
+	109, // 75: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
+	114, // 76: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
+	5,   // 77: coterie.v1.WaitingTask.status:type_name -> coterie.v1.TaskStatus
+	6,   // 78: coterie.v1.SetScheduleRequest.missed:type_name -> coterie.v1.Missed
+	6,   // 79: coterie.v1.Schedule.missed:type_name -> coterie.v1.Missed
+	119, // 80: coterie.v1.ListSchedulesResponse.schedules:type_name -> coterie.v1.Schedule
+	125, // 81: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
+	54,  // 82: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
+	56,  // 83: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
+	58,  // 84: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
+	69,  // 85: coterie.v1.Operation.list:type_name -> coterie.v1.ListEntriesRequest
+	71,  // 86: coterie.v1.Operation.watch:type_name -> coterie.v1.WatchMapRequest
+	81,  // 87: coterie.v1.Operation.acquire:type_name -> coterie.v1.AcquireRequest
+	83,  // 88: coterie.v1.Operation.renew_lock:type_name -> coterie.v1.RenewLockRequest
+	85,  // 89: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
+	87,  // 90: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
+	11,  // 91: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
+	126, // 92: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
+	74,  // 93: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
+	91,  // 94: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
+	94,  // 95: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
+	95,  // 96: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
+	98,  // 97: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
+	99,  // 98: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
+	100, // 99: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
+	101, // 100: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
+	103, // 101: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
+	107, // 102: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
+	110, // 103: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
+	110, // 104: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
+	132, // 105: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
+	134, // 106: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
+	137, // 107: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
+	10,  // 108: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
+	12,  // 109: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
+	14,  // 110: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
+	15,  // 111: coterie.v1.Operation.delete_group:type_name -> coterie.v1.DeleteGroupRequest
+	17,  // 112: coterie.v1.Operation.join_lease:type_name -> coterie.v1.JoinRequest
+	17,  // 113: coterie.v1.Operation.join:type_name -> coterie.v1.JoinRequest
+	20,  // 114: coterie.v1.Operation.renew:type_name -> coterie.v1.RenewRequest
+	22,  // 115: coterie.v1.Operation.leave:type_name -> coterie.v1.LeaveRequest
+	24,  // 116: coterie.v1.Operation.set_metadata:type_name -> coterie.v1.SetMetadataRequest
+	25,  // 117: coterie.v1.Operation.step_down:type_name -> coterie.v1.StepDownRequest
+	26,  // 118: coterie.v1.Operation.release:type_name -> coterie.v1.ReleaseRequest
+	27,  // 119: coterie.v1.Operation.promote:type_name -> coterie.v1.PromoteRequest
+	28,  // 120: coterie.v1.Operation.evict:type_name -> coterie.v1.EvictRequest
+	29,  // 121: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
+	30,  // 122: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
+	40,  // 123: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
+	112, // 124: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
+	115, // 125: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
+	116, // 126: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
+	76,  // 127: coterie.v1.Operation.list_maps:type_name -> coterie.v1.ListMapsRequest
+	88,  // 128: coterie.v1.Operation.list_locks:type_name -> coterie.v1.ListLocksRequest
+	104, // 129: coterie.v1.Operation.list_queues:type_name -> coterie.v1.ListQueuesRequest
+	60,  // 130: coterie.v1.Operation.touch:type_name -> coterie.v1.TouchRequest
+	62,  // 131: coterie.v1.Operation.add:type_name -> coterie.v1.AddRequest
+	64,  // 132: coterie.v1.Operation.transact:type_name -> coterie.v1.TransactRequest
+	118, // 133: coterie.v1.Operation.set_schedule:type_name -> coterie.v1.SetScheduleRequest
+	120, // 134: coterie.v1.Operation.delete_schedule:type_name -> coterie.v1.DeleteScheduleRequest
+	122, // 135: coterie.v1.Operation.list_schedules:type_name -> coterie.v1.ListSchedulesRequest
+	128, // 136: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
+	131, // 137: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
+	55,  // 138: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
+	57,  // 139: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
+	59,  // 140: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
+	70,  // 141: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
+	72,  // 142: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
+	82,  // 143: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
+	84,  // 144: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
+	86,  // 145: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
+	90,  // 146: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
+	7,   // 147: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
+	130, // 148: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
+	75,  // 149: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
+	92,  // 150: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
+	92,  // 151: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
+	96,  // 152: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
+	102, // 153: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
+	102, // 154: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
+	102, // 155: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
+	102, // 156: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
+	106, // 157: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
+	108, // 158: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
+	111, // 159: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
+	111, // 160: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
+	133, // 161: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
+	135, // 162: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
+	138, // 163: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
+	7,   // 164: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
+	13,  // 165: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
+	7,   // 166: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
+	16,  // 167: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
+	18,  // 168: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
+	19,  // 169: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
+	21,  // 170: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
+	23,  // 171: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
+	9,   // 172: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
+	7,   // 173: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
+	7,   // 174: coterie.v1.Result.release:type_name -> coterie.v1.Group
+	7,   // 175: coterie.v1.Result.promote:type_name -> coterie.v1.Group
+	7,   // 176: coterie.v1.Result.evict:type_name -> coterie.v1.Group
+	9,   // 177: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
+	31,  // 178: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
+	41,  // 179: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
+	129, // 180: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
+	113, // 181: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
+	117, // 182: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
+	117, // 183: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
+	77,  // 184: coterie.v1.Result.list_maps:type_name -> coterie.v1.ListMapsResponse
+	89,  // 185: coterie.v1.Result.list_locks:type_name -> coterie.v1.ListLocksResponse
+	105, // 186: coterie.v1.Result.list_queues:type_name -> coterie.v1.ListQueuesResponse
+	61,  // 187: coterie.v1.Result.touch:type_name -> coterie.v1.TouchResponse
+	63,  // 188: coterie.v1.Result.add:type_name -> coterie.v1.AddResponse
+	67,  // 189: coterie.v1.Result.transact:type_name -> coterie.v1.TransactResponse
+	119, // 190: coterie.v1.Result.set_schedule:type_name -> coterie.v1.Schedule
+	121, // 191: coterie.v1.Result.delete_schedule:type_name -> coterie.v1.DeleteScheduleResponse
+	123, // 192: coterie.v1.Result.list_schedules:type_name -> coterie.v1.ListSchedulesResponse
+	136, // 193: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
+	2,   // 194: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
+	10,  // 195: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
+	11,  // 196: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
+	12,  // 197: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
+	14,  // 198: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
+	15,  // 199: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
+	17,  // 200: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
+	17,  // 201: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
+	20,  // 202: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
+	22,  // 203: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
+	24,  // 204: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
+	25,  // 205: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
+	26,  // 206: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
+	27,  // 207: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
+	28,  // 208: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
+	29,  // 209: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
+	30,  // 210: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
+	40,  // 211: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
+	52,  // 212: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
+	54,  // 213: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
+	56,  // 214: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
+	58,  // 215: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
+	69,  // 216: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
+	71,  // 217: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
+	74,  // 218: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
+	76,  // 219: coterie.v1.Maps.ListMaps:input_type -> coterie.v1.ListMapsRequest
+	60,  // 220: coterie.v1.Maps.Touch:input_type -> coterie.v1.TouchRequest
+	62,  // 221: coterie.v1.Maps.Add:input_type -> coterie.v1.AddRequest
+	64,  // 222: coterie.v1.Maps.Transact:input_type -> coterie.v1.TransactRequest
+	79,  // 223: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
+	81,  // 224: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
+	83,  // 225: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
+	85,  // 226: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
+	87,  // 227: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
+	88,  // 228: coterie.v1.Locks.ListLocks:input_type -> coterie.v1.ListLocksRequest
+	91,  // 229: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
+	94,  // 230: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
+	95,  // 231: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
+	98,  // 232: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
+	99,  // 233: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
+	100, // 234: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
+	101, // 235: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
+	103, // 236: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
+	104, // 237: coterie.v1.Tasks.ListQueues:input_type -> coterie.v1.ListQueuesRequest
+	107, // 238: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
+	110, // 239: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
+	110, // 240: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
+	112, // 241: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
+	115, // 242: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
+	116, // 243: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
+	118, // 244: coterie.v1.Tasks.SetSchedule:input_type -> coterie.v1.SetScheduleRequest
+	120, // 245: coterie.v1.Tasks.DeleteSchedule:input_type -> coterie.v1.DeleteScheduleRequest
+	122, // 246: coterie.v1.Tasks.ListSchedules:input_type -> coterie.v1.ListSchedulesRequest
+	132, // 247: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
+	134, // 248: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
+	137, // 249: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
+	124, // 250: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
+	43,  // 251: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
+	7,   // 252: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
+	7,   // 253: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
+	13,  // 254: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
+	7,   // 255: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
+	16,  // 256: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
+	18,  // 257: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
+	19,  // 258: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
+	21,  // 259: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
+	23,  // 260: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
+	9,   // 261: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
+	7,   // 262: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
+	7,   // 263: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
+	7,   // 264: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
+	7,   // 265: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
+	9,   // 266: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
+	31,  // 267: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
+	41,  // 268: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
+	53,  // 269: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
+	55,  // 270: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
+	57,  // 271: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
+	59,  // 272: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
+	70,  // 273: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
+	72,  // 274: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
+	75,  // 275: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
+	77,  // 276: coterie.v1.Maps.ListMaps:output_type -> coterie.v1.ListMapsResponse
+	61,  // 277: coterie.v1.Maps.Touch:output_type -> coterie.v1.TouchResponse
+	63,  // 278: coterie.v1.Maps.Add:output_type -> coterie.v1.AddResponse
+	67,  // 279: coterie.v1.Maps.Transact:output_type -> coterie.v1.TransactResponse
+	80,  // 280: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
+	82,  // 281: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
+	84,  // 282: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
+	86,  // 283: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
+	90,  // 284: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
+	89,  // 285: coterie.v1.Locks.ListLocks:output_type -> coterie.v1.ListLocksResponse
+	92,  // 286: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
+	92,  // 287: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
+	96,  // 288: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
+	102, // 289: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
+	102, // 290: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
+	102, // 291: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
+	102, // 292: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
+	106, // 293: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
+	105, // 294: coterie.v1.Tasks.ListQueues:output_type -> coterie.v1.ListQueuesResponse
+	108, // 295: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
+	111, // 296: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
+	111, // 297: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
+	113, // 298: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
+	117, // 299: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
+	117, // 300: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
+	119, // 301: coterie.v1.Tasks.SetSchedule:output_type -> coterie.v1.Schedule
+	121, // 302: coterie.v1.Tasks.DeleteSchedule:output_type -> coterie.v1.DeleteScheduleResponse
+	123, // 303: coterie.v1.Tasks.ListSchedules:output_type -> coterie.v1.ListSchedulesResponse
+	133, // 304: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
+	135, // 305: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
+	138, // 306: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
+	127, // 307: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
+	44,  // 308: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
+	252, // [252:309] is the sub-list for method output_type
+	195, // [195:252] is the sub-list for method input_type
+	195, // [195:195] is the sub-list for extension type_name
+	195, // [195:195] is the sub-list for extension extendee
+	0,   // [0:195] is the sub-list for field type_name
 }
 
 func init() { file_coterie_v1_coterie_proto_init() }
@@ -11495,7 +13297,10 @@ func file_coterie_v1_coterie_proto_init() {
 		(*GroupEvent_SelfState)(nil),
 	}
 	file_coterie_v1_coterie_proto_msgTypes[44].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[56].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[55].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[58].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[59].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[65].OneofWrappers = []any{
 		(*MapEvent_Snapshot)(nil),
 		(*MapEvent_Resync)(nil),
 		(*MapEvent_Put)(nil),
@@ -11503,15 +13308,15 @@ func file_coterie_v1_coterie_proto_init() {
 		(*MapEvent_Dropped)(nil),
 		(*MapEvent_Connection)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[76].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[77].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[80].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[85].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[86].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[89].OneofWrappers = []any{
 		(*ConsumeResponse_Task)(nil),
 		(*ConsumeResponse_Session)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[82].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[84].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[103].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[91].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[93].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[118].OneofWrappers = []any{
 		(*Operation_Put)(nil),
 		(*Operation_Get)(nil),
 		(*Operation_Delete)(nil),
@@ -11560,8 +13365,14 @@ func file_coterie_v1_coterie_proto_init() {
 		(*Operation_ListMaps)(nil),
 		(*Operation_ListLocks)(nil),
 		(*Operation_ListQueues)(nil),
+		(*Operation_Touch)(nil),
+		(*Operation_Add)(nil),
+		(*Operation_Transact)(nil),
+		(*Operation_SetSchedule)(nil),
+		(*Operation_DeleteSchedule)(nil),
+		(*Operation_ListSchedules)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[106].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[121].OneofWrappers = []any{
 		(*Result_Failure)(nil),
 		(*Result_Put)(nil),
 		(*Result_Get)(nil),
@@ -11612,20 +13423,26 @@ func file_coterie_v1_coterie_proto_init() {
 		(*Result_ListMaps)(nil),
 		(*Result_ListLocks)(nil),
 		(*Result_ListQueues)(nil),
+		(*Result_Touch)(nil),
+		(*Result_Add)(nil),
+		(*Result_Transact)(nil),
+		(*Result_SetSchedule)(nil),
+		(*Result_DeleteSchedule)(nil),
+		(*Result_ListSchedules)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[111].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[113].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[126].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[128].OneofWrappers = []any{
 		(*ReceiveResponse_Message)(nil),
 		(*ReceiveResponse_Session)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[115].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[130].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coterie_v1_coterie_proto_rawDesc), len(file_coterie_v1_coterie_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   120,
+			NumEnums:      7,
+			NumMessages:   135,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

@@ -1,7 +1,7 @@
 // The application API of Coterie. An application calls the sidecar beside it, on localhost.
 //
 // The same port serves the same operations as HTTP/JSON under /v1; GET /openapi.json describes them. In JSON, a
-// `uint64` is a decimal string, `bytes` are base64, and an enum value is its last words in lower case.
+// 64-bit number is a decimal string, `bytes` are base64, and an enum value is its last words in lower case.
 //
 // Errors: a failed call has a gRPC status, a message, and two metadata keys. `coterie-code` is the stable error code,
 // such as `group_unknown`. `coterie-retry` is `later` if the same request may succeed later, and `never` if not.
@@ -805,6 +805,9 @@ const (
 	Maps_Watch_FullMethodName    = "/coterie.v1.Maps/Watch"
 	Maps_Drop_FullMethodName     = "/coterie.v1.Maps/Drop"
 	Maps_ListMaps_FullMethodName = "/coterie.v1.Maps/ListMaps"
+	Maps_Touch_FullMethodName    = "/coterie.v1.Maps/Touch"
+	Maps_Add_FullMethodName      = "/coterie.v1.Maps/Add"
+	Maps_Transact_FullMethodName = "/coterie.v1.Maps/Transact"
 )
 
 // MapsClient is the client API for Maps service.
@@ -830,6 +833,15 @@ type MapsClient interface {
 	Drop(ctx context.Context, in *DropMapRequest, opts ...grpc.CallOption) (*DropMapResponse, error)
 	// Lists maps, ordered by partition group and name.
 	ListMaps(ctx context.Context, in *ListMapsRequest, opts ...grpc.CallOption) (*ListMapsResponse, error)
+	// Restarts the time to live of an entry. The value and the revision stay, and watchers get no event. Fails with
+	// `entry_unknown` if the entry has ended.
+	Touch(ctx context.Context, in *TouchRequest, opts ...grpc.CallOption) (*TouchResponse, error)
+	// Adds to the number in an entry, and returns the sum. The value is decimal text, and a missing entry counts as 0.
+	// Fails with `out_of_range` if the sum is below `min` or above `max`.
+	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
+	// Changes several entries at one revision, if all conditions hold. Otherwise it fails with `revision_mismatch` and
+	// changes nothing.
+	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 }
 
 type mapsClient struct {
@@ -929,6 +941,36 @@ func (c *mapsClient) ListMaps(ctx context.Context, in *ListMapsRequest, opts ...
 	return out, nil
 }
 
+func (c *mapsClient) Touch(ctx context.Context, in *TouchRequest, opts ...grpc.CallOption) (*TouchResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TouchResponse)
+	err := c.cc.Invoke(ctx, Maps_Touch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *mapsClient) Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddResponse)
+	err := c.cc.Invoke(ctx, Maps_Add_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *mapsClient) Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TransactResponse)
+	err := c.cc.Invoke(ctx, Maps_Transact_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MapsServer is the server API for Maps service.
 // All implementations must embed UnimplementedMapsServer
 // for forward compatibility.
@@ -952,6 +994,15 @@ type MapsServer interface {
 	Drop(context.Context, *DropMapRequest) (*DropMapResponse, error)
 	// Lists maps, ordered by partition group and name.
 	ListMaps(context.Context, *ListMapsRequest) (*ListMapsResponse, error)
+	// Restarts the time to live of an entry. The value and the revision stay, and watchers get no event. Fails with
+	// `entry_unknown` if the entry has ended.
+	Touch(context.Context, *TouchRequest) (*TouchResponse, error)
+	// Adds to the number in an entry, and returns the sum. The value is decimal text, and a missing entry counts as 0.
+	// Fails with `out_of_range` if the sum is below `min` or above `max`.
+	Add(context.Context, *AddRequest) (*AddResponse, error)
+	// Changes several entries at one revision, if all conditions hold. Otherwise it fails with `revision_mismatch` and
+	// changes nothing.
+	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	mustEmbedUnimplementedMapsServer()
 }
 
@@ -985,6 +1036,15 @@ func (UnimplementedMapsServer) Drop(context.Context, *DropMapRequest) (*DropMapR
 }
 func (UnimplementedMapsServer) ListMaps(context.Context, *ListMapsRequest) (*ListMapsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListMaps not implemented")
+}
+func (UnimplementedMapsServer) Touch(context.Context, *TouchRequest) (*TouchResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Touch not implemented")
+}
+func (UnimplementedMapsServer) Add(context.Context, *AddRequest) (*AddResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Add not implemented")
+}
+func (UnimplementedMapsServer) Transact(context.Context, *TransactRequest) (*TransactResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Transact not implemented")
 }
 func (UnimplementedMapsServer) mustEmbedUnimplementedMapsServer() {}
 func (UnimplementedMapsServer) testEmbeddedByValue()              {}
@@ -1144,6 +1204,60 @@ func _Maps_ListMaps_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Maps_Touch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TouchRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MapsServer).Touch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maps_Touch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MapsServer).Touch(ctx, req.(*TouchRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Maps_Add_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MapsServer).Add(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maps_Add_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MapsServer).Add(ctx, req.(*AddRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Maps_Transact_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TransactRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MapsServer).Transact(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maps_Transact_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MapsServer).Transact(ctx, req.(*TransactRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Maps_ServiceDesc is the grpc.ServiceDesc for Maps service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1179,6 +1293,18 @@ var Maps_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "ListMaps",
 			Handler:    _Maps_ListMaps_Handler,
 		},
+		{
+			MethodName: "Touch",
+			Handler:    _Maps_Touch_Handler,
+		},
+		{
+			MethodName: "Add",
+			Handler:    _Maps_Add_Handler,
+		},
+		{
+			MethodName: "Transact",
+			Handler:    _Maps_Transact_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -1203,7 +1329,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Fair locks. A lock has one holder at a time, is granted in request order, and has a fencing token that only rises.
+// Fair locks. A lock is granted in request order, either whole or in shares. The holder of a whole lock is alone, and has
+// a fencing token that only rises. Shares make semaphores and read locks.
 type LocksClient interface {
 	// Creates the lock if it does not exist. This is needed only for replication that differs from the partition group's.
 	// Fails with `exists_differently` if the lock exists with other replication.
@@ -1293,7 +1420,8 @@ func (c *locksClient) ListLocks(ctx context.Context, in *ListLocksRequest, opts 
 // All implementations must embed UnimplementedLocksServer
 // for forward compatibility.
 //
-// Fair locks. A lock has one holder at a time, is granted in request order, and has a fencing token that only rises.
+// Fair locks. A lock is granted in request order, either whole or in shares. The holder of a whole lock is alone, and has
+// a fencing token that only rises. Shares make semaphores and read locks.
 type LocksServer interface {
 	// Creates the lock if it does not exist. This is needed only for replication that differs from the partition group's.
 	// Fails with `exists_differently` if the lock exists with other replication.
@@ -1503,21 +1631,24 @@ var Locks_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Tasks_Submit_FullMethodName       = "/coterie.v1.Tasks/Submit"
-	Tasks_Wait_FullMethodName         = "/coterie.v1.Tasks/Wait"
-	Tasks_Consume_FullMethodName      = "/coterie.v1.Tasks/Consume"
-	Tasks_Ack_FullMethodName          = "/coterie.v1.Tasks/Ack"
-	Tasks_Fail_FullMethodName         = "/coterie.v1.Tasks/Fail"
-	Tasks_Requeue_FullMethodName      = "/coterie.v1.Tasks/Requeue"
-	Tasks_Extend_FullMethodName       = "/coterie.v1.Tasks/Extend"
-	Tasks_Get_FullMethodName          = "/coterie.v1.Tasks/Get"
-	Tasks_ListQueues_FullMethodName   = "/coterie.v1.Tasks/ListQueues"
-	Tasks_ListDead_FullMethodName     = "/coterie.v1.Tasks/ListDead"
-	Tasks_Redrive_FullMethodName      = "/coterie.v1.Tasks/Redrive"
-	Tasks_Purge_FullMethodName        = "/coterie.v1.Tasks/Purge"
-	Tasks_ListWaiting_FullMethodName  = "/coterie.v1.Tasks/ListWaiting"
-	Tasks_CancelTask_FullMethodName   = "/coterie.v1.Tasks/CancelTask"
-	Tasks_PurgeWaiting_FullMethodName = "/coterie.v1.Tasks/PurgeWaiting"
+	Tasks_Submit_FullMethodName         = "/coterie.v1.Tasks/Submit"
+	Tasks_Wait_FullMethodName           = "/coterie.v1.Tasks/Wait"
+	Tasks_Consume_FullMethodName        = "/coterie.v1.Tasks/Consume"
+	Tasks_Ack_FullMethodName            = "/coterie.v1.Tasks/Ack"
+	Tasks_Fail_FullMethodName           = "/coterie.v1.Tasks/Fail"
+	Tasks_Requeue_FullMethodName        = "/coterie.v1.Tasks/Requeue"
+	Tasks_Extend_FullMethodName         = "/coterie.v1.Tasks/Extend"
+	Tasks_Get_FullMethodName            = "/coterie.v1.Tasks/Get"
+	Tasks_ListQueues_FullMethodName     = "/coterie.v1.Tasks/ListQueues"
+	Tasks_ListDead_FullMethodName       = "/coterie.v1.Tasks/ListDead"
+	Tasks_Redrive_FullMethodName        = "/coterie.v1.Tasks/Redrive"
+	Tasks_Purge_FullMethodName          = "/coterie.v1.Tasks/Purge"
+	Tasks_ListWaiting_FullMethodName    = "/coterie.v1.Tasks/ListWaiting"
+	Tasks_CancelTask_FullMethodName     = "/coterie.v1.Tasks/CancelTask"
+	Tasks_PurgeWaiting_FullMethodName   = "/coterie.v1.Tasks/PurgeWaiting"
+	Tasks_SetSchedule_FullMethodName    = "/coterie.v1.Tasks/SetSchedule"
+	Tasks_DeleteSchedule_FullMethodName = "/coterie.v1.Tasks/DeleteSchedule"
+	Tasks_ListSchedules_FullMethodName  = "/coterie.v1.Tasks/ListSchedules"
 )
 
 // TasksClient is the client API for Tasks service.
@@ -1561,6 +1692,13 @@ type TasksClient interface {
 	CancelTask(ctx context.Context, in *CancelTaskRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error)
 	// Cancels all ready and delayed tasks, at most 10,000 in one call.
 	PurgeWaiting(ctx context.Context, in *PurgeWaitingRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error)
+	// Creates or replaces a schedule, which submits at most one task for each due time. Setting it again with the same
+	// times neither repeats nor skips a due time, so every pod may set it when it starts.
+	SetSchedule(ctx context.Context, in *SetScheduleRequest, opts ...grpc.CallOption) (*Schedule, error)
+	// Deletes a schedule. The tasks that it has submitted stay. Deleting a missing schedule is not an error.
+	DeleteSchedule(ctx context.Context, in *DeleteScheduleRequest, opts ...grpc.CallOption) (*DeleteScheduleResponse, error)
+	// Lists the schedules of a queue, ordered by name.
+	ListSchedules(ctx context.Context, in *ListSchedulesRequest, opts ...grpc.CallOption) (*ListSchedulesResponse, error)
 }
 
 type tasksClient struct {
@@ -1730,6 +1868,36 @@ func (c *tasksClient) PurgeWaiting(ctx context.Context, in *PurgeWaitingRequest,
 	return out, nil
 }
 
+func (c *tasksClient) SetSchedule(ctx context.Context, in *SetScheduleRequest, opts ...grpc.CallOption) (*Schedule, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Schedule)
+	err := c.cc.Invoke(ctx, Tasks_SetSchedule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tasksClient) DeleteSchedule(ctx context.Context, in *DeleteScheduleRequest, opts ...grpc.CallOption) (*DeleteScheduleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteScheduleResponse)
+	err := c.cc.Invoke(ctx, Tasks_DeleteSchedule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tasksClient) ListSchedules(ctx context.Context, in *ListSchedulesRequest, opts ...grpc.CallOption) (*ListSchedulesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListSchedulesResponse)
+	err := c.cc.Invoke(ctx, Tasks_ListSchedules_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TasksServer is the server API for Tasks service.
 // All implementations must embed UnimplementedTasksServer
 // for forward compatibility.
@@ -1771,6 +1939,13 @@ type TasksServer interface {
 	CancelTask(context.Context, *CancelTaskRequest) (*CancelTasksResponse, error)
 	// Cancels all ready and delayed tasks, at most 10,000 in one call.
 	PurgeWaiting(context.Context, *PurgeWaitingRequest) (*CancelTasksResponse, error)
+	// Creates or replaces a schedule, which submits at most one task for each due time. Setting it again with the same
+	// times neither repeats nor skips a due time, so every pod may set it when it starts.
+	SetSchedule(context.Context, *SetScheduleRequest) (*Schedule, error)
+	// Deletes a schedule. The tasks that it has submitted stay. Deleting a missing schedule is not an error.
+	DeleteSchedule(context.Context, *DeleteScheduleRequest) (*DeleteScheduleResponse, error)
+	// Lists the schedules of a queue, ordered by name.
+	ListSchedules(context.Context, *ListSchedulesRequest) (*ListSchedulesResponse, error)
 	mustEmbedUnimplementedTasksServer()
 }
 
@@ -1825,6 +2000,15 @@ func (UnimplementedTasksServer) CancelTask(context.Context, *CancelTaskRequest) 
 }
 func (UnimplementedTasksServer) PurgeWaiting(context.Context, *PurgeWaitingRequest) (*CancelTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeWaiting not implemented")
+}
+func (UnimplementedTasksServer) SetSchedule(context.Context, *SetScheduleRequest) (*Schedule, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetSchedule not implemented")
+}
+func (UnimplementedTasksServer) DeleteSchedule(context.Context, *DeleteScheduleRequest) (*DeleteScheduleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteSchedule not implemented")
+}
+func (UnimplementedTasksServer) ListSchedules(context.Context, *ListSchedulesRequest) (*ListSchedulesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListSchedules not implemented")
 }
 func (UnimplementedTasksServer) mustEmbedUnimplementedTasksServer() {}
 func (UnimplementedTasksServer) testEmbeddedByValue()               {}
@@ -2110,6 +2294,60 @@ func _Tasks_PurgeWaiting_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Tasks_SetSchedule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetScheduleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).SetSchedule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_SetSchedule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).SetSchedule(ctx, req.(*SetScheduleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Tasks_DeleteSchedule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteScheduleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).DeleteSchedule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_DeleteSchedule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).DeleteSchedule(ctx, req.(*DeleteScheduleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Tasks_ListSchedules_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListSchedulesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).ListSchedules(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_ListSchedules_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).ListSchedules(ctx, req.(*ListSchedulesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Tasks_ServiceDesc is the grpc.ServiceDesc for Tasks service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2172,6 +2410,18 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PurgeWaiting",
 			Handler:    _Tasks_PurgeWaiting_Handler,
+		},
+		{
+			MethodName: "SetSchedule",
+			Handler:    _Tasks_SetSchedule_Handler,
+		},
+		{
+			MethodName: "DeleteSchedule",
+			Handler:    _Tasks_DeleteSchedule_Handler,
+		},
+		{
+			MethodName: "ListSchedules",
+			Handler:    _Tasks_ListSchedules_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -1,0 +1,83 @@
+package coterie
+
+import (
+	"context"
+	"errors"
+)
+
+// OnLeader calls callback with the group's current leader and term, and again at each change. The leader is 0 while the
+// group has none. The calls come in order from one goroutine. OnLeader waits for a group that does not exist yet, and
+// outlasts its deletion.
+//
+// The calls only inform: to act as leader, use [Member.Lead]. They end with the context, with stop, or with a permanent
+// failure, which stop returns. stop waits for a running call, so inside callback cancel the context instead.
+func (g *Group) OnLeader(ctx context.Context, callback func(leader MemberID, term Term)) (stop func() error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var failure error
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		var last Elected
+		isFirst := true
+		err := g.follow(ctx, func(change Change) bool {
+			if next, ok := leaderAfter(last, change); ok && (isFirst || next != last) && ctx.Err() == nil {
+				last, isFirst = next, false
+				callback(next.Leader, next.Term)
+			}
+			return true
+		})
+		if isPermanent(err) {
+			failure = err
+		}
+	}()
+	return func() error {
+		cancel()
+		<-stopped
+		return failure
+	}
+}
+
+// leaderAfter returns the leader and the term after a change, and whether the change tells them.
+func leaderAfter(before Elected, change Change) (Elected, bool) {
+	switch change := change.(type) {
+	case Snapshot:
+		return Elected{Term: change.Group.Term, Leader: change.Group.Leader}, true
+	case Resync:
+		return Elected{Term: change.Group.Term, Leader: change.Group.Leader}, true
+	case Elected:
+		return change, true
+	case Vacated:
+		return Elected{Term: change.Term}, true
+	case Deleted:
+		return Elected{Term: before.Term}, true
+	default:
+		return before, false
+	}
+}
+
+// follow passes the group's changes to handle until that returns false. Unlike a watch, it waits while the group does
+// not exist, and continues with a [Snapshot] once it does.
+func (g *Group) follow(ctx context.Context, handle func(Change) bool) error {
+	exists := false
+	for backoff := newBackoff(); ; backoff.wait(ctx) {
+		for event, err := range g.Watch(ctx) {
+			switch {
+			case errors.Is(err, ErrGroupUnknown) && exists: // it was deleted while the watch was disconnected
+				event.Change = Deleted{}
+			case errors.Is(err, ErrGroupUnknown):
+				continue
+			case err != nil:
+				return err
+			}
+			switch event.Change.(type) {
+			case Snapshot:
+				exists, backoff = true, newBackoff()
+			case Deleted:
+				exists = false
+			}
+			if !handle(event.Change) {
+				return nil
+			}
+		}
+	}
+}

@@ -1,0 +1,168 @@
+package coterie
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"coterie.dev/client/go/internal/wire"
+)
+
+const (
+	// lockTTL is the time to live of a lock's lease: how long the lock stays held after its process has died.
+	lockTTL = 5 * time.Second
+	// renewMin is the shortest interval between two renewals.
+	renewMin = 20 * time.Millisecond
+)
+
+// lockLease holds a whole lock for a [LockGuard], or a part of one for a [Share].
+type lockLease struct {
+	lock     *Lock
+	token    Token           // 0 for a share
+	share    uint64          // 0 for a whole lock
+	lifetime context.Context // ends when the lock is released
+	end      context.CancelFunc
+	lost     chan struct{}
+	tasks    sync.WaitGroup
+
+	mu     sync.Mutex
+	until  instant // the lock is guaranteed to be held until then
+	reason error   // why the lock is not held any more
+}
+
+// newLockLease returns the lease of a grant. It is not valid before [lockLease.start].
+func newLockLease(lock *Lock, granted *wire.AcquireResponse) *lockLease {
+	lease := &lockLease{lock: lock, token: Token(granted.Token), share: granted.Share, lost: make(chan struct{})}
+	lease.lifetime, lease.end = context.WithCancel(context.Background())
+	return lease
+}
+
+// start renews the lease in the background from here on. If it fails, it releases the lock.
+func (l *lockLease) start(ctx context.Context, validUntil instant) error {
+	l.until = validUntil
+	// Validity counts from the request, so little of it is left after a long wait. Renew first.
+	if l.until.remaining() < lockTTL/2 {
+		renewing, cancel := context.WithTimeout(ctx, defaultTimeout)
+		defer cancel()
+		if err := l.renew(renewing); err != nil {
+			_ = l.Release(renewing) // if this fails too, the lease expires
+			return err
+		}
+	}
+	l.tasks.Go(l.renewLoop)
+	return nil
+}
+
+// IsHeld reports whether the lock is guaranteed to be held at this moment. Check it immediately before you act.
+//
+// While it returns true, no conflicting request is granted, provided that clocks run at about the same rate. If your
+// process is paused after the check, only the fencing token of a whole lock protects the resource.
+func (l *lockLease) IsHeld() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.reason == nil && !l.until.isPast()
+}
+
+// Lost returns a channel that is closed when the lock is lost. Stop the protected work immediately. Release
+// does not close the channel.
+func (l *lockLease) Lost() <-chan struct{} { return l.lost }
+
+// Err returns why the lock was lost, or nil if it was not.
+func (l *lockLease) Err() error {
+	select {
+	case <-l.lost:
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.reason
+	default:
+		return nil
+	}
+}
+
+// Release releases the lock, which is then granted to the next waiter. From this call on, IsHeld returns
+// false. Release also works with a context that has ended, so you can defer it.
+//
+// It fails with [ErrTokenUnknown] if the lock was already lost: your work may have overlapped with the next holder's.
+// After any other error, the lease expires by itself.
+func (l *lockLease) Release(ctx context.Context) error {
+	l.markEnded(&Error{Code: ErrTokenUnknown, Message: "the lock was released", Retry: RetryNever})
+	l.end()
+	l.tasks.Wait()
+	return cleanUp(ctx, l.sendRelease)
+}
+
+// markEnded records why the lock is not held any more, and reports whether this is the first such call.
+func (l *lockLease) markEnded(reason error) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.reason != nil {
+		return false
+	}
+	l.reason = reason
+	return true
+}
+
+func (l *lockLease) sendRelease(ctx context.Context) error {
+	client := l.lock.client
+	request := &wire.ReleaseLockRequest{
+		Lock: l.lock.name, PartitionGroup: l.lock.partitionGroup, Token: uint64(l.token), Share: l.share,
+	}
+	_, err := write(ctx, client, client.locks.Release, request)
+	return err
+}
+
+// renew extends the lease. The new validity counts from before the request.
+func (l *lockLease) renew(ctx context.Context) error {
+	client := l.lock.client
+	at := now()
+	request := &wire.RenewLockRequest{
+		Lock: l.lock.name, PartitionGroup: l.lock.partitionGroup, Token: uint64(l.token), Share: l.share,
+	}
+	renewed, err := read(ctx, client, client.locks.Renew, request)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.until = at.after(milliseconds(renewed.TtlMs))
+	return nil
+}
+
+// renewLoop renews the lease until the lock is released or lost.
+func (l *lockLease) renewLoop() {
+	for {
+		left := l.validFor()
+		if left == 0 {
+			expired := "the lock was not renewed in time: another process may hold it"
+			if l.markEnded(&Error{Code: ErrTokenUnknown, Message: expired, Retry: RetryNever}) {
+				close(l.lost)
+				// This process has stopped using the lock, so pass it on. If this fails, the lease expires.
+				_ = l.sendRelease(l.lifetime)
+			}
+			return
+		}
+		select {
+		case <-time.After(min(max(left/3, renewMin), left)):
+		case <-l.lifetime.Done():
+			return
+		}
+		renewing, cancel := context.WithTimeout(l.lifetime, min(confirmTimeout, l.validFor()))
+		err := l.renew(renewing)
+		cancel()
+		// After any other error, retry until the validity ends.
+		if errors.Is(err, ErrTokenUnknown) {
+			if l.markEnded(err) {
+				close(l.lost)
+			}
+			return
+		}
+	}
+}
+
+// validFor returns how long the lock is guaranteed to stay held without another renewal.
+func (l *lockLease) validFor() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.until.remaining()
+}

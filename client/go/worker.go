@@ -1,0 +1,141 @@
+package coterie
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+)
+
+// defaultGrace leaves a worker time to exit within the 30 s that Kubernetes gives a pod by default.
+const defaultGrace = 25 * time.Second
+
+// WorkerOptions holds the options of [Group.Worker].
+type WorkerOptions struct {
+	// Grace is how long running handlers may continue after the worker was told to stop. Zero means 25 s, and a negative
+	// value means no time.
+	Grace time.Duration
+	// Logger gets a warning for each task that fails. Nil means [slog.Default].
+	Logger *slog.Logger
+}
+
+// Worker runs handlers for the queues of one group. Register them with [Handle], and then call [Worker.Run].
+type Worker struct {
+	group    *Group
+	options  WorkerOptions
+	handlers []*queueHandler
+}
+
+// Worker returns a worker without handlers. It sends no request, and the worker does not join the group.
+func (g *Group) Worker(options WorkerOptions) *Worker { return &Worker{group: g, options: options} }
+
+// Run consumes the queues until the context ends, and then stops gracefully and returns nil.
+//
+// A stopping worker begins no new task. When the running handlers of a queue have finished, the tasks that were
+// delivered meanwhile go back to it. After [WorkerOptions.Grace], the contexts of the remaining handlers are cancelled
+// and their tasks go to other consumers. Run returns once every handler has.
+//
+// If a queue fails permanently, Run stops in the same way and returns the error. That is [ErrGroupUnknown] if the group
+// does not exist or is deleted.
+func (w *Worker) Run(ctx context.Context) error {
+	if err := w.validate(); err != nil {
+		return err
+	}
+	stopping, stop := context.WithCancel(ctx)
+	defer stop()
+	working, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
+	context.AfterFunc(stopping, func() {
+		sleep(working, cmp.Or(w.options.Grace, defaultGrace))
+		abort()
+	})
+	var consumers sync.WaitGroup
+	failures := make([]error, len(w.handlers))
+	for at, handler := range w.handlers {
+		consumers.Go(func() {
+			defer stop()
+			failures[at] = handler.consume(working, stopping.Done())
+		})
+	}
+	consumers.Wait()
+	return cmp.Or(failures...)
+}
+
+func (w *Worker) validate() error {
+	if len(w.handlers) == 0 {
+		return invalidArgument("worker: has no handler; call Handle before Run")
+	}
+	for at, handler := range w.handlers {
+		name := handler.queue.name
+		if slices.ContainsFunc(w.handlers[:at], func(earlier *queueHandler) bool { return earlier.queue.name == name }) {
+			return invalidArgument("queue: %q has two handlers; register one", name)
+		}
+		if handler.concurrency < 1 || handler.concurrency > creditMax {
+			return invalidArgument("concurrency: is %d for the queue %q; choose 1 to %d", handler.concurrency, name, creditMax)
+		}
+		if handler.retry != nil {
+			if err := handler.retry.validate(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// consume processes tasks until stopping is closed and the running tasks are settled, or until the context ends.
+//
+// The stream stays open while tasks run, because closing it takes them away. A task that arrives during the stop is
+// left unsettled rather than requeued, because a requeue uses up an attempt.
+func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) error {
+	var goroutines sync.WaitGroup
+	defer goroutines.Wait()
+	ctx, closeStream := context.WithCancel(ctx)
+	defer closeStream()
+	// The credit alone is no limit: a stream that reconnects has all of it, while the earlier tasks still run.
+	slots := make(chan struct{}, h.concurrency)
+	goroutines.Go(func() {
+		select {
+		case <-stopping:
+		case <-ctx.Done():
+			return
+		}
+		for range h.concurrency {
+			slots <- struct{}{}
+		}
+		closeStream()
+	})
+	for task, err := range h.queue.Consume(ctx, h.concurrency) {
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if takeSlot(slots, stopping) {
+			goroutines.Go(func() {
+				defer func() { <-slots }()
+				h.process(ctx, task)
+			})
+		}
+	}
+	return &Error{Code: ErrGroupUnknown, Message: fmt.Sprintf("the group %q was deleted", h.queue.group.name), Retry: RetryNever}
+}
+
+// takeSlot waits for a free slot. It takes none once stopping is closed.
+func takeSlot(slots chan struct{}, stopping <-chan struct{}) bool {
+	select {
+	case slots <- struct{}{}:
+	case <-stopping:
+		return false
+	}
+	select {
+	case <-stopping:
+		<-slots
+		return false
+	default:
+		return true
+	}
+}
