@@ -18,9 +18,10 @@ from coterie._request_id import SPAN_MAX, ClientIdSlots, uuid7
 
 HERE = ROOT / "client/python"
 EXAMPLES = re.findall(r"```python\n(.*?)```", (HERE / "README.md").read_text(), re.DOTALL)
+PRINTS = ["leads in term", "delivered", "sent to ada", "I do", "holds token", "order 1", "visit 1"]
 
 
-@pytest.mark.parametrize(("number", "prints"), list(enumerate(["leads in term", "delivered", "I do", "holds token"])))
+@pytest.mark.parametrize(("number", "prints"), list(enumerate(PRINTS)))
 def test_the_examples_of_the_readme_run(endpoints: list[str], number: int, prints: str) -> None:
     environment = {**os.environ, "COTERIE_ENDPOINT": endpoints[0], "COTERIE_SOCKET": ""}
     command = [sys.executable, "-c", EXAMPLES[number]]

@@ -10,29 +10,45 @@ sidecar.
 | connect to the sidecar | `Client` |
 | join or read a group | `Group`, `GroupInfo`, `MemberInfo` |
 | act as leader | `Member`, `Leadership`, `SessionState` |
+| wait for members, or for a new leader | `Barrier`, `Group.on_leader` |
 | follow changes | `Watch` and `coterie.group_event`; `MapWatch` and `coterie.map_event` |
 | run tasks with retries, replies and dead letters | `Queue`, `Submitted`, `Consumer`, `Task`, `DeadLetter` |
+| run handlers for typed tasks, also on a schedule | `Worker`, `Job`, `TypedQueue`, `Codec`, `Schedule` |
 | send messages to members | `Messages`, `Receiver`, `Message` |
 | store and compare-and-set keys | `Map`, `Entry`, `Fence` |
+| change several keys at once | `Map.transact`, `Condition`, `Change` |
+| count and limit | `Counter`, `RateLimiter`, `Latch` |
 | take a fair lock with a fencing token | `Lock`, `LockGuard`, `Token` |
-| handle errors | `Error` |
+| share a lock | `Semaphore`, `ReadWriteLock`, `Share` |
+| handle errors | `Error`, `retry`, `RetryPolicy` |
+| do all this without asyncio | `coterie.sync` |
 
 If the outcome of a write is unknown, the SDK retries it with the same request ID until the timeout, and the cluster
 applies it once. Watches and consumers resume automatically after a broken connection. All durations are in seconds.
 """
 
 from coterie import group_event, map_event
+from coterie._barrier import Barrier
 from coterie._catalog import LockSummary, MapSummary, QueueSummary
 from coterie._client import Client
 from coterie._clock import Deadline
+from coterie._codec import JSON, RAW, Codec, json_codec
+from coterie._counter import Counter, Latch, RateLimiter
 from coterie._error import Error, Retry
 from coterie._group import Group, Watch
-from coterie._lock import Lock, LockGuard, LockInfo
-from coterie._map import Fence, Map, MapWatch
+from coterie._lease import LockGuard, Share
+from coterie._lock import Lock, LockInfo
+from coterie._map import AddResult, Expiry, Fence, Map, MapWatch
 from coterie._member import Leadership, Member
 from coterie._message import Message, Messages, Receiver
 from coterie._queue import Consumer, DeadLetter, MemberEnd, Queue, QueueInfo, Submitted, Task, WaitingTask
 from coterie._request_id import RequestId
+from coterie._retry import RetryPolicy, retry
+from coterie._schedule import Schedule
+from coterie._semaphore import ReadWriteLock, Semaphore
+from coterie._subscription import Subscription
+from coterie._transaction import Change, ChangeResult, Condition, TransactionResult
+from coterie._typed_queue import TypedQueue, TypedSubmitted
 from coterie._types import (
     Consistency,
     GroupConfig,
@@ -45,20 +61,33 @@ from coterie._types import (
     Term,
     Token,
 )
+from coterie._worker import Job, PermanentError, Worker
 from coterie.map_event import Entry
 
 __all__ = [
+    "JSON",
+    "RAW",
+    "AddResult",
+    "Barrier",
+    "Change",
+    "ChangeResult",
     "Client",
+    "Codec",
+    "Condition",
     "Consistency",
     "Consumer",
+    "Counter",
     "DeadLetter",
     "Deadline",
     "Entry",
     "Error",
+    "Expiry",
     "Fence",
     "Group",
     "GroupConfig",
     "GroupInfo",
+    "Job",
+    "Latch",
     "Leadership",
     "Lock",
     "LockGuard",
@@ -73,21 +102,35 @@ __all__ = [
     "MemberInfo",
     "Message",
     "Messages",
+    "PermanentError",
     "Queue",
     "QueueInfo",
     "QueueSummary",
+    "RateLimiter",
+    "ReadWriteLock",
     "Receiver",
     "Replication",
     "RequestId",
     "Retry",
+    "RetryPolicy",
     "Revision",
+    "Schedule",
+    "Semaphore",
     "SessionState",
+    "Share",
     "Submitted",
+    "Subscription",
     "Task",
     "Term",
     "Token",
+    "TransactionResult",
+    "TypedQueue",
+    "TypedSubmitted",
     "WaitingTask",
     "Watch",
+    "Worker",
     "group_event",
+    "json_codec",
     "map_event",
+    "retry",
 ]

@@ -13,6 +13,7 @@ from coterie._group import Group
 from coterie._lock import Lock, lock_from_wire
 from coterie._map import PAGE, Map
 from coterie._queue import queue_from_wire
+from coterie._semaphore import ReadWriteLock, Semaphore
 from coterie._types import GroupInfo, group_from_wire
 from coterie.v1 import coterie_pb2 as v1
 
@@ -23,6 +24,12 @@ Page = TypeVar("Page", v1.ListGroupsResponse, v1.ListMapsResponse, v1.ListLocksR
 
 DEFAULT_ENDPOINT = "http://127.0.0.1:7300"
 """The sidecar's default address."""
+
+
+def endpoint_from_env() -> str:
+    if socket := os.environ.get("COTERIE_SOCKET"):
+        return "unix:" + socket.removeprefix("unix:")
+    return os.environ.get("COTERIE_ENDPOINT") or DEFAULT_ENDPOINT
 
 
 class Client:
@@ -49,10 +56,7 @@ class Client:
 
         The address is the socket path in `COTERIE_SOCKET`, else `COTERIE_ENDPOINT`, else `http://127.0.0.1:7300`.
         """
-        if socket := os.environ.get("COTERIE_SOCKET"):
-            endpoint = "unix:" + socket.removeprefix("unix:")
-        else:
-            endpoint = os.environ.get("COTERIE_ENDPOINT") or DEFAULT_ENDPOINT
+        endpoint = endpoint_from_env()
         if tracer_provider is None:
             # The constructor of a subclass may lack that parameter.
             return cls(endpoint, timeout=timeout)
@@ -74,6 +78,14 @@ class Client:
     def lock(self, name: str) -> Lock:
         """Returns a handle to the named lock. Sends no request."""
         return Lock(connection=self._connection, name=name)
+
+    def semaphore(self, name: str, of: int) -> Semaphore:
+        """Returns a handle to the named lock as a semaphore with `of` permits. Sends no request."""
+        return Semaphore(connection=self._connection, name=name, of=of)
+
+    def read_write_lock(self, name: str) -> ReadWriteLock:
+        """Returns a handle to the named lock for many readers or one writer. Sends no request."""
+        return ReadWriteLock(connection=self._connection, name=name)
 
     async def groups(self, partition_group: str = "", *, prefix: str = "") -> tuple[GroupInfo, ...]:
         """Lists the groups whose names start with `prefix`, in one partition group or in all.

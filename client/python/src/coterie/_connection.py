@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -16,6 +17,7 @@ from google.protobuf.message import Message
 from coterie import _fork
 from coterie._error import Error, from_status
 from coterie._request_id import ClientIdSlots, RequestId
+from coterie._retry import CALL_BACKOFF, pauses
 from coterie._stream import Stream, detach
 from coterie._traces import UNTRACED, Span, start_span
 from coterie.v1 import coterie_pb2 as v1
@@ -25,10 +27,6 @@ if TYPE_CHECKING:
 
 A = TypeVar("A", bound=Message)
 T = TypeVar("T")
-
-BACKOFF_MIN = 0.01
-BACKOFF_MAX = 0.25
-"""The first and the longest delay between two attempts of a call, in seconds."""
 
 RETRYABLE_CODES = frozenset(
     {"unreachable", "disconnected", "waiting_for_management_group", "overloaded", "shutting_down"}
@@ -80,20 +78,43 @@ class Connection:
         self._opened: grpc.aio.Channel | None = None
         self._closed = False
         self._cleanups: set[asyncio.Future[Any]] = set()
+        self._calls = 0
+        self._streams: weakref.WeakSet[Stream[Any]] = weakref.WeakSet()
 
     async def close(self) -> None:
         """Ends all calls and streams permanently. Pending cleanups get one timeout to finish."""
         if _fork.is_broken():
             return
         try:
-            if self._cleanups:
-                await asyncio.wait(self._cleanups, timeout=self.timeout)
+            await self.finish_cleanups()
         finally:
             self._closed = True
-            if self._opened is not None:
-                await self._opened.close()
-                self._opened = None
-                _fork.channel_closed()
+            await self.disconnect()
+
+    async def finish_cleanups(self) -> None:
+        """Waits for the cleanups that continue in the background, for at most one timeout."""
+        if self._cleanups:
+            await asyncio.wait(self._cleanups, timeout=self.timeout)
+
+    async def disconnect(self) -> None:
+        """Closes the channel with its calls and streams. The next call opens another."""
+        channel, self._opened = self._opened, None
+        if channel is not None:
+            await channel.close()
+            _fork.channel_closed()
+
+    def has_calls(self) -> bool:
+        """Returns whether a unary call is in flight."""
+        return self._calls > 0
+
+    def has_streams(self) -> bool:
+        """Returns whether a stream is open."""
+        return self._opened is not None and any(stream.is_open() for stream in self._streams)
+
+    def forget_parent(self) -> None:
+        """Gives a forked child its own client IDs, because the cluster orders the requests of each."""
+        self._slots = ClientIdSlots()
+        self._cleanups = set()
 
     def shield(self, cleanup: Awaitable[T]) -> Awaitable[T]:
         """Runs a cleanup to completion, even if the caller is cancelled."""
@@ -137,15 +158,15 @@ class Connection:
     async def once(self, method: str, message: Message, answer: type[A]) -> A:
         """Sends a request that the cluster cannot deduplicate. Retries only if it cannot have reached the sidecar."""
         deadline = time.monotonic() + self.timeout
-        delay = BACKOFF_MIN
+        backoff = pauses(CALL_BACKOFF)
         while True:
             try:
                 return await self._call(method, message, answer, None, max(deadline - time.monotonic(), 0.001))
             except Error as error:
+                delay = next(backoff)
                 if error.code != "unreachable" or time.monotonic() + delay >= deadline:
                     raise
             await asyncio.sleep(delay)
-            delay = min(delay * 2, BACKOFF_MAX)
 
     def open(
         self, method: str, message: Message, answer: type[A], *, within: float | None = None, span: Span = UNTRACED
@@ -159,7 +180,9 @@ class Connection:
         encode = type(message).SerializeToString
         call = self._channel().unary_stream(path, request_serializer=encode, response_deserializer=answer.FromString)
         metadata = self._auth_metadata + span.metadata
-        return Stream(call(message, metadata=metadata), self.endpoint, self.timeout if within is None else within)
+        stream = Stream(call(message, metadata=metadata), self.endpoint, self.timeout if within is None else within)
+        self._streams.add(stream)
+        return stream
 
     def operations(self) -> Stream[v1.ResultBatch]:
         """Opens an operations stream, without retries."""
@@ -168,7 +191,9 @@ class Connection:
             request_serializer=v1.OperationBatch.SerializeToString,
             response_deserializer=v1.ResultBatch.FromString,
         )
-        return Stream(call(metadata=self._auth_metadata), self.endpoint, self.timeout)
+        stream = Stream(call(metadata=self._auth_metadata), self.endpoint, self.timeout)
+        self._streams.add(stream)
+        return stream
 
     async def persist(
         self,
@@ -182,7 +207,7 @@ class Connection:
         For attempts that wait in a queue, `after_wait` returns the seconds left after a long attempt has failed.
         """
         deadline = time.monotonic() + (self.timeout if within is None else within)
-        delay = BACKOFF_MIN
+        backoff = pauses(CALL_BACKOFF)
         unknown: Error | None = None
         while True:
             started = time.monotonic()
@@ -198,11 +223,11 @@ class Connection:
                 raise unknown
             elif last.code not in RETRYABLE_CODES and not (unknown is not None and last.retry != "never"):
                 raise last
+            delay = next(backoff)
             if time.monotonic() + delay >= deadline:
                 # An earlier attempt may have been applied, even though the last one was rejected.
                 raise unknown or last
             await asyncio.sleep(delay)
-            delay = min(delay * 2, BACKOFF_MAX)
 
     async def _call(self, method: str, message: Message, answer: type[A], request: RequestId | None, left: float) -> A:
         # The sidecar gets a shorter timeout, so that its error, which names the cause, arrives before the client gives
@@ -215,10 +240,13 @@ class Connection:
         encode = type(message).SerializeToString
         call = self._channel().unary_unary(path, request_serializer=encode, response_deserializer=answer.FromString)
         with self.span(method) as span:
+            self._calls += 1
             try:
                 response: A = await call(message, timeout=left, metadata=metadata + span.metadata)
             except grpc.aio.AioRpcError as status:
-                raise from_status(status, self.endpoint, request) from None
+                raise from_status(status, self.endpoint, request, method) from None
+            finally:
+                self._calls -= 1
         return response
 
     def _channel(self) -> grpc.aio.Channel:

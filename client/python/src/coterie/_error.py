@@ -43,13 +43,30 @@ class Error(Exception):
         return type(self), (self.code, self.message, self.retry, self.request)
 
 
-def from_status(status: grpc.aio.AioRpcError, endpoint: str, request: RequestId | None = None) -> Error:
+FEATURES = {
+    "Maps/Touch": "touching entries",
+    "Maps/Add": "adding to entries, which counters, rate limiters and latches need",
+    "Maps/Transact": "transactions, entries with a time to live, or ephemeral entries",
+    "Tasks/SetSchedule": "schedules",
+    "Tasks/DeleteSchedule": "schedules",
+    "Tasks/ListSchedules": "schedules",
+}
+"""What an application cannot use beside a sidecar that lacks the method."""
+
+
+def unsupported(endpoint: str, feature: str) -> Error:
+    return Error("not_in_this_version", f"the sidecar at {endpoint} does not support {feature}: upgrade it")
+
+
+def from_status(
+    status: grpc.aio.AioRpcError, endpoint: str, request: RequestId | None = None, method: str = ""
+) -> Error:
     """Converts the status of a failed call. `request` is set if the call was a write."""
     trailers = {key: value for key, value in status.trailing_metadata() or () if isinstance(value, str)}
     message = status.details() or status.code().name
     code = trailers.get("coterie-code")
-    if status.code() is grpc.StatusCode.UNIMPLEMENTED and not status.details():
-        return Error("not_in_this_version", f"the sidecar at {endpoint} does not support this call: upgrade it")
+    if status.code() is grpc.StatusCode.UNIMPLEMENTED and code != "not_in_this_version":
+        return unsupported(endpoint, FEATURES.get(method, "this call"))
     if code is not None:
         return Error(
             code, message, retry_from_wire(trailers.get("coterie-retry")), request if code == "unknown" else None

@@ -6,12 +6,14 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
+from coterie._barrier import Barrier
 from coterie._handle import Handle
 from coterie._member import Member
 from coterie._message import Messages
 from coterie._queue import Queue
 from coterie._resume import ResumingWatch
 from coterie._stream import Stream
+from coterie._subscription import LeaderCallback, Subscription
 from coterie._types import (
     Consistency,
     GroupConfig,
@@ -26,6 +28,7 @@ from coterie._types import (
     group_from_wire,
     member_from_wire,
 )
+from coterie._worker import GRACE_DEFAULT, Worker
 from coterie.group_event import Connection, Deleted, Event, from_wire
 from coterie.v1 import coterie_pb2 as v1
 
@@ -144,6 +147,23 @@ class Group(Handle):
     def messages(self, name: str) -> Messages:
         """Returns a handle for direct messages. Senders and receivers must use the same `name`."""
         return Messages(connection=self.connection, group=self.name, name=name, partition_group=self.partition_group)
+
+    def barrier(self, count: int) -> Barrier:
+        """Returns a handle that waits until this group has `count` members. Sends no request."""
+        return Barrier(self, count)
+
+    def on_leader(self, callback: LeaderCallback) -> Subscription:
+        """Calls `callback(leader, term)` with the current leader, and then at each change, until it is stopped.
+
+        `leader` is a member ID, or `None` while the group has none. The calls start once the group exists, and run one
+        at a time, in order. A result that is awaitable is awaited, and an exception is logged. A call may be late, so
+        use `Member.lead` for work that only the leader may do.
+        """
+        return Subscription(self, callback)
+
+    def worker(self, *, grace: float = GRACE_DEFAULT) -> Worker:
+        """Returns a worker for this group's queues. When it stops, handlers get `grace` seconds to finish."""
+        return Worker(self, grace)
 
 
 class Watch(ResumingWatch[v1.GroupEvent, Event]):

@@ -1,27 +1,32 @@
-"""The handle to a lock, and the guard of a held lock."""
+"""The handle to a lock, and the acquisition of a lock or a share."""
 
 from __future__ import annotations
 
 import asyncio
 import math
 import time
+from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from types import TracebackType
+from typing import Generic, TypeVar
 
 from coterie import _fork
 from coterie._clock import now
-from coterie._connection import BACKOFF_MAX, TIMEOUT_MAX
-from coterie._error import Error, retry_from_wire
+from coterie._connection import TIMEOUT_MAX
+from coterie._error import Error, retry_from_wire, unsupported
 from coterie._handle import Handle
-from coterie._map import Fence
+from coterie._lease import Lease, LockGuard, Share
 from coterie._request_id import RequestId
+from coterie._retry import CALL_BACKOFF
 from coterie._stream import Stream
 from coterie._traces import create_untraced_task
 from coterie._types import Consistency, Replication, Token, milliseconds, replication_from_wire
 from coterie.v1 import coterie_pb2 as v1
+
+G = TypeVar("G", bound=Lease)
 
 WAIT_MAX = 366 * 24 * 3_600
 """The longest wait that a sidecar accepts, in seconds.
@@ -30,10 +35,6 @@ An older sidecar returns `lock_held` after an hour, and the request is then repe
 """
 TTL_DEFAULT = 5.0
 """The default time to live of a lease, in seconds."""
-RENEW_INTERVAL_MIN = 0.02
-"""The shortest interval between two renewals, in seconds."""
-RENEW_TIMEOUT = 1.0
-"""The timeout of one renewal, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,27 +42,49 @@ class LockInfo:
     """The state of a lock."""
 
     token: Token | None
-    """The holder's fencing token; `None` if the lock is free."""
+    """The holder's fencing token; `None` if the lock is free or held in shares."""
     sidecar: str
     """The name of the holder's sidecar; empty if the lock is free."""
     waiting: int
     """The number of waiters."""
+    shares: int = 0
+    """The number of shares that are held."""
+    permits: int = 0
+    """The permits of those shares, in total."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class Lock(Handle):
-    """A handle to a fair lock.
+class LockHandle(Handle):
+    """What locks, semaphores and read-write locks have in common. With the same name, they are the same lock."""
 
-    The lock has one holder at a time, is granted in request order, and gives each holder a higher fencing token. It is
-    not reentrant. `async with lock` is short for `async with lock.acquire()`. Tasks may share a handle.
-    """
+    async def create(self, replication: Replication = Replication()) -> Replication:
+        """Creates the lock if it does not exist, and returns its replication settings.
 
-    _entered: list[tuple[object, AbstractAsyncContextManager[LockGuard]]] = field(
+        You need this only to override the settings of the partition group. Fails with `exists_differently` if the lock
+        exists with other settings.
+        """
+        message = v1.CreateLockRequest(
+            lock=self.name, partition_group=self.partition_group, replication=replication.to_wire()
+        )
+        created = await self.connection.write("Locks/Create", message, v1.CreateLockResponse, self.request)
+        return replication_from_wire(created.replication)
+
+    async def get(self, consistency: Consistency = Consistency.LINEARIZABLE) -> LockInfo:
+        """Reads the lock's holder or shares, and its number of waiters."""
+        message = v1.GetLockRequest(lock=self.name, partition_group=self.partition_group, consistency=consistency.value)
+        return lock_from_wire(await self.connection.read("Locks/Get", message, v1.Lock))
+
+
+@dataclass(frozen=True, kw_only=True)
+class Acquirable(LockHandle, ABC, Generic[G]):
+    """A handle for which `async with handle` is short for `async with handle.acquire()`."""
+
+    _entered: list[tuple[object, AbstractAsyncContextManager[G]]] = field(
         default_factory=list, init=False, repr=False, compare=False
     )
     """The open contexts with their tasks. A holder that lost the lock may still be inside when the next one enters."""
 
-    async def __aenter__(self) -> LockGuard:
+    async def __aenter__(self) -> G:
         context = self.acquire()
         guard = await context.__aenter__()
         self._entered.append((asyncio.current_task(), context))
@@ -76,17 +99,17 @@ class Lock(Handle):
         _, context = self._entered.pop(max(own, default=0))
         await context.__aexit__(kind, error, trace)
 
-    async def create(self, replication: Replication = Replication()) -> Replication:
-        """Creates the lock if it does not exist, and returns its replication settings.
+    @abstractmethod
+    def acquire(self) -> AbstractAsyncContextManager[G]: ...
 
-        You need this only to override the settings of the partition group. Fails with `exists_differently` if the lock
-        exists with other settings.
-        """
-        message = v1.CreateLockRequest(
-            lock=self.name, partition_group=self.partition_group, replication=replication.to_wire()
-        )
-        created = await self.connection.write("Locks/Create", message, v1.CreateLockResponse, self.request)
-        return replication_from_wire(created.replication)
+
+@dataclass(frozen=True, kw_only=True)
+class Lock(Acquirable[LockGuard]):
+    """A handle to a fair lock.
+
+    The lock has one holder at a time, is granted in request order, and gives each holder a higher fencing token. It is
+    not reentrant. `async with lock` is short for `async with lock.acquire()`. Tasks may share a handle.
+    """
 
     @asynccontextmanager
     async def acquire(self, *, wait: float | None = None, ttl: float = TTL_DEFAULT) -> AsyncIterator[LockGuard]:
@@ -100,8 +123,29 @@ class Lock(Handle):
         Cancelling withdraws the request, and releases the lock if it was granted in the meantime. If the lock was lost,
         the block ends with `token_unknown`: your work may have overlapped with the next holder's.
         """
+        async with LockAcquisition(self).hold(wait, ttl) as guard:
+            yield guard
+
+
+@dataclass(frozen=True)
+class Acquisition(ABC, Generic[G]):
+    """One request for a lock or a share, from its wait to its release."""
+
+    lock: Handle
+    permits: int = 0
+    """0: the whole lock."""
+    of: int = 0
+    """0: no limit."""
+
+    @abstractmethod
+    async def _accept(self, grant: v1.AcquireResponse, until: float) -> G:
+        """Returns the guard of a grant."""
+
+    @asynccontextmanager
+    async def hold(self, wait: float | None, ttl: float) -> AsyncIterator[G]:
+        """Acquires, renews the lease for the duration of the block, and releases."""
         guard = await self._acquire(math.inf if wait is None else time.monotonic() + wait, ttl or TTL_DEFAULT)
-        renewing = create_untraced_task(self.connection.tracer, guard.keep())
+        renewing = create_untraced_task(self.lock.connection.tracer, guard.keep())
         try:
             yield guard
         except BaseException:
@@ -114,16 +158,11 @@ class Lock(Handle):
         if not guard._is_released:
             await guard.release()
 
-    async def get(self, consistency: Consistency = Consistency.LINEARIZABLE) -> LockInfo:
-        """Reads the lock's holder and its number of waiters."""
-        message = v1.GetLockRequest(lock=self.name, partition_group=self.partition_group, consistency=consistency.value)
-        return lock_from_wire(await self.connection.read("Locks/Get", message, v1.Lock))
-
-    async def _acquire(self, until: float, ttl: float) -> LockGuard:
-        own = self.request
+    async def _acquire(self, until: float, ttl: float) -> G:
+        own = self.lock.request
         while True:
             try:
-                with self.connection.identity(own) as request:
+                with self.lock.connection.identity(own) as request:
                     return await self._request(request, until, ttl)
             except Error as error:
                 # After the last three codes, the lock request has ended with the connection or the sidecar's session.
@@ -131,12 +170,12 @@ class Lock(Handle):
                 if not is_retryable or time.monotonic() >= until:
                     raise
                 if error.code != "lock_held":
-                    await asyncio.sleep(BACKOFF_MAX)
+                    await asyncio.sleep(CALL_BACKOFF.longest_pause)
             own = None
 
-    async def _request(self, request: RequestId, until: float, ttl: float) -> LockGuard:
+    async def _request(self, request: RequestId, until: float, ttl: float) -> G:
         """Acquires the lock with one request ID, across broken connections."""
-        connection, sent_at = self.connection, now()
+        connection, sent_at = self.lock.connection, now()
 
         def time_left() -> float:
             return min(until - time.monotonic() + connection.timeout, TIMEOUT_MAX)
@@ -147,7 +186,7 @@ class Lock(Handle):
         if not result.HasField("acquire"):
             raise _rejection(result.failure, request)
         valid_for = result.acquire.ttl_ms / 1_000
-        guard = LockGuard(self, Token(result.acquire.token), sent_at + valid_for)
+        guard = await self._accept(result.acquire, sent_at + valid_for)
         if now() - sent_at > valid_for / 3:
             # Validity counts from the request, so after a long wait little of it is left.
             try:
@@ -165,7 +204,12 @@ class Lock(Handle):
         """
         wait = min(max(until - time.monotonic(), 0), WAIT_MAX)
         acquire = v1.AcquireRequest(
-            lock=self.name, partition_group=self.partition_group, wait_ms=milliseconds(wait), ttl_ms=milliseconds(ttl)
+            lock=self.lock.name,
+            partition_group=self.lock.partition_group,
+            wait_ms=milliseconds(wait),
+            ttl_ms=milliseconds(ttl),
+            permits=self.permits,
+            of=self.of,
         )
         operation = v1.Operation(
             timeout_ms=milliseconds(within * 0.9),
@@ -173,16 +217,16 @@ class Lock(Handle):
             request_id=request.request.bytes,
             acquire=acquire,
         )
-        with self.connection.span("Locks/Acquire") as span:
+        with self.lock.connection.span("Locks/Acquire") as span:
             operation.traceparent = span.traceparent
-            result = await self._send(operation, request, wait + self.connection.timeout)
+            result = await self._send(operation, request, wait + self.lock.connection.timeout)
             if result.HasField("failure"):
                 span.fail(result.failure.code)
         return result
 
     async def _send(self, operation: v1.Operation, request: RequestId, within: float) -> v1.Result:
         """Sends an acquire on a stream of its own, and withdraws it unless its result arrives."""
-        stream, sent = self.connection.operations(), False
+        stream, sent = self.lock.connection.operations(), False
         try:
             if sent := await stream.opened():
                 stream.send(v1.OperationBatch(operations=[operation]))
@@ -194,7 +238,7 @@ class Lock(Handle):
             if not sent:
                 stream.close()
                 raise
-            await self.connection.undo(self._withdraw(stream))
+            await self.lock.connection.undo(self._withdraw(stream))
             if isinstance(error, Error | TimeoutError):
                 raise Error("unknown", str(error) or "no response in time", "later", request) from None
             raise
@@ -208,10 +252,26 @@ class Lock(Handle):
         """Cancels an acquire, and releases the lock if the grant came first."""
         with closing(stream):
             stream.send(v1.OperationBatch(operations=[v1.Operation(cancel=v1.Cancel())]))
-            async with asyncio.timeout(self.connection.timeout):
+            async with asyncio.timeout(self.lock.connection.timeout):
                 batch = await stream.next()
-        if batch is not None and (token := batch.results[0].acquire.token):
-            await LockGuard(self, Token(token), 0).release()
+        if batch is not None and batch.results[0].HasField("acquire"):
+            grant = batch.results[0].acquire
+            await Lease(self.lock, grant.token, grant.share, 0).release()
+
+
+class LockAcquisition(Acquisition[LockGuard]):
+    async def _accept(self, grant: v1.AcquireResponse, until: float) -> LockGuard:
+        return LockGuard(self.lock, Token(grant.token), until)
+
+
+class ShareAcquisition(Acquisition[Share]):
+    async def _accept(self, grant: v1.AcquireResponse, until: float) -> Share:
+        if not grant.share:
+            # An older sidecar ignores the permits, and grants the whole lock.
+            connection = self.lock.connection
+            await connection.undo(Lease(self.lock, grant.token, 0, 0).release())
+            raise unsupported(connection.endpoint, "shares of a lock, which semaphores and read locks need")
+        return Share(self.lock, grant.share, self.permits, until)
 
 
 def _rejection(failure: v1.Failure, request: RequestId) -> Error:
@@ -220,64 +280,4 @@ def _rejection(failure: v1.Failure, request: RequestId) -> Error:
 
 
 def lock_from_wire(lock: v1.Lock) -> LockInfo:
-    return LockInfo(Token(lock.token) if lock.token else None, lock.sidecar, lock.waiting)
-
-
-class LockGuard:
-    """A held lock, returned by `Lock.acquire`."""
-
-    def __init__(self, lock: Lock, token: Token, until: float) -> None:
-        self._lock = lock
-        self._until = until
-        self._lost = asyncio.Event()
-        self._is_released = False
-        self.token = token
-        """The fencing token. Pass it to the resource that the lock protects."""
-
-    def is_held(self) -> bool:
-        """Returns whether the lock is guaranteed to be held at this moment. Check it immediately before you act.
-
-        While this returns true, the lock is granted to no other process, provided that clocks run at about the same
-        rate. If your process is paused *after* the check, only the fencing token protects the resource.
-        """
-        return not self._lost.is_set() and now() < self._until and not _fork.is_broken()
-
-    def fence(self) -> Fence:
-        """Returns the fence of this holder, for `Map.fenced`."""
-        return Fence(lock=self._lock.name, partition_group=self._lock.partition_group, token=self.token)
-
-    async def lost(self) -> None:
-        """Waits until the lock is lost."""
-        _fork.check()
-        await self._lost.wait()
-
-    async def renew(self, *, within: float = RENEW_TIMEOUT) -> None:
-        """Renews the lease once. `Lock.acquire` does this for you. The new validity counts from before the request."""
-        sent_at = now()
-        lock = self._lock
-        message = v1.RenewLockRequest(lock=lock.name, partition_group=lock.partition_group, token=self.token)
-        renewed = await lock.connection.read("Locks/Renew", message, v1.RenewLockResponse, within=within)
-        self._until = sent_at + renewed.ttl_ms / 1_000
-
-    async def keep(self) -> None:
-        """Renews the lease until the lock is lost. `Lock.acquire` runs this for you."""
-        while (left := self._until - now()) > 0:
-            await asyncio.sleep(min(max(left / 3, RENEW_INTERVAL_MIN), left))
-            try:
-                async with asyncio.timeout(self._until - now()):
-                    await self.renew()
-            except TimeoutError:
-                break
-            except Error as error:
-                if error.code == "token_unknown":
-                    break
-        self._lost.set()
-
-    async def release(self) -> None:
-        """Releases the lock before its block ends. Fails with `token_unknown` if the lock was already lost."""
-        _fork.check()
-        self._until = 0
-        lock = self._lock
-        message = v1.ReleaseLockRequest(lock=lock.name, partition_group=lock.partition_group, token=self.token)
-        await lock.connection.shield(lock.connection.write("Locks/Release", message, v1.ReleaseLockResponse))
-        self._is_released = True
+    return LockInfo(Token(lock.token) if lock.token else None, lock.sidecar, lock.waiting, lock.shares, lock.permits)

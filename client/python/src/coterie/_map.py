@@ -6,15 +6,19 @@ from collections.abc import AsyncIterator, Awaitable, Iterable
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from coterie._counter import Counter, Latch, RateLimiter
 from coterie._error import Error
 from coterie._handle import Handle
 from coterie._resume import ResumingWatch
 from coterie._stream import Stream
+from coterie._transaction import Change, Condition, TransactionResult, check_revision, transaction_from_wire
 from coterie._types import (
     Consistency,
     Replication,
     Revision,
     SessionState,
+    limit_from_wire,
+    limit_to_wire,
     replication_from_wire,
     session_state,
 )
@@ -52,6 +56,27 @@ class Fence:
     """The leader's term, the lock's token or the task's attempt."""
 
 
+@dataclass(frozen=True, slots=True)
+class Expiry:
+    """What ends an entry."""
+
+    at: float | None
+    """When its time to live ends, in Unix seconds by the clock of the partition's leader; `None` if it has none."""
+    ephemeral: bool
+    """Whether it ends with the session of the sidecar that wrote it."""
+
+
+@dataclass(frozen=True, slots=True)
+class AddResult:
+    """The result of `Map.add`."""
+
+    value: int
+    """The sum."""
+    revision: Revision
+    ttl: float | None
+    """The seconds that were left of the entry's time to live; `None` if it has none."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Map(Handle):
     """A handle to a replicated map from string keys to byte values. The first put creates the map.
@@ -86,27 +111,102 @@ class Map(Handle):
 
     async def get(self, key: str, consistency: Consistency = Consistency.LINEARIZABLE) -> Entry | None:
         """Reads the entry for `key`. Returns `None` if the key does not exist."""
+        found = await self.get_with_expiry(key, consistency)
+        return None if found is None else found[0]
+
+    async def get_with_expiry(
+        self, key: str, consistency: Consistency = Consistency.LINEARIZABLE
+    ) -> tuple[Entry, Expiry] | None:
+        """Reads the entry for `key` like `get`, and when it ends."""
         message = v1.GetEntryRequest(
             map=self.name, partition_group=self.partition_group, key=key, consistency=consistency.value
         )
         found = await self.connection.read("Maps/Get", message, v1.GetEntryResponse)
-        return _entry(found.entry) if found.HasField("entry") else None
+        if not found.HasField("entry"):
+            return None
+        return _entry(found.entry), Expiry(limit_from_wire(found.expires_ms), found.ephemeral)
 
-    async def put(self, key: str, value: Value) -> Revision:
-        """Sets `key` unconditionally, and returns the entry's new revision."""
-        return await self._put(key, value)
+    async def put(self, key: str, value: Value, *, ttl: float | None = None, ephemeral: bool = False) -> Revision:
+        """Sets `key` unconditionally, and returns the entry's new revision.
 
-    async def put_if(self, key: str, value: Value, revision: Revision) -> Revision | None:
-        """Sets `key` if its `Entry.revision` equals `revision`, and returns the new revision.
+        - `ttl`: deletes the entry after so many seconds, 0.1 to 366 days, unless it is touched or put again.
+        - `ephemeral`: deletes the entry when the session of this client's *sidecar* ends. To cover an application that
+          dies alone, also give a `ttl`, and `touch` the entry.
+
+        A put with neither makes the entry permanent again.
+        """
+        return await self._put(key, value, None, ttl, ephemeral)
+
+    async def put_if(
+        self, key: str, value: Value, revision: Revision, *, ttl: float | None = None, ephemeral: bool = False
+    ) -> Revision | None:
+        """Sets `key` like `put` if its `Entry.revision` equals `revision`, and returns the new revision.
 
         Otherwise changes nothing and returns `None`. Revision 0 requires that the key does not exist.
         """
-        _check_revision(revision)
-        return await _none_on_mismatch(self._put(key, value, if_revision=revision, if_absent=revision == 0))
+        check_revision(revision)
+        return await _none_on_mismatch(self._put(key, value, revision, ttl, ephemeral))
 
-    async def put_if_absent(self, key: str, value: Value) -> Revision | None:
-        """Sets `key` if it does not exist, and returns its revision. Otherwise changes nothing and returns `None`."""
-        return await _none_on_mismatch(self._put(key, value, if_absent=True))
+    async def put_if_absent(
+        self, key: str, value: Value, *, ttl: float | None = None, ephemeral: bool = False
+    ) -> Revision | None:
+        """Sets `key` like `put` if it does not exist, and returns its revision. Otherwise returns `None`."""
+        return await self.put_if(key, value, Revision(0), ttl=ttl, ephemeral=ephemeral)
+
+    async def touch(self, key: str, *, ttl: float | None = None, if_revision: Revision | None = None) -> float:
+        """Restarts the entry's time to live, and returns it. The value and the revision stay, and no event is sent.
+
+        `ttl` replaces the entry's own time to live. Fails with `entry_unknown` if the entry has ended, and with
+        `revision_mismatch` if `if_revision` is not its revision.
+        """
+        if if_revision == 0:
+            raise ValueError("if_revision: no entry has revision 0; pass None for no condition")
+        message = v1.TouchRequest(
+            map=self.name,
+            partition_group=self.partition_group,
+            key=key,
+            ttl_ms=limit_to_wire(ttl),
+            if_revision=if_revision,
+            fence=self._fence(),
+        )
+        return (await self.connection.write("Maps/Touch", message, v1.TouchResponse, self.request)).ttl_ms / 1_000
+
+    async def add(
+        self, key: str, by: int = 1, *, min: int | None = None, max: int | None = None, ttl: float | None = None
+    ) -> AddResult:
+        """Adds `by` to the decimal number in an entry. A missing or empty entry counts as 0.
+
+        Fails with `out_of_range` if the sum is below `min`, above `max` or beyond 64 bits, and with `invalid_argument`
+        if the value is no number. `ttl` applies to an entry that has no time to live; a running one is not extended.
+        """
+        message = v1.AddRequest(
+            map=self.name,
+            partition_group=self.partition_group,
+            key=key,
+            by=by,
+            min=min,
+            max=max,
+            ttl_ms=limit_to_wire(ttl),
+            fence=self._fence(),
+        )
+        added = await self.connection.write("Maps/Add", message, v1.AddResponse, self.request)
+        return AddResult(added.value, Revision(added.revision), limit_from_wire(added.ttl_ms))
+
+    async def transact(self, conditions: Iterable[Condition], changes: Iterable[Change]) -> TransactionResult:
+        """Applies all changes at one revision if all conditions hold, and otherwise none.
+
+        Fails with `revision_mismatch`, which names the condition, or with `out_of_range`. A transaction has at most 128
+        conditions, 128 changes of different keys, and 1 MiB.
+        """
+        message = v1.TransactRequest(
+            map=self.name,
+            partition_group=self.partition_group,
+            conditions=[condition._wire for condition in conditions],
+            changes=[change._wire for change in changes],
+            fence=self._fence(),
+        )
+        response = await self.connection.write("Maps/Transact", message, v1.TransactResponse, self.request)
+        return transaction_from_wire(response)
 
     async def delete(self, key: str) -> bool:
         """Deletes `key`, and returns whether it existed."""
@@ -117,7 +217,7 @@ class Map(Handle):
 
         No entry has revision 0, so that revision never deletes anything.
         """
-        _check_revision(revision)
+        check_revision(revision)
         if revision == 0:
             return False
         return await _none_on_mismatch(self._delete(key, revision)) or False
@@ -152,6 +252,18 @@ class Map(Handle):
         message = v1.DropMapRequest(map=self.name, partition_group=self.partition_group, fence=self._fence())
         await self.connection.write("Maps/Drop", message, v1.DropMapResponse, self.request)
 
+    def counter(self, key: str) -> Counter:
+        """Returns a handle to the counter in the entry `key`. Sends no request."""
+        return Counter(self, key)
+
+    def rate_limiter(self, key: str, limit: int, period: float) -> RateLimiter:
+        """Returns a handle that grants `limit` permits per `period` seconds, counted in `key`. Sends no request."""
+        return RateLimiter(self, key, limit, period)
+
+    def latch(self, key: str, count: int) -> Latch:
+        """Returns a handle to a latch that opens after `count` events, counted in `key`. Sends no request."""
+        return Latch(self, key, count)
+
     def _fence(self) -> v1.Fence | None:
         if self.fence is None:
             return None
@@ -164,14 +276,20 @@ class Map(Handle):
             token=fence.token,
         )
 
-    async def _put(self, key: str, value: Value, *, if_revision: int = 0, if_absent: bool = False) -> Revision:
+    async def _put(
+        self, key: str, value: Value, revision: Revision | None, ttl: float | None, ephemeral: bool
+    ) -> Revision:
+        if ttl is not None or ephemeral:
+            # An older sidecar would ignore these fields of a put, and store the entry for ever. It rejects this call.
+            conditions = [] if revision is None else [Condition.revision(key, revision)]
+            return (await self.transact(conditions, [Change.put(key, value, ttl=ttl, ephemeral=ephemeral)])).revision
         message = v1.PutRequest(
             map=self.name,
             partition_group=self.partition_group,
             key=key,
             value=to_bytes(value),
-            if_revision=if_revision,
-            if_absent=if_absent,
+            if_revision=revision,
+            if_absent=revision == 0,
             fence=self._fence(),
         )
         written = await self.connection.write("Maps/Put", message, v1.PutResponse, self.request)
@@ -190,16 +308,31 @@ class Map(Handle):
 
 
 class MapWatch(ResumingWatch[v1.MapEvent, Event]):
-    """An async iterator over a map's events, returned by `Map.watch`. It ends after `map_event.Dropped`."""
+    """An async iterator over a map's events, returned by `Map.watch`. It ends after `map_event.Dropped`.
+
+    It yields the events of a transaction only once all have arrived, so a broken connection never splits one.
+    """
 
     def __init__(self, map: Map, prefix: str, after: str) -> None:
         super().__init__(map.connection, after)
         self._map = map
         self._prefix = prefix
         self._first = True
+        self._transaction: list[Event] = []
+
+    async def next_batch(self) -> tuple[Event, ...]:
+        """Waits for the next event, and returns it with the rest of its transaction. Empty: the watch has ended."""
+        if (first := await anext(self, None)) is None:
+            return ()
+        batch = [first]
+        while batch[-1].more:
+            batch.append(self._ready.popleft())
+        return tuple(batch)
 
     def _open(self) -> Stream[v1.MapEvent]:
         self._first = True
+        # The new stream repeats an incomplete transaction from its start.
+        self._transaction = []
         message = v1.WatchMapRequest(
             map=self._map.name, partition_group=self._map.partition_group, prefix=self._prefix, after=self._after
         )
@@ -213,7 +346,12 @@ class MapWatch(ResumingWatch[v1.MapEvent, Event]):
         yield from self._report(SessionState.LIVE)
         kind = self._kind(response)
         self._done = isinstance(kind, Dropped)
-        yield Event(response.id, Revision(response.revision), kind)
+        if isinstance(kind, Snapshot | Resync):
+            self._transaction = []
+        self._transaction.append(Event(response.id, Revision(response.revision), kind, response.more))
+        if not response.more:
+            events, self._transaction = self._transaction, []
+            yield from events
 
     def _kind(self, response: v1.MapEvent) -> Kind:
         match response.WhichOneof("kind"):
@@ -224,7 +362,7 @@ class MapWatch(ResumingWatch[v1.MapEvent, Event]):
             case "put":
                 return Put(_entry(response.put))
             case "deleted":
-                return Deleted(response.deleted)
+                return Deleted(response.deleted, response.expired)
             case "dropped":
                 return Dropped()
             case _:
@@ -236,12 +374,6 @@ class MapWatch(ResumingWatch[v1.MapEvent, Event]):
 
     def _connection_event(self, state: SessionState) -> Event:
         return Event("", Revision(0), ConnectionEvent(state))
-
-
-def _check_revision(revision: Revision | None) -> None:
-    """Rejects `None`, which protobuf would turn into an unconditional write."""
-    if revision is None:
-        raise TypeError("revision: must be an int, not None; pass Entry.revision, or 0 for a key that must not exist")
 
 
 def _entry(entry: v1.Entry) -> Entry:

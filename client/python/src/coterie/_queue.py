@@ -3,22 +3,32 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from google.protobuf.message import Message
 
 from coterie._clock import Deadline, now
+from coterie._codec import JSON, Codec
 from coterie._error import Error
 from coterie._handle import Handle
 from coterie._map import Fence
-from coterie._resume import BACKOFF_MAX, BACKOFF_MIN, ReconnectingIterator
+from coterie._resume import ReconnectingIterator
+from coterie._retry import STREAM_BACKOFF, pauses
+from coterie._schedule import Missed, Schedule, schedule_from_wire
 from coterie._stream import Stream
-from coterie._types import MemberId
+from coterie._typed_queue import TypedQueue
+from coterie._types import MemberId, limit_from_wire, limit_to_wire
 from coterie._value import Value, to_bytes
 from coterie.v1 import coterie_pb2 as v1
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    # Without a codec, the values are any JSON. Python has such defaults from 3.13 on.
+    T = TypeVar("T", default=Any)
+    R = TypeVar("R", default=Any)
 
 CompleteWhen = Literal["accepted", "acknowledged", "replied"]
 """When a task counts as complete for its producer; see `Queue.submit`."""
@@ -27,11 +37,6 @@ CREDIT_MAX = 256
 """The most tasks that a consumer can hold at once."""
 SETTLE_TIMEOUTS = 4
 """How long a settlement is retried, as a multiple of the client's timeout. It outlasts an election."""
-
-
-def _milliseconds(seconds: float | None) -> int:
-    """Encodes an optional time limit. On the wire, 0 means no limit, so a limit is at least 1 ms."""
-    return 0 if seconds is None else max(math.ceil(seconds * 1_000), 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,8 +140,7 @@ class Queue(Handle):
         Durations are in seconds, take effect to within a tenth of a second, and are limited to 366 days. `None` means
         no limit.
         """
-        if max_attempts == 0:
-            raise ValueError("max_attempts: must be 1 to 1,000, not 0")
+        _check_max_attempts(max_attempts)
         message = v1.SubmitRequest(
             group=self.group,
             partition_group=self.partition_group,
@@ -147,9 +151,9 @@ class Queue(Handle):
             priority=priority,
             detached=True,
             key=key,
-            delay_ms=_milliseconds(delay or None),
-            retention_ms=_milliseconds(retention),
-            hold_ms=_milliseconds(hold),
+            delay_ms=limit_to_wire(delay or None),
+            retention_ms=limit_to_wire(retention),
+            hold_ms=limit_to_wire(hold),
             member=member or 0,
             everyone=everyone,
         )
@@ -159,6 +163,10 @@ class Queue(Handle):
     def submitted(self, task: int) -> Submitted:
         """Returns a handle to the task with this ID, which another process may have submitted. Sends no request."""
         return Submitted(self, task)
+
+    def typed(self, codec: Codec[T] = JSON, reply_codec: Codec[R] = JSON) -> TypedQueue[T, R]:
+        """Returns a handle that encodes values and decodes replies, for a `Worker` with the same codecs."""
+        return TypedQueue(self, codec, reply_codec)
 
     def consume(self, credit: int = 1, *, member: MemberId | None = None) -> Consumer:
         """Returns a consumer that holds at most `credit` unsettled tasks, 1 to 256. The first wait registers it.
@@ -238,6 +246,77 @@ class Queue(Handle):
         """Deletes a dead letter. `None` deletes all, at most 10,000 per call. Returns how many were deleted."""
         return await self._change_dead("Purge", task)
 
+    async def set_schedule(  # noqa: PLR0913
+        self,
+        name: str,
+        value: Value = b"",
+        *,
+        cron: str = "",
+        time_zone: str = "",
+        interval: float | None = None,
+        missed: Missed = "one",
+        grace: float | None = None,
+        max_attempts: int | None = None,
+        priority: int = 0,
+        retention: float | None = None,
+        hold: float | None = None,
+    ) -> Schedule:
+        """Creates or replaces a schedule, which submits at most one task with `value` for each due time.
+
+        Setting it again with the same times neither repeats nor skips a due time, so every process may set it when it
+        starts. Give either `cron` or `interval`. The value has at most 64 KiB.
+
+        - `cron`: minute, hour, day, month and weekday, as in `30 2 * * MON-FRI`, or a name such as `@daily`. With six
+          fields, the first is the second.
+        - `time_zone`: the IANA time zone of `cron`, such as `Europe/Berlin`. Empty: UTC.
+        - `interval`: due at each multiple of so many seconds in Unix time, 0.1 to 366 days.
+        - `missed`: after an outage, `one` submits one task with the last due time, and `none` submits none.
+        - `grace`: how late a task may be submitted before that counts as an outage, at most an hour. `None`: until the
+          following due time, at most a minute.
+
+        The other parameters apply to each task, as in `submit`.
+        """
+        _check_max_attempts(max_attempts)
+        message = v1.SetScheduleRequest(
+            group=self.group,
+            partition_group=self.partition_group,
+            queue=self.name,
+            schedule=name,
+            cron=cron,
+            time_zone=time_zone,
+            interval_ms=limit_to_wire(interval),
+            missed=f"MISSED_{missed.upper()}",
+            grace_ms=limit_to_wire(grace),
+            value=to_bytes(value),
+            max_attempts=max_attempts,
+            priority=priority,
+            retention_ms=limit_to_wire(retention),
+            hold_ms=limit_to_wire(hold),
+        )
+        return schedule_from_wire(await self.connection.write("Tasks/SetSchedule", message, v1.Schedule, self.request))
+
+    async def delete_schedule(self, name: str) -> bool:
+        """Deletes a schedule, and returns whether it existed. The tasks that it has submitted stay."""
+        message = v1.DeleteScheduleRequest(
+            group=self.group, partition_group=self.partition_group, queue=self.name, schedule=name
+        )
+        response = await self.connection.write("Tasks/DeleteSchedule", message, v1.DeleteScheduleResponse, self.request)
+        return response.deleted
+
+    async def schedules(self) -> AsyncIterator[Schedule]:
+        """Yields the schedules in the order of their names.
+
+        The list is read page by page, so it may reflect concurrent changes.
+        """
+        message = v1.ListSchedulesRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
+        while True:
+            page = await self.connection.read("Tasks/ListSchedules", message, v1.ListSchedulesResponse)
+            for schedule in page.schedules:
+                yield schedule_from_wire(schedule)
+            if not page.more:
+                return
+            message.after = page.schedules[-1].name
+
     async def _change_dead(self, call: str, task: int | None) -> int:
         if task == 0:
             raise ValueError("task: 0 is not a task ID; pass None for all tasks")
@@ -294,15 +373,14 @@ class Submitted:
         message = v1.WaitTaskRequest(
             group=queue.group, partition_group=queue.partition_group, queue=queue.name, task=self.id
         )
-        delay = BACKOFF_MIN
+        backoff = pauses(STREAM_BACKOFF)
         while True:
             try:
                 state = await queue.connection.read("Tasks/Wait", message, v1.TaskState)
             except Error as error:
                 if error.retry == "never":
                     raise
-                await asyncio.sleep(delay)
-                delay = min(delay * 2, BACKOFF_MAX)
+                await asyncio.sleep(next(backoff))
                 continue
             if _has_ended(state):
                 return state
@@ -311,6 +389,11 @@ class Submitted:
 def queue_from_wire(queue: v1.Queue) -> QueueInfo:
     oldest = queue.oldest_ms / 1_000 if queue.oldest_ms else None
     return QueueInfo(queue.ready, queue.delayed, queue.held, queue.dead, queue.consumers, oldest)
+
+
+def _check_max_attempts(max_attempts: int | None) -> None:
+    if max_attempts == 0:
+        raise ValueError("max_attempts: must be 1 to 1,000, not 0")
 
 
 def _has_ended(state: v1.TaskState) -> bool:
@@ -343,6 +426,10 @@ class Task:
     value: bytes
     """The task's payload."""
     _queue: Queue = field(repr=False)
+    schedule: str = ""
+    """The schedule that submitted the task; empty if a producer did."""
+    due: float | None = None
+    """For the task of a schedule, its due time in Unix seconds."""
 
     def fence(self) -> Fence:
         """Returns the fence of this attempt, for `Map.fenced`."""
@@ -367,7 +454,7 @@ class Task:
         Without `delay`, the backoff starts at 250 ms and doubles with each attempt, up to a minute. After the last
         attempt, the task becomes a dead letter.
         """
-        delay_ms = None if delay is None else _milliseconds(delay or None)
+        delay_ms = None if delay is None else limit_to_wire(delay or None)
         await self._settle("Requeue", v1.RequeueRequest, delay_ms=delay_ms)
 
     async def extend(self, hold: float | None = None) -> Deadline:
@@ -378,7 +465,7 @@ class Task:
         lease limits it. Call this again before the deadline.
         """
         sent_at = now()
-        extended = await self._settle("Extend", v1.ExtendRequest, hold_ms=_milliseconds(hold))
+        extended = await self._settle("Extend", v1.ExtendRequest, hold_ms=limit_to_wire(hold))
         return Deadline(sent_at + extended.valid_ms / 1_000)
 
     async def _settle(
@@ -426,4 +513,5 @@ class Consumer(ReconnectingIterator[v1.ConsumeResponse, Task]):
     def _decode(self, response: v1.ConsumeResponse) -> Iterable[Task]:
         # The only other response reports a lost session, and the stream ends after it.
         if response.WhichOneof("kind") == "task":
-            yield Task(response.task.task, response.task.attempt, response.task.value, self._queue)
+            task = response.task
+            yield Task(task.task, task.attempt, task.value, self._queue, task.schedule, limit_from_wire(task.due_ms))

@@ -23,6 +23,15 @@ def uuid7() -> UUID:
     return UUID(int=_last)
 
 
+def _forget_last() -> None:
+    """Keeps forked children from all counting on from the same UUID."""
+    global _last  # noqa: PLW0603
+    _last = 0
+
+
+os.register_at_fork(after_in_child=_forget_last)
+
+
 @dataclass(frozen=True, slots=True)
 class RequestId:
     """Identifies one write. The cluster applies a write once, however often it is retried with the same ID."""

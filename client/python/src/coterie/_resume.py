@@ -17,15 +17,12 @@ from google.protobuf.message import Message
 from coterie import _fork
 from coterie._connection import Connection
 from coterie._error import Error
+from coterie._retry import STREAM_BACKOFF
 from coterie._stream import Stream
 from coterie._types import SessionState
 
 A = TypeVar("A", bound=Message)
 T = TypeVar("T")
-
-BACKOFF_MIN = 0.02
-BACKOFF_MAX = 1.0
-"""The first and the longest delay before a stream is reopened, in seconds."""
 
 
 class ReconnectingIterator(ABC, Generic[A, T]):
@@ -43,7 +40,7 @@ class ReconnectingIterator(ABC, Generic[A, T]):
         self._connection = connection
         self._stream: Stream[A] | None = None
         self._ready: deque[T] = deque()
-        self._backoff = BACKOFF_MIN
+        self._failures = 0
         self._was_open = False
         self._done = False
         self._read_lock = asyncio.Lock()
@@ -87,7 +84,7 @@ class ReconnectingIterator(ABC, Generic[A, T]):
             if response is None:
                 await self._on_broken()
             else:
-                self._backoff = BACKOFF_MIN
+                self._failures = 0
                 self._ready.extend(self._decode(response))
         return self._ready.popleft()
 
@@ -95,8 +92,8 @@ class ReconnectingIterator(ABC, Generic[A, T]):
         self._close()
         self._ready.extend(self._interrupted())
         if not self._ready:
-            await asyncio.sleep(self._backoff)
-            self._backoff = min(self._backoff * 2, BACKOFF_MAX)
+            await asyncio.sleep(STREAM_BACKOFF.pause(self._failures + 1))
+            self._failures += 1
 
     async def aclose(self) -> None:
         """Closes the stream and ends the iteration."""

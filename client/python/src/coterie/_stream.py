@@ -76,6 +76,10 @@ class Stream(Generic[A]):
             raise from_status(status, self._endpoint) from None
         return None if message is grpc.aio.EOF else cast(A, message)
 
+    def is_open(self) -> bool:
+        """Returns whether the stream has not been closed yet."""
+        return self._call is not None
+
     def close(self) -> None:
         """Cancels the stream."""
         if self._call is None or _fork.is_broken():

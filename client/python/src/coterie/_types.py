@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
@@ -166,3 +167,13 @@ def group_from_wire(group: v1.Group) -> GroupInfo:
 def milliseconds(seconds: float) -> int:
     """Converts to milliseconds, rounding up so that a short duration does not become zero."""
     return -int(-seconds * 1_000 // 1)
+
+
+def limit_to_wire(seconds: float | None) -> int:
+    """Encodes an optional time limit. On the wire, 0 means no limit, so a limit is at least 1 ms."""
+    return 0 if seconds is None else max(math.ceil(seconds * 1_000), 1)
+
+
+def limit_from_wire(milliseconds: int) -> float | None:
+    """Decodes an optional duration or point in time to seconds."""
+    return milliseconds / 1_000 if milliseconds else None

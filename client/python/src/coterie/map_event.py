@@ -54,6 +54,8 @@ class Deleted:
     """A key was deleted."""
 
     key: str
+    expired: bool = False
+    """Whether the entry's time to live or its session ended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +78,12 @@ class Event:
     """An event of a map's watch."""
 
     id: str
-    """The event's position, for `Map.watch(after=...)`. Empty for `Connection` and all snapshot parts but the last."""
+    """The event's position, for `Map.watch(after=...)`.
+
+    Empty for `Connection`, and for all but the last event of a snapshot or a transaction.
+    """
     revision: Revision
     """The revision of the change; 0 for `Connection`."""
     kind: Kind
+    more: bool = False
+    """Whether the next event belongs to the same transaction. It has arrived already; see `MapWatch.next_batch`."""

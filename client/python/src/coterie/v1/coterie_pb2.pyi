@@ -50,6 +50,12 @@ class TaskStatus(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     TASK_STATUS_FAILED: _ClassVar[TaskStatus]
     TASK_STATUS_DELAYED: _ClassVar[TaskStatus]
     TASK_STATUS_LEFT: _ClassVar[TaskStatus]
+
+class Missed(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    MISSED_UNSPECIFIED: _ClassVar[Missed]
+    MISSED_ONE: _ClassVar[Missed]
+    MISSED_NONE: _ClassVar[Missed]
 CONSISTENCY_UNSPECIFIED: Consistency
 CONSISTENCY_LINEARIZABLE: Consistency
 CONSISTENCY_STALE: Consistency
@@ -76,6 +82,9 @@ TASK_STATUS_DONE: TaskStatus
 TASK_STATUS_FAILED: TaskStatus
 TASK_STATUS_DELAYED: TaskStatus
 TASK_STATUS_LEFT: TaskStatus
+MISSED_UNSPECIFIED: Missed
+MISSED_ONE: Missed
+MISSED_NONE: Missed
 
 class Group(_message.Message):
     __slots__ = ("name", "partition_group", "term", "leader", "members", "config", "config_revision", "revision", "releasing", "consistency", "stale_ms")
@@ -675,7 +684,7 @@ class CreateMapResponse(_message.Message):
     def __init__(self, partition_group: _Optional[str] = ..., replication: _Optional[_Union[Replication, _Mapping]] = ...) -> None: ...
 
 class PutRequest(_message.Message):
-    __slots__ = ("map", "partition_group", "key", "value", "if_revision", "if_absent", "fence")
+    __slots__ = ("map", "partition_group", "key", "value", "if_revision", "if_absent", "fence", "ttl_ms", "ephemeral")
     MAP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -683,6 +692,8 @@ class PutRequest(_message.Message):
     IF_REVISION_FIELD_NUMBER: _ClassVar[int]
     IF_ABSENT_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    EPHEMERAL_FIELD_NUMBER: _ClassVar[int]
     map: str
     partition_group: str
     key: str
@@ -690,7 +701,9 @@ class PutRequest(_message.Message):
     if_revision: int
     if_absent: bool
     fence: Fence
-    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., if_revision: _Optional[int] = ..., if_absent: bool = ..., fence: _Optional[_Union[Fence, _Mapping]] = ...) -> None: ...
+    ttl_ms: int
+    ephemeral: bool
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., if_revision: _Optional[int] = ..., if_absent: bool = ..., fence: _Optional[_Union[Fence, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., ephemeral: bool = ...) -> None: ...
 
 class PutResponse(_message.Message):
     __slots__ = ("revision", "previous_revision")
@@ -713,14 +726,18 @@ class GetEntryRequest(_message.Message):
     def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
 
 class GetEntryResponse(_message.Message):
-    __slots__ = ("entry", "revision", "stale_ms")
+    __slots__ = ("entry", "revision", "stale_ms", "expires_ms", "ephemeral")
     ENTRY_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     STALE_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
+    EPHEMERAL_FIELD_NUMBER: _ClassVar[int]
     entry: Entry
     revision: int
     stale_ms: int
-    def __init__(self, entry: _Optional[_Union[Entry, _Mapping]] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ...) -> None: ...
+    expires_ms: int
+    ephemeral: bool
+    def __init__(self, entry: _Optional[_Union[Entry, _Mapping]] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., ephemeral: bool = ...) -> None: ...
 
 class DeleteEntryRequest(_message.Message):
     __slots__ = ("map", "partition_group", "key", "if_revision", "fence", "if_absent")
@@ -745,6 +762,128 @@ class DeleteEntryResponse(_message.Message):
     revision: int
     previous_revision: int
     def __init__(self, revision: _Optional[int] = ..., previous_revision: _Optional[int] = ...) -> None: ...
+
+class TouchRequest(_message.Message):
+    __slots__ = ("map", "partition_group", "key", "ttl_ms", "if_revision", "fence")
+    MAP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    IF_REVISION_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    map: str
+    partition_group: str
+    key: str
+    ttl_ms: int
+    if_revision: int
+    fence: Fence
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., if_revision: _Optional[int] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ...) -> None: ...
+
+class TouchResponse(_message.Message):
+    __slots__ = ("revision", "ttl_ms")
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    ttl_ms: int
+    def __init__(self, revision: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+
+class AddRequest(_message.Message):
+    __slots__ = ("map", "partition_group", "key", "by", "min", "max", "ttl_ms", "fence")
+    MAP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    BY_FIELD_NUMBER: _ClassVar[int]
+    MIN_FIELD_NUMBER: _ClassVar[int]
+    MAX_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    map: str
+    partition_group: str
+    key: str
+    by: int
+    min: int
+    max: int
+    ttl_ms: int
+    fence: Fence
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., by: _Optional[int] = ..., min: _Optional[int] = ..., max: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ...) -> None: ...
+
+class AddResponse(_message.Message):
+    __slots__ = ("value", "revision", "ttl_ms")
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    value: int
+    revision: int
+    ttl_ms: int
+    def __init__(self, value: _Optional[int] = ..., revision: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+
+class TransactRequest(_message.Message):
+    __slots__ = ("map", "partition_group", "conditions", "changes", "fence")
+    MAP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    CONDITIONS_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    map: str
+    partition_group: str
+    conditions: _containers.RepeatedCompositeFieldContainer[EntryCondition]
+    changes: _containers.RepeatedCompositeFieldContainer[EntryChange]
+    fence: Fence
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., conditions: _Optional[_Iterable[_Union[EntryCondition, _Mapping]]] = ..., changes: _Optional[_Iterable[_Union[EntryChange, _Mapping]]] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ...) -> None: ...
+
+class EntryCondition(_message.Message):
+    __slots__ = ("key", "if_revision", "if_absent", "if_present", "if_value", "if_text")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    IF_REVISION_FIELD_NUMBER: _ClassVar[int]
+    IF_ABSENT_FIELD_NUMBER: _ClassVar[int]
+    IF_PRESENT_FIELD_NUMBER: _ClassVar[int]
+    IF_VALUE_FIELD_NUMBER: _ClassVar[int]
+    IF_TEXT_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    if_revision: int
+    if_absent: bool
+    if_present: bool
+    if_value: bytes
+    if_text: str
+    def __init__(self, key: _Optional[str] = ..., if_revision: _Optional[int] = ..., if_absent: bool = ..., if_present: bool = ..., if_value: _Optional[bytes] = ..., if_text: _Optional[str] = ...) -> None: ...
+
+class EntryChange(_message.Message):
+    __slots__ = ("key", "value", "text", "add", "delete", "min", "max", "ttl_ms", "ephemeral")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    ADD_FIELD_NUMBER: _ClassVar[int]
+    DELETE_FIELD_NUMBER: _ClassVar[int]
+    MIN_FIELD_NUMBER: _ClassVar[int]
+    MAX_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    EPHEMERAL_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    value: bytes
+    text: str
+    add: int
+    delete: bool
+    min: int
+    max: int
+    ttl_ms: int
+    ephemeral: bool
+    def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., text: _Optional[str] = ..., add: _Optional[int] = ..., delete: bool = ..., min: _Optional[int] = ..., max: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., ephemeral: bool = ...) -> None: ...
+
+class TransactResponse(_message.Message):
+    __slots__ = ("revision", "results")
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    results: _containers.RepeatedCompositeFieldContainer[ChangeResult]
+    def __init__(self, revision: _Optional[int] = ..., results: _Optional[_Iterable[_Union[ChangeResult, _Mapping]]] = ...) -> None: ...
+
+class ChangeResult(_message.Message):
+    __slots__ = ("previous_revision", "sum")
+    PREVIOUS_REVISION_FIELD_NUMBER: _ClassVar[int]
+    SUM_FIELD_NUMBER: _ClassVar[int]
+    previous_revision: int
+    sum: int
+    def __init__(self, previous_revision: _Optional[int] = ..., sum: _Optional[int] = ...) -> None: ...
 
 class ListEntriesRequest(_message.Message):
     __slots__ = ("map", "partition_group", "prefix", "after", "limit", "consistency")
@@ -787,7 +926,7 @@ class WatchMapRequest(_message.Message):
     def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ...) -> None: ...
 
 class MapEvent(_message.Message):
-    __slots__ = ("id", "revision", "snapshot", "resync", "put", "deleted", "dropped", "connection")
+    __slots__ = ("id", "revision", "snapshot", "resync", "put", "deleted", "dropped", "connection", "more", "expired")
     ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
@@ -796,6 +935,8 @@ class MapEvent(_message.Message):
     DELETED_FIELD_NUMBER: _ClassVar[int]
     DROPPED_FIELD_NUMBER: _ClassVar[int]
     CONNECTION_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
     id: str
     revision: int
     snapshot: Entries
@@ -804,7 +945,9 @@ class MapEvent(_message.Message):
     deleted: str
     dropped: Deleted
     connection: Connection
-    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., snapshot: _Optional[_Union[Entries, _Mapping]] = ..., resync: _Optional[_Union[Entries, _Mapping]] = ..., put: _Optional[_Union[Entry, _Mapping]] = ..., deleted: _Optional[str] = ..., dropped: _Optional[_Union[Deleted, _Mapping]] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ...) -> None: ...
+    more: bool
+    expired: bool
+    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., snapshot: _Optional[_Union[Entries, _Mapping]] = ..., resync: _Optional[_Union[Entries, _Mapping]] = ..., put: _Optional[_Union[Entry, _Mapping]] = ..., deleted: _Optional[str] = ..., dropped: _Optional[_Union[Deleted, _Mapping]] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., more: bool = ..., expired: bool = ...) -> None: ...
 
 class Entries(_message.Message):
     __slots__ = ("entries", "last")
@@ -881,36 +1024,44 @@ class CreateLockResponse(_message.Message):
     def __init__(self, partition_group: _Optional[str] = ..., replication: _Optional[_Union[Replication, _Mapping]] = ...) -> None: ...
 
 class AcquireRequest(_message.Message):
-    __slots__ = ("lock", "partition_group", "wait_ms", "ttl_ms")
+    __slots__ = ("lock", "partition_group", "wait_ms", "ttl_ms", "permits", "of")
     LOCK_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    PERMITS_FIELD_NUMBER: _ClassVar[int]
+    OF_FIELD_NUMBER: _ClassVar[int]
     lock: str
     partition_group: str
     wait_ms: int
     ttl_ms: int
-    def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., wait_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+    permits: int
+    of: int
+    def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., wait_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., permits: _Optional[int] = ..., of: _Optional[int] = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
-    __slots__ = ("token", "ttl_ms", "revision")
+    __slots__ = ("token", "ttl_ms", "revision", "share")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    SHARE_FIELD_NUMBER: _ClassVar[int]
     token: int
     ttl_ms: int
     revision: int
-    def __init__(self, token: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    share: int
+    def __init__(self, token: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., revision: _Optional[int] = ..., share: _Optional[int] = ...) -> None: ...
 
 class RenewLockRequest(_message.Message):
-    __slots__ = ("lock", "partition_group", "token")
+    __slots__ = ("lock", "partition_group", "token", "share")
     LOCK_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SHARE_FIELD_NUMBER: _ClassVar[int]
     lock: str
     partition_group: str
     token: int
-    def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ...) -> None: ...
+    share: int
+    def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ..., share: _Optional[int] = ...) -> None: ...
 
 class RenewLockResponse(_message.Message):
     __slots__ = ("ttl_ms",)
@@ -919,14 +1070,16 @@ class RenewLockResponse(_message.Message):
     def __init__(self, ttl_ms: _Optional[int] = ...) -> None: ...
 
 class ReleaseLockRequest(_message.Message):
-    __slots__ = ("lock", "partition_group", "token")
+    __slots__ = ("lock", "partition_group", "token", "share")
     LOCK_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SHARE_FIELD_NUMBER: _ClassVar[int]
     lock: str
     partition_group: str
     token: int
-    def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ...) -> None: ...
+    share: int
+    def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ..., share: _Optional[int] = ...) -> None: ...
 
 class ReleaseLockResponse(_message.Message):
     __slots__ = ("revision",)
@@ -967,7 +1120,7 @@ class ListLocksResponse(_message.Message):
     def __init__(self, locks: _Optional[_Iterable[_Union[Lock, _Mapping]]] = ..., more: bool = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class Lock(_message.Message):
-    __slots__ = ("name", "partition_group", "token", "sidecar", "waiting", "revision", "stale_ms")
+    __slots__ = ("name", "partition_group", "token", "sidecar", "waiting", "revision", "stale_ms", "shares", "permits")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -975,6 +1128,8 @@ class Lock(_message.Message):
     WAITING_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     STALE_MS_FIELD_NUMBER: _ClassVar[int]
+    SHARES_FIELD_NUMBER: _ClassVar[int]
+    PERMITS_FIELD_NUMBER: _ClassVar[int]
     name: str
     partition_group: str
     token: int
@@ -982,7 +1137,9 @@ class Lock(_message.Message):
     waiting: int
     revision: int
     stale_ms: int
-    def __init__(self, name: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ..., sidecar: _Optional[str] = ..., waiting: _Optional[int] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ...) -> None: ...
+    shares: int
+    permits: int
+    def __init__(self, name: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ..., sidecar: _Optional[str] = ..., waiting: _Optional[int] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ..., shares: _Optional[int] = ..., permits: _Optional[int] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "value", "complete_when", "max_attempts", "priority", "detached", "delay_ms", "retention_ms", "hold_ms", "key", "member", "everyone")
@@ -1077,14 +1234,18 @@ class ConsumeResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., session: _Optional[_Union[SessionState, str]] = ...) -> None: ...
 
 class Task(_message.Message):
-    __slots__ = ("task", "attempt", "value")
+    __slots__ = ("task", "attempt", "value", "schedule", "due_ms")
     TASK_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    DUE_MS_FIELD_NUMBER: _ClassVar[int]
     task: int
     attempt: int
     value: bytes
-    def __init__(self, task: _Optional[int] = ..., attempt: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
+    schedule: str
+    due_ms: int
+    def __init__(self, task: _Optional[int] = ..., attempt: _Optional[int] = ..., value: _Optional[bytes] = ..., schedule: _Optional[str] = ..., due_ms: _Optional[int] = ...) -> None: ...
 
 class AckRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task", "attempt", "reply")
@@ -1342,6 +1503,110 @@ class CancelTasksResponse(_message.Message):
     count: int
     def __init__(self, count: _Optional[int] = ...) -> None: ...
 
+class SetScheduleRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "queue", "schedule", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    CRON_FIELD_NUMBER: _ClassVar[int]
+    TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    MISSED_FIELD_NUMBER: _ClassVar[int]
+    GRACE_MS_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    HOLD_MS_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    queue: str
+    schedule: str
+    cron: str
+    time_zone: str
+    interval_ms: int
+    missed: Missed
+    grace_ms: int
+    value: bytes
+    max_attempts: int
+    priority: int
+    retention_ms: int
+    hold_ms: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., schedule: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., interval_ms: _Optional[int] = ..., missed: _Optional[_Union[Missed, str]] = ..., grace_ms: _Optional[int] = ..., value: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., priority: _Optional[int] = ..., retention_ms: _Optional[int] = ..., hold_ms: _Optional[int] = ...) -> None: ...
+
+class Schedule(_message.Message):
+    __slots__ = ("name", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms", "next_due_ms", "last_due_ms", "last_task")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CRON_FIELD_NUMBER: _ClassVar[int]
+    TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    MISSED_FIELD_NUMBER: _ClassVar[int]
+    GRACE_MS_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    HOLD_MS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_DUE_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_DUE_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_TASK_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    cron: str
+    time_zone: str
+    interval_ms: int
+    missed: Missed
+    grace_ms: int
+    value: bytes
+    max_attempts: int
+    priority: int
+    retention_ms: int
+    hold_ms: int
+    next_due_ms: int
+    last_due_ms: int
+    last_task: int
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., interval_ms: _Optional[int] = ..., missed: _Optional[_Union[Missed, str]] = ..., grace_ms: _Optional[int] = ..., value: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., priority: _Optional[int] = ..., retention_ms: _Optional[int] = ..., hold_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., last_due_ms: _Optional[int] = ..., last_task: _Optional[int] = ...) -> None: ...
+
+class DeleteScheduleRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "queue", "schedule")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    queue: str
+    schedule: str
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., schedule: _Optional[str] = ...) -> None: ...
+
+class DeleteScheduleResponse(_message.Message):
+    __slots__ = ("deleted",)
+    DELETED_FIELD_NUMBER: _ClassVar[int]
+    deleted: bool
+    def __init__(self, deleted: bool = ...) -> None: ...
+
+class ListSchedulesRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "queue", "after", "limit")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    queue: str
+    after: str
+    limit: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ListSchedulesResponse(_message.Message):
+    __slots__ = ("schedules", "more")
+    SCHEDULES_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    schedules: _containers.RepeatedCompositeFieldContainer[Schedule]
+    more: bool
+    def __init__(self, schedules: _Optional[_Iterable[_Union[Schedule, _Mapping]]] = ..., more: bool = ...) -> None: ...
+
 class OperationBatch(_message.Message):
     __slots__ = ("operations",)
     OPERATIONS_FIELD_NUMBER: _ClassVar[int]
@@ -1349,7 +1614,7 @@ class OperationBatch(_message.Message):
     def __init__(self, operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ...) -> None: ...
 
 class Operation(_message.Message):
-    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "traceparent", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues")
+    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "traceparent", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -1403,6 +1668,12 @@ class Operation(_message.Message):
     LIST_MAPS_FIELD_NUMBER: _ClassVar[int]
     LIST_LOCKS_FIELD_NUMBER: _ClassVar[int]
     LIST_QUEUES_FIELD_NUMBER: _ClassVar[int]
+    TOUCH_FIELD_NUMBER: _ClassVar[int]
+    ADD_FIELD_NUMBER: _ClassVar[int]
+    TRANSACT_FIELD_NUMBER: _ClassVar[int]
+    SET_SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    DELETE_SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    LIST_SCHEDULES_FIELD_NUMBER: _ClassVar[int]
     id: int
     timeout_ms: int
     client_id: bytes
@@ -1456,7 +1727,13 @@ class Operation(_message.Message):
     list_maps: ListMapsRequest
     list_locks: ListLocksRequest
     list_queues: ListQueuesRequest
-    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., traceparent: _Optional[str] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ...) -> None: ...
+    touch: TouchRequest
+    add: AddRequest
+    transact: TransactRequest
+    set_schedule: SetScheduleRequest
+    delete_schedule: DeleteScheduleRequest
+    list_schedules: ListSchedulesRequest
+    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., traceparent: _Optional[str] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ..., add: _Optional[_Union[AddRequest, _Mapping]] = ..., transact: _Optional[_Union[TransactRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleRequest, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesRequest, _Mapping]] = ...) -> None: ...
 
 class Cancel(_message.Message):
     __slots__ = ()
@@ -1469,7 +1746,7 @@ class ResultBatch(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues")
+    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules")
     ID_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     PUT_FIELD_NUMBER: _ClassVar[int]
@@ -1521,6 +1798,12 @@ class Result(_message.Message):
     LIST_MAPS_FIELD_NUMBER: _ClassVar[int]
     LIST_LOCKS_FIELD_NUMBER: _ClassVar[int]
     LIST_QUEUES_FIELD_NUMBER: _ClassVar[int]
+    TOUCH_FIELD_NUMBER: _ClassVar[int]
+    ADD_FIELD_NUMBER: _ClassVar[int]
+    TRANSACT_FIELD_NUMBER: _ClassVar[int]
+    SET_SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    DELETE_SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    LIST_SCHEDULES_FIELD_NUMBER: _ClassVar[int]
     id: int
     failure: Failure
     put: PutResponse
@@ -1572,7 +1855,13 @@ class Result(_message.Message):
     list_maps: ListMapsResponse
     list_locks: ListLocksResponse
     list_queues: ListQueuesResponse
-    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ...) -> None: ...
+    touch: TouchResponse
+    add: AddResponse
+    transact: TransactResponse
+    set_schedule: Schedule
+    delete_schedule: DeleteScheduleResponse
+    list_schedules: ListSchedulesResponse
+    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ..., touch: _Optional[_Union[TouchResponse, _Mapping]] = ..., add: _Optional[_Union[AddResponse, _Mapping]] = ..., transact: _Optional[_Union[TransactResponse, _Mapping]] = ..., set_schedule: _Optional[_Union[Schedule, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleResponse, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesResponse, _Mapping]] = ...) -> None: ...
 
 class Begun(_message.Message):
     __slots__ = ()

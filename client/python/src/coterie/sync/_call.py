@@ -1,0 +1,284 @@
+"""Blocking calls: a thread runs a coroutine on the SDK's loop, waits for it, and cancels it when it is interrupted.
+
+    caller's thread                          loop
+    run() ─────────── start ───────────────▶ task
+      inbox ◀──────── callback ───────────── in_caller()      such as the work of `Member.lead`
+      inbox ◀──────── None ───────────────── the task ends
+    Ctrl-C ────────── cancel ──────────────▶ the task cleans up, as in asyncio
+
+A thread cannot be cancelled. So each callback has a `Scope`, and cancelling that fails the callback's blocking calls.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+import math
+import queue
+import threading
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, Generic, TypeVar
+
+from coterie._error import Error
+from coterie.sync import _loop
+
+T = TypeVar("T")
+
+INTERRUPT_WAIT = 1.0
+"""Seconds that an interrupted call waits for its cleanup, which then continues in the background."""
+THREAD_IDLE_MAX = 60.0
+"""Seconds after which a thread without a callback ends."""
+
+
+class Cancelled(BaseException):
+    """Raised by a blocking call in a cancelled callback: a deposed leader's work, or a stopped handler.
+
+    Let it propagate. Every further call of that callback raises it too, except those that release or close something.
+    """
+
+
+class Scope:
+    """The cancellation of one callback. Only the loop changes it."""
+
+    def __init__(self) -> None:
+        self.is_cancelled = False
+        self.tasks: set[asyncio.Task[Any]] = set()
+
+    def cancel(self) -> None:
+        self.is_cancelled = True
+        for task in self.tasks:
+            task.cancel()
+
+
+_scope: contextvars.ContextVar[Scope | None] = contextvars.ContextVar("coterie_scope", default=None)
+_deadline = contextvars.ContextVar("coterie_deadline", default=math.inf)
+_caller: contextvars.ContextVar[_Call[Any]] = contextvars.ContextVar("coterie_caller")
+
+
+@contextmanager
+def timeout(seconds: float | None) -> Iterator[None]:
+    """Limits the SDK's blocking calls in a `with` block to `seconds` in total, like `asyncio.timeout`.
+
+    A call that is not done by then is cancelled, and raises `TimeoutError`. Other code is not interrupted, and neither
+    are calls that release or close something. With 0, a call only returns what has already arrived.
+    """
+    token = _deadline.set(min(_deadline.get(), math.inf if seconds is None else time.monotonic() + seconds))
+    try:
+        yield
+    finally:
+        _deadline.reset(token)
+
+
+def is_cancelled() -> bool:
+    """Returns whether the callback that calls this was cancelled. Check it between steps that do not call the SDK."""
+    scope = _scope.get()
+    return scope is not None and scope.is_cancelled
+
+
+def sleep(seconds: float) -> None:
+    """Sleeps like `time.sleep`, but raises `Cancelled` as soon as the callback that calls it is cancelled."""
+    run(lambda: asyncio.sleep(seconds))
+
+
+def check_plain(field: str, function: object) -> None:
+    """Rejects a coroutine function, whose call would seem to succeed without running it."""
+    if inspect.iscoroutinefunction(function):
+        raise TypeError(f"{field}: must be a plain function; use coterie.Client for `async def`")
+
+
+def run(work: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[object]] | None = None) -> T:
+    """Runs `work()` on the loop, and returns its result. If an interrupt keeps the caller from it, `undo` gets it."""
+    return _Call(work, _scope.get(), _deadline.get(), undo).run()
+
+
+def run_cleanup(work: Callable[[], Awaitable[T]]) -> T:
+    """Runs `work()` like `run`, even after the caller's timeout or cancellation."""
+    return _Call(work, None, math.inf, None).run()
+
+
+class _Call(Generic[T]):
+    def __init__(
+        self,
+        work: Callable[[], Awaitable[T]],
+        scope: Scope | None,
+        deadline: float,
+        undo: Callable[[T], Awaitable[object]] | None,
+    ) -> None:
+        self._work: Callable[[], Awaitable[T]] | None = work
+        self._scope = scope
+        self._deadline = deadline
+        self._undo = undo
+        self._task: asyncio.Task[T] | None = None
+        self._is_abandoned = False
+        self.inbox: queue.SimpleQueue[_Callback[Any] | None] = queue.SimpleQueue()
+        self.callbacks: set[_Callback[Any]] = set()
+        """The callbacks that wait for the caller's thread, or run in it."""
+
+    def run(self) -> T:
+        thread = None
+        try:
+            thread = _loop.submit(self._start)
+            while (callback := self.inbox.get()) is not None:
+                callback.run()
+                if not _loop.is_own(thread):
+                    raise Error("forked", "this process was forked inside a callback, whose call is the parent's")
+        except BaseException as error:
+            # After `submit` has refused the call, there is nothing to cancel.
+            if thread is not None or not isinstance(error, Error | RuntimeError):
+                self._interrupt(thread)
+            raise
+        task = self._task
+        self._forget()
+        assert task is not None
+        try:
+            if not task.cancelled():
+                return task.result()
+        finally:
+            # An exception must not keep the task, and through it a stream, in a reference cycle.
+            del task
+        if self._scope is not None and self._scope.is_cancelled:
+            raise Cancelled
+        # gRPC cancels the calls of a channel that closes.
+        raise Error("closed", "this client was closed during the call; a write may have been applied")
+
+    def _start(self, thread: _loop.LoopThread) -> None:
+        task = self._task = thread.spawn(self._limited())
+        if (scope := self._scope) is not None:
+            scope.tasks.add(task)
+            task.add_done_callback(scope.tasks.discard)
+            if scope.is_cancelled:
+                task.cancel()
+        task.add_done_callback(lambda _: self.inbox.put(None))
+
+    async def _limited(self) -> T:
+        _caller.set(self)
+        async with asyncio.timeout(None if self._deadline == math.inf else self._deadline - time.monotonic()):
+            assert self._work is not None
+            return await self._work()
+
+    def _forget(self) -> None:
+        """Lets go of the caller's objects. Background tasks that the call has started keep it in their context."""
+        self._task = self._work = self._undo = None
+
+    def _interrupt(self, thread: _loop.LoopThread | None) -> None:
+        if thread is not None and not _loop.is_own(thread):
+            return
+        finished = threading.Event()
+        with suppress(Error):
+            _loop.submit(lambda own: own.spawn(self._abandon()).add_done_callback(lambda _: finished.set()))
+            finished.wait(INTERRUPT_WAIT)
+
+    async def _abandon(self) -> None:
+        if (task := self._task) is None:
+            return
+        task.cancel()
+        self._is_abandoned = True
+        for callback in self.callbacks:
+            callback.give_up()
+        await asyncio.wait((task,))
+        if not task.cancelled() and task.exception() is None and self._undo is not None:
+            with suppress(Error):
+                await self._undo(task.result())
+        self._forget()
+
+
+class _Callback(Generic[T]):
+    """A function of the application that the loop wants a thread to run. Create it on the loop."""
+
+    def __init__(self, function: Callable[[], T]) -> None:
+        self._function = function
+        self._scope = Scope()
+        self._context = contextvars.copy_context()
+        self._context.run(_scope.set, self._scope)
+        # The timeout of the call around a callback reaches it as a cancellation.
+        self._context.run(_deadline.set, math.inf)
+        self._loop = asyncio.get_running_loop()
+        self._ended = asyncio.Event()
+        self._result: list[T] = []
+        self._error: Exception | None = None
+
+    def run(self, *, in_pool: bool = False) -> None:
+        """Runs the function in this thread. Outside the pool, an interrupt or `SystemExit` propagates."""
+        try:
+            if not self._scope.is_cancelled:
+                self._result.append(self._context.run(self._function))
+        except Cancelled:
+            pass
+        except Exception as error:
+            self._error = error
+        except BaseException as error:
+            if not in_pool:
+                raise
+            # As an exception of a task, this would end the loop.
+            self._error = RuntimeError(f"the callback raised {error!r}")
+        self._loop.call_soon_threadsafe(self._ended.set)
+
+    def give_up(self) -> None:
+        """Ends the wait for a function that was interrupted or will never run."""
+        self._ended.set()
+
+    async def outcome(self) -> T:
+        """Waits for the function. A cancellation is passed on to it, and completes only once it has returned."""
+        while not self._ended.is_set():
+            try:
+                await self._ended.wait()
+            except asyncio.CancelledError:
+                self._scope.cancel()
+        if self._error is not None and not self._scope.is_cancelled:
+            raise self._error
+        if self._scope.is_cancelled or not self._result:
+            raise asyncio.CancelledError
+        return self._result[0]
+
+
+async def in_caller(function: Callable[[], T]) -> T:
+    """Runs a function in the thread that waits for the present call, so that it has that thread's local state."""
+    call, callback = _caller.get(), _Callback(function)
+    if call._is_abandoned:
+        raise asyncio.CancelledError
+    call.callbacks.add(callback)
+    call.inbox.put(callback)
+    try:
+        return await callback.outcome()
+    finally:
+        call.callbacks.discard(callback)
+
+
+class ThreadPool:
+    """Threads for callbacks, as many as run at once. They are reused, because a framework keeps connections per thread.
+
+    They are daemons: the exit of the process waits for those of `ThreadPoolExecutor`, however long they block.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._callbacks: queue.SimpleQueue[_Callback[Any]] = queue.SimpleQueue()
+        self._lock = threading.Lock()
+        self._threads = 0
+        self._busy = 0
+
+    async def run(self, function: Callable[[], T]) -> T:
+        callback = _Callback(function)
+        with self._lock:
+            if self._busy == self._threads:
+                threading.Thread(target=self._serve, name=self._name, daemon=True).start()
+                self._threads += 1
+            self._busy += 1
+        self._callbacks.put(callback)
+        try:
+            return await callback.outcome()
+        finally:
+            self._busy -= 1
+
+    def _serve(self) -> None:
+        while True:
+            try:
+                self._callbacks.get(timeout=THREAD_IDLE_MAX).run(in_pool=True)
+            except queue.Empty:
+                with self._lock:
+                    if self._threads > self._busy:
+                        self._threads -= 1
+                        return

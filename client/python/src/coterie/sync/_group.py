@@ -1,0 +1,108 @@
+"""Groups, memberships and leadership."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import TracebackType
+from typing import Self, TypeVar
+
+import coterie as aio
+from coterie.group_event import Event
+from coterie.sync import _loop
+from coterie.sync._call import ThreadPool, check_plain, in_caller, run, run_cleanup
+from coterie.sync._message import Messages
+from coterie.sync._queue import Queue
+from coterie.sync._worker import Worker
+from coterie.sync._wrap import Field, Handle, Owned, StreamIterator, Wrapper, block, blocking, cleanup, direct, handle
+
+T = TypeVar("T")
+
+
+class Member(Owned[aio.Member]):
+    """A membership in a group; see `coterie.Member`. The SDK's thread keeps it, whatever the member's threads do."""
+
+    id = Field[aio.MemberId]()
+    info = Field[aio.MemberInfo]()
+    leadership = Field[aio.Leadership]()
+    session = Field[aio.SessionState]()
+    fence = direct(aio.Member.fence)
+    elected = blocking(aio.Member.elected)
+    release = cleanup(aio.Member.release)
+    ended = blocking(aio.Member.ended)
+    leave = cleanup(aio.Member.leave)
+
+    def guard(self) -> aio.Term | None:
+        """Returns the term if this member may act as leader at this moment; see `coterie.Member.guard`."""
+        return self._inner.guard() if self._is_own() else None
+
+    def lead(self, work: Callable[[aio.Term], T]) -> T:
+        """Runs `work(term)` in this thread while this member leads, and returns its result; see `coterie.Member.lead`.
+
+        A thread cannot be stopped from outside. When leadership ends, the blocking calls of `work` raise `Cancelled`,
+        and `is_cancelled` returns true. So pause with `coterie.sync.sleep`, and check `guard` before each act.
+        """
+        check_plain("work", work)
+        member = self._unwrap()
+        return run(lambda: member.lead(lambda term: in_caller(lambda: work(term))))
+
+
+class Watch(StreamIterator[aio.Watch, Event]):
+    """An iterator over a group's events; see `coterie.Watch`."""
+
+
+class Barrier(Wrapper[aio.Barrier]):
+    """A handle that waits until a group has enough members; see `coterie.Barrier`."""
+
+    count = Field[int]()
+    enter = block(aio.Barrier.enter, Member)
+    wait = blocking(aio.Barrier.wait)
+
+
+class Subscription(Owned[aio.Subscription]):
+    """The registration of a callback, returned by `Group.on_leader`. The end of a `with` block stops it."""
+
+    def stop(self) -> None:
+        """Stops the calls, and cancels one that is running. The callback may call this too."""
+        if self._is_own() and _loop.is_usable():
+            run_cleanup(lambda: _stop(self._inner))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.stop()
+
+
+async def _stop(subscription: aio.Subscription) -> None:
+    subscription.stop()
+
+
+class Group(Handle[aio.Group]):
+    """A handle to a group: a set of members with at most one leader; see `coterie.Group`."""
+
+    create = blocking(aio.Group.create)
+    get = blocking(aio.Group.get)
+    members = blocking(aio.Group.members)
+    delete = blocking(aio.Group.delete)
+    step_down = blocking(aio.Group.step_down)
+    promote = blocking(aio.Group.promote)
+    evict = blocking(aio.Group.evict)
+    set_candidate = blocking(aio.Group.set_candidate)
+    join = block(aio.Group.join, Member)
+    watch = handle(aio.Group.watch, Watch)
+    queue = handle(aio.Group.queue, Queue)
+    messages = handle(aio.Group.messages, Messages)
+    barrier = handle(aio.Group.barrier, Barrier)
+    worker = handle(aio.Group.worker, Worker)
+
+    def on_leader(self, callback: Callable[[aio.MemberId | None, aio.Term], object]) -> Subscription:
+        """Calls `callback(leader, term)` in another thread at each change; see `coterie.Group.on_leader`."""
+        check_plain("callback", callback)
+        pool = ThreadPool(f"coterie-{self.name}")
+
+        async def subscribe() -> aio.Subscription:
+            return self._inner.on_leader(lambda leader, term: pool.run(lambda: callback(leader, term)))
+
+        return Subscription(run(subscribe, undo=_stop))

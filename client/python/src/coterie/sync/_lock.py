@@ -1,0 +1,106 @@
+"""Locks, semaphores and read-write locks, and what they grant."""
+
+from __future__ import annotations
+
+import threading
+from abc import ABC, abstractmethod
+from contextlib import AbstractContextManager
+from types import TracebackType
+from typing import Generic, TypeVar
+
+import coterie as aio
+from coterie._lease import Lease as AsyncLease
+from coterie._lock import LockHandle as AsyncLockHandle
+from coterie.sync._wrap import Field, Handle, Owned, block, blocking, cleanup, direct
+
+G = TypeVar("G")
+H = TypeVar("H", bound=AsyncLockHandle)
+L = TypeVar("L", bound=AsyncLease)
+
+
+class Lease(Owned[L]):
+    """What `LockGuard` and `Share` have in common. The SDK's thread renews the lease, whatever the holder's does."""
+
+    lost = blocking(AsyncLease.lost)
+    renew = blocking(AsyncLease.renew)
+    keep = blocking(AsyncLease.keep)
+    release = cleanup(AsyncLease.release)
+
+    def is_held(self) -> bool:
+        """Returns whether the lock is guaranteed to be held at this moment; see `coterie.LockGuard.is_held`."""
+        return self._is_own() and self._inner.is_held()
+
+
+class LockGuard(Lease[aio.LockGuard]):
+    """A held lock; see `coterie.LockGuard`."""
+
+    token = Field[aio.Token]()
+    fence = direct(aio.LockGuard.fence)
+
+
+class Share(Lease[aio.Share]):
+    """Held permits of a lock, without a fencing token; see `coterie.Share`."""
+
+    permits = Field[int]()
+
+
+class LockHandle(Handle[H]):
+    """What locks, semaphores and read-write locks have in common."""
+
+    create = blocking(AsyncLockHandle.create)
+    get = blocking(AsyncLockHandle.get)
+
+
+class Acquirable(LockHandle[H], ABC, Generic[H, G]):
+    """A handle for which `with handle` is short for `with handle.acquire()`. Threads may share it."""
+
+    def __init__(self, inner: H) -> None:
+        super().__init__(inner)
+        self._entered: dict[int, list[AbstractContextManager[G, None]]] = {}
+        """The open blocks of each thread."""
+
+    @abstractmethod
+    def _block(self) -> AbstractContextManager[G, None]: ...
+
+    def __enter__(self) -> G:
+        context = self._block()
+        guard = context.__enter__()
+        self._entered.setdefault(threading.get_ident(), []).append(context)
+        return guard
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        thread = threading.get_ident()
+        if thread not in self._entered:
+            raise RuntimeError("another thread entered this block; use `with handle.acquire()` to cross threads")
+        context = self._entered[thread].pop()
+        if not self._entered[thread]:
+            del self._entered[thread]
+        context.__exit__(kind, error, trace)
+
+
+class Lock(Acquirable[aio.Lock, LockGuard]):
+    """A handle to a fair lock, which is not reentrant; see `coterie.Lock`."""
+
+    acquire = block(aio.Lock.acquire, LockGuard)
+
+    def _block(self) -> AbstractContextManager[LockGuard, None]:
+        return self.acquire()
+
+
+class Semaphore(Acquirable[aio.Semaphore, Share]):
+    """A handle to a fair semaphore; see `coterie.Semaphore`."""
+
+    of = Field[int]()
+    acquire = block(aio.Semaphore.acquire, Share)
+
+    def _block(self) -> AbstractContextManager[Share, None]:
+        return self.acquire()
+
+
+class ReadWriteLock(LockHandle[aio.ReadWriteLock]):
+    """A handle to a fair lock for many readers or one writer; see `coterie.ReadWriteLock`."""
+
+    read = block(aio.ReadWriteLock.read, Share)
+    write = block(aio.ReadWriteLock.write, LockGuard)

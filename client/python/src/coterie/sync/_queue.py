@@ -1,0 +1,117 @@
+"""Task queues, with their producers and consumers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Generic, Unpack
+
+import coterie as aio
+from coterie._typed_queue import SubmitOptions
+from coterie.sync._call import run
+from coterie.sync._wrap import (
+    Field,
+    Handle,
+    StreamIterator,
+    Wrapper,
+    blocking,
+    blocking_handle,
+    direct,
+    handle,
+    listing,
+)
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    # Without a codec, the values are any JSON. Python has such defaults from 3.13 on.
+    T = TypeVar("T", default=Any)
+    R = TypeVar("R", default=Any)
+else:
+    from typing import TypeVar
+
+    T = TypeVar("T")
+    R = TypeVar("R")
+
+
+class Task(Wrapper[aio.Task]):
+    """A task that was delivered to this process; see `coterie.Task`."""
+
+    id = Field[int]()
+    attempt = Field[int]()
+    value = Field[bytes]()
+    schedule = Field[str]()
+    due = Field[float | None]()
+    fence = direct(aio.Task.fence)
+    ack = blocking(aio.Task.ack)
+    reply = blocking(aio.Task.reply)
+    fail = blocking(aio.Task.fail)
+    requeue = blocking(aio.Task.requeue)
+    extend = blocking(aio.Task.extend)
+
+
+class Consumer(StreamIterator[aio.Consumer, Task]):
+    """An iterator over tasks. Closing it returns its unsettled tasks to the queue; see `coterie.Consumer`."""
+
+    def _wrap(self, item: aio.Task) -> Task:
+        return Task(item)
+
+
+class Submitted(Wrapper[aio.Submitted]):
+    """A handle to a submitted task; see `coterie.Submitted`."""
+
+    id = Field[int]()
+    end = blocking(aio.Submitted.end)
+    ends = blocking(aio.Submitted.ends)
+
+    @property
+    def queue(self) -> Queue:
+        """The task's queue."""
+        return Queue(self._inner.queue)
+
+
+class TypedSubmitted(Wrapper[aio.TypedSubmitted[R]], Generic[R]):
+    """A handle to a submitted task whose reply has the type `R`."""
+
+    id = Field[int]()
+
+    def end(self) -> R:
+        """Waits like `Submitted.end`, and decodes the reply."""
+        return run(self._inner.end)
+
+
+class TypedQueue(Wrapper[aio.TypedQueue[T, R]], Generic[T, R]):
+    """A handle that submits values of type `T` and reads replies of type `R`; see `coterie.TypedQueue`."""
+
+    def submit(self, value: T, **options: Unpack[SubmitOptions]) -> TypedSubmitted[R]:
+        """Submits a task like `Queue.submit`, and returns once the cluster has committed it."""
+        return TypedSubmitted(run(lambda: self._inner.submit(value, **options)))
+
+    def submitted(self, task: int) -> TypedSubmitted[R]:
+        """Returns a handle to the task with this ID. Sends no request."""
+        return TypedSubmitted(self._inner.submitted(task))
+
+    def call(self, value: T, **options: Unpack[SubmitOptions]) -> R:
+        """Submits a task, and waits for its reply. Interrupting the wait does not cancel the task."""
+        return run(lambda: self._inner.call(value, **options))
+
+
+class Queue(Handle[aio.Queue]):
+    """A handle to a task queue; see `coterie.Queue`."""
+
+    group = Field[str]()
+    submit = blocking_handle(aio.Queue.submit, Submitted)
+    submitted = handle(aio.Queue.submitted, Submitted)
+    consume = handle(aio.Queue.consume, Consumer)
+    get = blocking(aio.Queue.get)
+    waiting_tasks = listing(aio.Queue.waiting_tasks)
+    cancel = blocking(aio.Queue.cancel)
+    purge_waiting = blocking(aio.Queue.purge_waiting)
+    dead_letters = listing(aio.Queue.dead_letters)
+    redrive = blocking(aio.Queue.redrive)
+    purge = blocking(aio.Queue.purge)
+    set_schedule = blocking(aio.Queue.set_schedule)
+    delete_schedule = blocking(aio.Queue.delete_schedule)
+    schedules = listing(aio.Queue.schedules)
+
+    def typed(self, codec: aio.Codec[T] = aio.JSON, reply_codec: aio.Codec[R] = aio.JSON) -> TypedQueue[T, R]:
+        """Returns a handle that encodes values and decodes replies, for a `Worker` with the same codecs."""
+        return TypedQueue(self._inner.typed(codec, reply_codec))

@@ -1,0 +1,47 @@
+"""A worker whose handlers are plain functions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+import coterie as aio
+from coterie.sync import _loop
+from coterie.sync._call import ThreadPool, check_plain
+from coterie.sync._wrap import Wrapper, blocking
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+class Worker(Wrapper[aio.Worker]):
+    """Runs handlers in threads for the queues of one group; see `coterie.Worker`."""
+
+    run = blocking(aio.Worker.run)
+
+    def handle(  # noqa: PLR0913
+        self,
+        queue: str,
+        handler: Callable[[aio.Job[T]], R],
+        *,
+        concurrency: int = 1,
+        codec: aio.Codec[T] = aio.JSON,
+        reply_codec: aio.Codec[R] = aio.JSON,
+        retry: aio.RetryPolicy | None = None,
+    ) -> None:
+        """Sets the handler of a queue, which runs in up to `concurrency` threads; see `coterie.Worker.handle`.
+
+        In a cancelled handler, blocking calls raise `Cancelled`, and `is_cancelled` returns true. A handler that
+        notices neither runs on after its task has gone to another consumer, and its result is discarded.
+        """
+        check_plain("handler", handler)
+        pool = ThreadPool(f"coterie-{queue}")
+
+        async def in_thread(job: aio.Job[T]) -> R:
+            return await pool.run(lambda: handler(job))
+
+        self._inner.handle(queue, in_thread, concurrency=concurrency, codec=codec, reply_codec=reply_codec, retry=retry)
+
+    def stop(self) -> None:
+        """Starts a graceful stop; see `coterie.Worker.stop`. Any thread or a signal handler may call it."""
+        _loop.post(self._inner.stop)

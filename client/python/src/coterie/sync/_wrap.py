@@ -1,0 +1,216 @@
+"""Derives the methods of the synchronous classes from the asyncio ones, with their signatures and documentation."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import os
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, suppress
+from types import TracebackType
+from typing import Any, Concatenate, Generic, Never, ParamSpec, Self, TypeVar, cast, overload
+
+from coterie._error import Error
+from coterie._handle import Handle as AsyncHandle
+from coterie._request_id import RequestId
+from coterie._resume import ReconnectingIterator
+from coterie.sync import _loop
+from coterie.sync._call import run, run_cleanup
+
+A = TypeVar("A")
+A_co = TypeVar("A_co", covariant=True)
+H = TypeVar("H", bound=AsyncHandle)
+S_co = TypeVar("S_co", bound=ReconnectingIterator[Any, Any], covariant=True)
+T = TypeVar("T")
+W = TypeVar("W")
+P = ParamSpec("P")
+
+
+class Wrapper(Generic[A_co]):
+    """The synchronous form of an asyncio object."""
+
+    def __init__(self, inner: A_co) -> None:
+        self._inner = inner
+
+    def _unwrap(self) -> A_co:
+        return self._inner
+
+    def __repr__(self) -> str:
+        return f"sync.{self._inner!r}"
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Wrapper) and bool(self._inner == other._inner)
+
+    def __hash__(self) -> int:
+        return hash(self._inner)
+
+
+class Owned(Wrapper[A_co]):
+    """A wrapper of something that one process holds, such as a lease or a stream. A forked child cannot use it."""
+
+    def __init__(self, inner: A_co) -> None:
+        super().__init__(inner)
+        self._process = os.getpid()
+
+    def _is_own(self) -> bool:
+        return self._process == os.getpid()
+
+    def _unwrap(self) -> A_co:
+        if not self._is_own():
+            raise Error(
+                "forked", f"this {type(self).__name__} belongs to the parent process: create one in this process"
+            )
+        return self._inner
+
+
+class Field(Generic[T]):
+    """A read-only attribute of the wrapped object."""
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    @overload
+    def __get__(self, wrapper: None, owner: type) -> Self: ...
+    @overload
+    def __get__(self, wrapper: Wrapper[Any], owner: type) -> T: ...
+    def __get__(self, wrapper: Wrapper[Any] | None, owner: type) -> Self | T:
+        return self if wrapper is None else cast(T, getattr(wrapper._inner, self._name))
+
+    def __set__(self, wrapper: Wrapper[Any], value: Never) -> None:
+        raise AttributeError(f"{self._name} is read-only")
+
+
+def _derive(method: Callable[..., Any], call: Callable[[Callable[[], Any]], Any]) -> Any:
+    """Returns a method that passes `call` the asyncio method with its arguments."""
+
+    def derived(self: Wrapper[Any], /, *args: Any, **kwargs: Any) -> Any:
+        return call(functools.partial(method, self._unwrap(), *args, **kwargs))
+
+    # With `functools.wraps`, tools would take the result for a coroutine function.
+    derived.__name__, derived.__qualname__, derived.__doc__ = method.__name__, method.__qualname__, method.__doc__
+    signature = inspect.signature(method).replace(return_annotation=inspect.Signature.empty)
+    derived.__dict__["__signature__"] = signature
+    return derived
+
+
+def direct(method: Callable[Concatenate[A, P], T]) -> Callable[Concatenate[Wrapper[A], P], T]:
+    """For a method that only reads, and needs no loop."""
+    return _derive(method, lambda bound: bound())  # type: ignore[no-any-return]
+
+
+def handle(method: Callable[Concatenate[A, P], T], wrap: Callable[[T], W]) -> Callable[Concatenate[Wrapper[A], P], W]:
+    """For a method that returns a handle, and needs no loop."""
+    return _derive(method, lambda bound: wrap(bound()))  # type: ignore[no-any-return]
+
+
+def blocking(method: Callable[Concatenate[A, P], Awaitable[T]]) -> Callable[Concatenate[Wrapper[A], P], T]:
+    """For a coroutine."""
+    return _derive(method, run)  # type: ignore[no-any-return]
+
+
+def blocking_handle(
+    method: Callable[Concatenate[A, P], Awaitable[T]], wrap: Callable[[T], W]
+) -> Callable[Concatenate[Wrapper[A], P], W]:
+    """For a coroutine that returns a handle."""
+    return _derive(method, lambda bound: wrap(run(bound)))  # type: ignore[no-any-return]
+
+
+def cleanup(method: Callable[Concatenate[A, P], Awaitable[T]]) -> Callable[Concatenate[Wrapper[A], P], T]:
+    """For a coroutine that releases something. It also runs after the caller's timeout or cancellation."""
+    return _derive(method, run_cleanup)  # type: ignore[no-any-return]
+
+
+def listing(method: Callable[Concatenate[A, P], AsyncIterator[T]]) -> Callable[Concatenate[Wrapper[A], P], Iterator[T]]:
+    """For an async generator that reads pages."""
+    return _derive(method, lambda bound: _iterate(bound()))  # type: ignore[no-any-return]
+
+
+def block(
+    method: Callable[Concatenate[A, P], AbstractAsyncContextManager[T]], wrap: Callable[[T], W]
+) -> Callable[Concatenate[Wrapper[A], P], AbstractContextManager[W, None]]:
+    """For a method that holds something for the duration of a block."""
+    return _derive(method, lambda bound: _hold(bound, wrap))  # type: ignore[no-any-return]
+
+
+def _iterate(items: AsyncIterator[T]) -> Iterator[T]:
+    while (item := run(lambda: anext(items, None))) is not None:
+        yield item
+
+
+@contextmanager
+def _hold(create: Callable[[], AbstractAsyncContextManager[T]], wrap: Callable[[T], W]) -> Iterator[W]:
+    context, process = create(), os.getpid()
+    held = run(context.__aenter__, undo=lambda _: context.__aexit__(None, None, None))
+    try:
+        yield wrap(held)
+    except BaseException:
+        # The block's exception stays in this thread, and outranks a failed release.
+        if process == os.getpid():
+            with suppress(Error):
+                run_cleanup(lambda: context.__aexit__(None, None, None))
+        raise
+    # A forked child that leaves the block must not release what its parent holds.
+    if process == os.getpid():
+        run_cleanup(lambda: context.__aexit__(None, None, None))
+
+
+class Handle(Wrapper[H]):
+    """Names a primitive in the cluster. Creating a handle sends no request and holds nothing."""
+
+    name = Field[str]()
+    partition_group = Field[str]()
+    request = Field[RequestId | None]()
+
+    def in_partition_group(self, partition_group: str) -> Self:
+        """Returns a handle with the same name in another partition group."""
+        return type(self)(self._inner.in_partition_group(partition_group))
+
+    def with_request(self, request: RequestId) -> Self:
+        """Returns a handle for retrying the one write that failed with the code `unknown`.
+
+        Pass `Error.request`, and the cluster applies the write once. Do not use the handle for other writes.
+        """
+        return type(self)(self._inner.with_request(request))
+
+
+class StreamIterator(Owned[S_co], Generic[S_co, T]):
+    """An iterator over a stream. It opens the stream on first use, and reopens it after it breaks.
+
+    An interrupted wait loses nothing. `close`, or the end of `with`, closes the stream, and ends the waits of other
+    threads. Otherwise the stream closes when this object is garbage collected.
+    """
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        inner = self._unwrap()
+        item = run(lambda: anext(inner, None), undo=lambda unread: self._put_back(() if unread is None else (unread,)))
+        if item is None:
+            raise StopIteration
+        return self._wrap(item)
+
+    def _wrap(self, item: Any) -> T:
+        return cast(T, item)
+
+    async def _put_back(self, items: tuple[Any, ...]) -> None:
+        self._inner._ready.extendleft(reversed(items))
+
+    def close(self) -> None:
+        """Closes the stream and ends the iteration."""
+        if self._is_own() and _loop.is_usable():
+            run_cleanup(self._inner.aclose)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    def __del__(self) -> None:
+        # gRPC's objects may be touched only on the loop.
+        if not sys.is_finalizing() and self._is_own():
+            _loop.post(self._inner._close)

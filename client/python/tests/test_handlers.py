@@ -1,0 +1,182 @@
+"""Workers, typed queues and schedules."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+import pytest_asyncio
+from support import FaultProxy, until
+
+from coterie import RAW, Client, Error, Group, Job, PermanentError, RetryPolicy, Worker, json_codec
+
+
+@dataclass
+class Sum:
+    left: int
+    right: int
+
+
+@pytest_asyncio.fixture
+async def group(clients: list[Client], name: str) -> Group:
+    await clients[0].group(name).create()
+    return clients[0].group(name)
+
+
+@asynccontextmanager
+async def running(worker: Worker) -> AsyncIterator[asyncio.Task[None]]:
+    run = asyncio.create_task(worker.run())
+    try:
+        yield run
+    finally:
+        worker.stop()
+        await run
+
+
+async def test_handlers_run_concurrently_and_reply_with_typed_values(group: Group) -> None:
+    together = asyncio.Barrier(3)
+
+    async def add(job: Job[Sum]) -> int:
+        await together.wait()
+        return job.value.left + job.value.right
+
+    async def reverse(job: Job[bytes]) -> bytes:
+        return job.value[::-1]
+
+    worker = group.worker()
+    worker.handle("sums", add, concurrency=3, codec=json_codec(Sum))
+    worker.handle("bytes", reverse, codec=RAW, reply_codec=RAW)
+    sums = group.queue("sums").typed(json_codec(Sum), json_codec(int))
+    async with running(worker):
+        assert await asyncio.gather(*(sums.call(Sum(number, 1)) for number in range(3))) == [1, 2, 3]
+        assert await group.queue("bytes").typed(RAW, RAW).call(b"\xff\x00") == b"\x00\xff"
+
+
+async def test_a_failure_is_retried_and_a_permanent_one_becomes_a_dead_letter(group: Group) -> None:
+    async def handle(job: Job[str]) -> Any:
+        if job.value == "permanent":
+            raise PermanentError("ü" * 200)
+        if job.value == "always" or (job.value == "twice" and job.attempt < 3):
+            raise OSError("no route")
+        return {"twice": job.attempt, "odd": object(), "large": "x" * 1_100_000}[job.value]
+
+    worker, queue = group.worker(), group.queue("mail")
+    worker.handle("mail", handle, retry=RetryPolicy(first_pause=0.001, attempts=3))
+    async with running(worker):
+        assert await queue.typed().call("twice") == 3
+        reasons = {"permanent": "ü{126}$", "always": "OSError: no route", "odd": "cannot encode", "large": "rejected"}
+        for value, reason in reasons.items():
+            with pytest.raises(Error, match=f"task_failed: .*{reason}"):
+                await queue.typed().call(value)
+        with pytest.raises(Error, match="cannot decode"):
+            await (await queue.submit("{")).end()
+
+
+async def test_a_hold_is_extended_while_the_handler_runs(group: Group) -> None:
+    async def slow(job: Job[None]) -> int:
+        await asyncio.sleep(3)
+        return job.attempt
+
+    worker = group.worker()
+    worker.handle("mail", slow)
+    async with running(worker):
+        assert await group.queue("mail").typed().call(None, hold=2) == 1
+
+
+async def test_a_handler_whose_task_is_lost_is_cancelled_and_the_worker_continues(
+    group: Group, proxy: FaultProxy
+) -> None:
+    started = asyncio.Event()
+
+    async def handle(job: Job[None]) -> int:
+        started.set()
+        if job.attempt == 1:
+            await asyncio.Event().wait()
+        return job.attempt
+
+    async with Client(proxy.endpoint) as client:
+        worker = client.group(group.name).worker()
+        worker.handle("mail", handle)
+        async with running(worker):
+            submitted = await group.queue("mail").typed().submit(None)
+            await started.wait()
+            proxy.cut()
+            proxy.restore()
+            assert await submitted.end() > 1
+
+
+async def test_a_stop_lets_handlers_finish_and_starts_no_other(group: Group) -> None:
+    started: asyncio.Queue[int] = asyncio.Queue()
+    may_finish = asyncio.Event()
+
+    async def handle(job: Job[int]) -> int:
+        started.put_nowait(job.value)
+        await may_finish.wait()
+        return job.value
+
+    worker, queue = group.worker(), group.queue("mail")
+    worker.handle("mail", handle)
+    first, second = await queue.typed().submit(1), await queue.typed().submit(2)
+    async with running(worker):
+        await started.get()
+        worker.stop()
+        may_finish.set()
+    assert await first.end() == 1
+    assert started.empty()
+    async with queue.consume() as tasks:
+        assert (await anext(tasks)).id == second.id
+
+
+async def test_after_the_grace_a_handler_is_cancelled_and_its_task_goes_to_another(group: Group) -> None:
+    started, cancelled = asyncio.Event(), asyncio.Event()
+
+    async def hang(_: Job[None]) -> None:
+        started.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            cancelled.set()
+
+    worker = group.worker(grace=0.05)
+    worker.handle("mail", hang)
+    submitted = await group.queue("mail").typed().submit(None)
+    async with running(worker):
+        await started.wait()
+    assert cancelled.is_set()
+    async with group.queue("mail").consume() as tasks:
+        assert (await anext(tasks)).id == submitted.id
+
+
+async def test_a_worker_fails_when_its_group_is_deleted(group: Group) -> None:
+    async def consumers() -> int:
+        return (await group.queue("mail").get()).consumers
+
+    worker = group.worker()
+    worker.handle("mail", lambda _: asyncio.sleep(0))
+    run = asyncio.create_task(worker.run())
+    await until(consumers)
+    await group.delete()
+    with pytest.raises(Error, match="group_unknown"):
+        await run
+
+
+async def test_a_schedule_submits_a_task_for_each_due_time(group: Group) -> None:
+    queue = group.queue("ticks")
+    nightly = await queue.set_schedule("nightly", "x", cron="30 2 * * *", time_zone="Europe/Berlin", missed="none")
+    assert (nightly.cron, nightly.missed, nightly.interval, nightly.last_due) == ("30 2 * * *", "none", None, None)
+    often = await queue.set_schedule("often", interval=0.25, grace=60)
+    assert [schedule.name async for schedule in queue.schedules()] == ["nightly", "often"]
+    assert (await queue.delete_schedule("nightly"), await queue.delete_schedule("nightly")) == (True, False)
+    jobs: asyncio.Queue[Job[None]] = asyncio.Queue()
+    worker = group.worker()
+    worker.handle("ticks", jobs.put)
+    async with running(worker):
+        first, second = await jobs.get(), await jobs.get()
+    assert (first.schedule, first.value, first.due) == ("often", None, often.next_due)
+    assert first.due and second.due == first.due + 0.25
+    with pytest.raises(Error, match="invalid_argument"):
+        await queue.set_schedule("never")
