@@ -54,6 +54,12 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         | Mutant::CloseOnStaleConfiguration
         | Mutant::KeepDivergedState
         | Mutant::TransferWhileAhead => &[],
+        // No workload reaches these, so they are not in `Mutant::ALL`.
+        Mutant::GrantBeyondPermits
+        | Mutant::ForgetTouch
+        | Mutant::AddBeyondBounds
+        | Mutant::ApplyPartOfTransaction
+        | Mutant::RepeatDueTime => &[],
     }
 }
 
