@@ -1,6 +1,8 @@
-//! Exponential backoff between retries.
+//! Exponential backoff between the SDK's own retries.
 
 use std::time::Duration;
+
+use crate::retry::RetryPolicy;
 
 /// The first backoff on the shared stream. It doubles up to [`STREAM_BACKOFF_MAX`].
 pub(crate) const STREAM_BACKOFF_MIN: Duration = Duration::from_millis(10);
@@ -12,23 +14,25 @@ const MAX: Duration = Duration::from_secs(1);
 /// A delay that doubles, by default from 20 ms up to 1 s. Assign a new one to reset it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backoff {
-    delay: Duration,
-    max: Duration,
+    policy: &'static RetryPolicy,
+    failures: u32,
 }
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self { delay: MIN, max: MAX }
+        Self { policy: &const { RetryPolicy::doubling(MIN, MAX) }, failures: 0 }
     }
 }
 
 impl Backoff {
     /// The shorter backoff of the shared stream and of its operations.
-    pub(crate) const STREAM: Self = Self { delay: STREAM_BACKOFF_MIN, max: STREAM_BACKOFF_MAX };
+    pub(crate) const STREAM: Self =
+        Self { policy: &RetryPolicy::doubling(STREAM_BACKOFF_MIN, STREAM_BACKOFF_MAX), failures: 0 };
 
     /// Sleeps for the current delay, and doubles it.
     pub(crate) async fn wait(&mut self) {
-        tokio::time::sleep(self.delay).await;
-        self.delay = (self.delay * 2).min(self.max);
+        let failures = self.failures.saturating_add(1);
+        tokio::time::sleep(self.policy.pause(failures)).await;
+        self.failures = failures;
     }
 }

@@ -4,9 +4,9 @@ use coterie_proto::v1;
 
 use crate::connection::Client;
 use crate::error::Error;
-use crate::lock::LockInfo;
+use crate::lock::{Lock, LockInfo};
 use crate::queue::QueueInfo;
-use crate::types::GroupInfo;
+use crate::types::{Consistency, GroupInfo};
 
 /// The largest page size that a sidecar accepts.
 const PAGE_SIZE: u32 = 1_000;
@@ -34,7 +34,7 @@ pub struct MapSummary {
     pub entries: u64,
 }
 
-/// A held lock in a listing.
+/// A lock in a listing, or from [`Lock::summary`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LockSummary {
@@ -44,6 +44,10 @@ pub struct LockSummary {
     pub partition_group: String,
     /// The lock's holder and its number of waiters.
     pub info: LockInfo,
+    /// The number of shares that are held.
+    pub shares: u32,
+    /// The permits of those shares, in total.
+    pub permits: u64,
 }
 
 /// A queue in a listing.
@@ -132,6 +136,14 @@ impl Client {
     }
 }
 
+impl Lock {
+    /// Reads the lock like [`Lock::get`], together with its shares. A [`crate::Semaphore`] and a
+    /// [`crate::ReadWriteLock`] are the lock of the same name.
+    pub async fn summary(&self, consistency: Consistency) -> Result<LockSummary, Error> {
+        Ok(self.read(consistency).await?.into())
+    }
+}
+
 /// Collects all pages. `read` returns the page after a cursor and the next cursor, which is empty on the last page.
 async fn all_pages<W, T: From<W>, F>(read: impl Fn(String) -> F) -> Result<Vec<T>, Error>
 where
@@ -156,7 +168,8 @@ impl From<v1::MapSummary> for MapSummary {
 
 impl From<v1::Lock> for LockSummary {
     fn from(lock: v1::Lock) -> Self {
-        Self { name: lock.name.clone(), partition_group: lock.partition_group.clone(), info: lock.into() }
+        let (name, partition_group) = (lock.name.clone(), lock.partition_group.clone());
+        Self { name, partition_group, shares: lock.shares, permits: lock.permits, info: lock.into() }
     }
 }
 

@@ -7,6 +7,7 @@ use crate::connection::Client;
 use crate::error::Error;
 use crate::group::Group;
 use crate::lock::Lock;
+use crate::lock::share::{ReadWriteLock, Semaphore};
 use crate::map::Map;
 use crate::status::Status;
 use crate::types::GroupInfo;
@@ -27,6 +28,16 @@ impl Client {
     /// Returns a handle to the named lock in the default partition group. Sends no request.
     pub fn lock(&self, name: impl Into<String>) -> Lock {
         Lock::new(self.clone(), name.into())
+    }
+
+    /// Returns a handle to the named lock as a semaphore with `of` permits. Sends no request.
+    pub fn semaphore(&self, name: impl Into<String>, of: u32) -> Semaphore {
+        Semaphore::new(self.lock(name), of)
+    }
+
+    /// Returns a handle to the named lock as a lock for many readers or one writer. Sends no request.
+    pub fn read_write_lock(&self, name: impl Into<String>) -> ReadWriteLock {
+        ReadWriteLock::new(self.lock(name))
     }
 
     /// Lists all groups, sorted by partition group and name.

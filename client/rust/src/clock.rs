@@ -1,6 +1,6 @@
 //! A clock that keeps running while the machine is suspended, so that a leader's lease expires during a suspend.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// A point in time on a monotonic clock. On Linux, the clock keeps running while the machine is suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +32,21 @@ impl Deadline {
 /// Converts to milliseconds, rounding up so that a short duration does not become zero.
 pub(crate) fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX)
+}
+
+/// Encodes an optional time limit. On the wire, 0 means no limit, so a limit is at least 1 ms.
+pub(crate) fn limit_ms(time: Option<Duration>) -> u64 {
+    time.map_or(0, |time| milliseconds(time).max(1))
+}
+
+/// Decodes an optional time limit.
+pub(crate) fn limit_from_ms(time_ms: u64) -> Option<Duration> {
+    (time_ms != 0).then(|| Duration::from_millis(time_ms))
+}
+
+/// Decodes an optional time in Unix milliseconds. On the wire, 0 means none.
+pub(crate) fn time_from_ms(unix_ms: u64) -> Option<SystemTime> {
+    limit_from_ms(unix_ms).map(|since| SystemTime::UNIX_EPOCH + since)
 }
 
 #[cfg(target_os = "linux")]

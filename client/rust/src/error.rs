@@ -144,6 +144,16 @@ impl Error {
         Self::Refused(Refusal { code: code.to_owned(), message, retry: Retry::Never })
     }
 
+    /// Builds the rejection of an argument that the SDK checks itself.
+    pub(crate) fn invalid(field: &str, problem: impl std::fmt::Display) -> Self {
+        Self::rejected("invalid_argument", format!("{field}: {problem}"))
+    }
+
+    /// Builds the error for a feature that the sidecar is too old for.
+    pub(crate) fn unsupported(feature: &str) -> Self {
+        Self::rejected("not_in_this_version", format!("the sidecar does not support {feature}: upgrade the sidecar"))
+    }
+
     pub(crate) fn from_status(status: &tonic::Status, kind: CallKind, endpoint: &str) -> Self {
         let header = |key: &str| status.metadata().get(key).and_then(|value| value.to_str().ok());
         let message = status.message().to_owned();

@@ -17,14 +17,20 @@
 //! | connect to the sidecar | [`Client`], [`ClientOptions`] |
 //! | join, read or configure a group | [`Group`], [`JoinOptions`], [`GroupInfo`] |
 //! | act as leader | [`Member::lead`], [`Member::guard`], [`Leadership`], [`SessionState`] |
-//! | follow a group's changes | [`Watch`], [`Event`], [`Listener`] |
+//! | follow a group's changes | [`Watch`], [`Event`], [`Listener`], [`Group::on_leader`] |
 //! | keep an up-to-date member list | [`View`] |
 //! | run tasks with retries, replies and dead letters | [`Queue`], [`Submitted`], [`Consumer`], [`Task`], [`WaitingTasks`], [`DeadLetters`] |
+//! | run handlers for tasks, with typed values | [`Worker`], [`HandlerError`], [`TypedQueue`], [`Json`], [`Raw`] |
+//! | submit a task at each due time | [`Queue::set_schedule`], [`ScheduleOptions`] |
 //! | send messages to members | [`Messages`], [`Receiver`], [`Message`] |
 //! | store, compare-and-set and watch keys | [`Map`], [`Entry`], [`Pages`], [`MapWatch`], [`Fence`] |
+//! | let entries expire | [`Map::with_ttl`], [`Map::ephemeral`], [`Map::touch`] |
+//! | change several entries at once | [`Map::transact`], [`Condition`], [`Change`], [`MapWatch::next_batch`] |
+//! | count, limit a rate, or wait for others | [`Counter`], [`RateLimiter`], [`Latch`], [`Barrier`] |
 //! | take a fair lock with a fencing token | [`Lock`], [`LockGuard`], [`Token`] |
+//! | share a lock | [`Semaphore`], [`ReadWriteLock`], [`Share`] |
 //! | list what a cluster stores | [`Client::list_groups`], [`Client::list_maps`], [`Client::list_locks`], [`Client::list_queues`] |
-//! | handle errors | [`Error`], [`Refusal`], [`Retry`] |
+//! | handle errors | [`Error`], [`Refusal`], [`Retry`], [`RetryPolicy`] |
 //!
 //! # Connections
 //! A client's operations on maps, locks, tasks and messages share one stream to the sidecar, so thousands of concurrent
@@ -44,43 +50,62 @@
 //! With the feature `opentelemetry`, each call inside a span of the application gets a span from the global tracer
 //! provider of `opentelemetry` 0.33, and the sidecar continues the trace.
 
+pub use barrier::Barrier;
 pub use catalog::{ListOptions, LockSummary, LookAlikeNames, MapSummary, QueueSummary};
 pub use clock::Deadline;
+pub use codec::{CodecError, Decode, Encode, Json, Raw};
 pub use connection::{Client, ClientOptions};
+pub use counter::Counter;
+pub use counter::latch::Latch;
+pub use counter::rate_limiter::RateLimiter;
 pub use error::{Error, Refusal, Retry};
 pub use fence::Fence;
 pub use group::Group;
 pub use lock::guard::{LockGuard, LossReason};
+pub use lock::share::{ReadWriteLock, Semaphore, Share};
 pub use lock::{Lock, LockInfo};
 pub use map::Map;
+pub use map::add::Added;
+pub use map::expiry::{Expiry, Touched};
 pub use map::pages::{Page, Pages};
-pub use map::types::{Changed, Entry, Found, MapEvent, MapEventKind, Part};
+pub use map::transaction::{Change, ChangeResult, Condition, Transacted};
+pub use map::types::{Changed, Entry, Found, MapBatch, MapEvent, MapEventKind, Part};
 pub use map::watch::MapWatch;
 pub use member::Member;
 pub use member::leadership::Leadership;
 pub use member::options::{JoinOptions, JoinPresence};
 pub use message::{Message, Messages, Receiver};
 pub use queue::dead::{DeadLetter, DeadLetters};
+pub use queue::schedule::{Missed, Schedule, ScheduleOptions};
+pub use queue::typed::TypedQueue;
 pub use queue::waiting::{WaitingTask, WaitingTasks};
 pub use queue::{CompleteWhen, Consumer, MemberEnd, Queue, QueueInfo, SubmitOptions, Submitted, Task, To};
 pub use request_id::RequestId;
+pub use retry::RetryPolicy;
 pub use status::{Status, StatusMember, StatusPartition, StatusPartitionGroup};
+pub use subscription::Subscription;
 pub use types::{
     Consistency, Event, EventKind, GroupConfig, GroupInfo, LeaveReason, MemberId, MemberInfo, Presence, Replication,
     Revision, SessionState, Term, Token,
 };
 pub use view::View;
 pub use watch::{Elected, Left, Listener, Watch};
+pub use worker::Worker;
+pub use worker::handler::HandlerError;
 
 mod auth;
 mod backoff;
+mod barrier;
 mod catalog;
 mod client;
 mod client_id_slots;
 mod clock;
+mod codec;
 mod connection;
+mod counter;
 mod error;
 mod fence;
+mod follow;
 mod group;
 mod handle;
 mod lock;
@@ -92,9 +117,12 @@ mod queue;
 mod reconnect;
 mod request_id;
 mod resume;
+mod retry;
 mod status;
+mod subscription;
 #[cfg_attr(not(feature = "opentelemetry"), path = "traces_off.rs")]
 mod traces;
 mod types;
 mod view;
 mod watch;
+mod worker;

@@ -20,6 +20,7 @@ use guard::LockGuard;
 
 mod grant;
 pub(crate) mod guard;
+pub(crate) mod share;
 
 /// The longest wait that a sidecar accepts for one request. An older sidecar returns `lock_held` after an hour, and the
 /// request is then repeated.
@@ -44,12 +45,21 @@ const WAIT_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 pub struct Lock {
     handle: Handle,
     lease: Option<Duration>,
+    /// The share to request; `None` for the whole lock. A handle with a share never leaves the SDK.
+    share: Option<Permits>,
+}
+
+/// The size of a share, and the most permits that may be held with it. An `of` of 0 is no limit.
+#[derive(Clone, Copy, Debug, Default)]
+struct Permits {
+    permits: u32,
+    of: u32,
 }
 
 /// The state of a lock at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockInfo {
-    /// The holder's fencing token; `None` if the lock is free.
+    /// The holder's fencing token; `None` if the lock is free or held in shares. [`Lock::summary`] counts the shares.
     pub token: Option<Token>,
     /// The name of the holder's sidecar; empty if the lock is free.
     pub sidecar: String,
@@ -63,20 +73,20 @@ pub struct LockInfo {
 
 impl Lock {
     pub(crate) fn new(client: Client, name: String) -> Self {
-        Self { handle: Handle::new(client, name), lease: None }
+        Self { handle: Handle::new(client, name), lease: None, share: None }
     }
 
     /// Returns a handle to the lock of the same name in another partition group.
     #[must_use]
     pub fn in_partition_group(&self, partition_group: &str) -> Self {
-        Self { handle: self.handle.in_partition_group(partition_group), lease: self.lease }
+        Self { handle: self.handle.in_partition_group(partition_group), ..*self }
     }
 
     /// Returns a handle whose first write carries this request ID. Use it to retry a [`Lock::acquire`] that returned
     /// [`Error::Unknown`], so that the request is applied once. Do not use the handle for other writes.
     #[must_use]
     pub fn with_request(&self, request: RequestId) -> Self {
-        Self { handle: self.handle.with_request(request), lease: self.lease }
+        Self { handle: self.handle.with_request(request), ..*self }
     }
 
     /// Returns a handle that holds the lock with a lease instead of the stream to the sidecar. The time to live is 1 s
@@ -88,7 +98,7 @@ impl Lock {
     /// | a lease | released when the lease expires | [`LockGuard::is_held`] is false until a renewal succeeds on a new connection |
     #[must_use]
     pub fn with_lease(&self, ttl: Duration) -> Self {
-        Self { handle: self.handle.clone(), lease: Some(ttl) }
+        Self { handle: self.handle.clone(), lease: Some(ttl), ..*self }
     }
 
     /// Returns the lock's name.
@@ -152,11 +162,15 @@ impl Lock {
 
     /// Reads the lock's holder and its number of waiters.
     pub async fn get(&self, consistency: Consistency) -> Result<LockInfo, Error> {
+        Ok(self.read(consistency).await?.into())
+    }
+
+    pub(crate) async fn read(&self, consistency: Consistency) -> Result<v1::Lock, Error> {
         let (lock, partition_group) = self.handle.address();
         let consistency = v1::Consistency::from(consistency).into();
         let request = Request::GetLock(v1::GetLockRequest { lock, partition_group, consistency });
         match self.handle.client.operations().read(request).await? {
-            Response::GetLock(lock) => Ok(lock.into()),
+            Response::GetLock(lock) => Ok(lock),
             _ => Err(Error::Protocol { missing: "lock" }),
         }
     }
@@ -183,7 +197,12 @@ impl Lock {
             let mut needs_new_id = true;
             let error = match operations.attempt(attempt).await {
                 Outcome::Response(Response::Acquire(granted), generation) => {
-                    let grant = Grant::new(self.handle.clone(), Token(granted.token), self.held_by(), generation);
+                    let grant = Grant::new(self.handle.clone(), &granted, self.held_by(), generation);
+                    if self.share.is_some() && granted.share == 0 {
+                        // An older sidecar has granted the whole lock. If this fails, dropping the grant retries it.
+                        let _ = grant.release().await;
+                        return Err(Error::unsupported("shares of a lock"));
+                    }
                     let until = sent_at.after(Duration::from_millis(granted.ttl_ms));
                     match LockGuard::start(grant, until, operations.timeout()).await {
                         Ok(guard) => return Ok(Some(guard)),
@@ -238,7 +257,8 @@ impl Lock {
     fn acquire_request(&self, wait: Duration) -> Request {
         let (lock, partition_group) = self.handle.address();
         let ttl_ms = self.lease.map_or(0, milliseconds);
-        Request::Acquire(v1::AcquireRequest { lock, partition_group, wait_ms: milliseconds(wait), ttl_ms })
+        let Permits { permits, of } = self.share.unwrap_or_default();
+        Request::Acquire(v1::AcquireRequest { lock, partition_group, wait_ms: milliseconds(wait), ttl_ms, permits, of })
     }
 
     fn held_by(&self) -> HeldBy {
@@ -272,7 +292,7 @@ impl Wait {
 
 impl From<v1::Lock> for LockInfo {
     fn from(lock: v1::Lock) -> Self {
-        let v1::Lock { name: _, partition_group: _, token, sidecar, waiting, revision, stale_ms } = lock;
+        let v1::Lock { name: _, partition_group: _, token, sidecar, waiting, revision, stale_ms, .. } = lock;
         Self {
             token: (token != 0).then_some(Token(token)),
             sidecar,

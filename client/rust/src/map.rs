@@ -1,5 +1,7 @@
 //! The handle to a map, and its operations on single keys.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
@@ -14,7 +16,10 @@ use crate::request_id::RequestId;
 use crate::types::{Consistency, Replication, Revision};
 use types::{Changed, Entry, Found};
 
+pub(crate) mod add;
+pub(crate) mod expiry;
 pub(crate) mod pages;
+pub(crate) mod transaction;
 pub(crate) mod types;
 pub(crate) mod watch;
 
@@ -43,24 +48,32 @@ pub(crate) mod watch;
 pub struct Map {
     handle: Handle,
     fence: Option<Fence>,
+    lifetime: Lifetime,
+}
+
+/// What ends a written entry. The default is a permanent entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Lifetime {
+    ttl: Option<Duration>,
+    ephemeral: bool,
 }
 
 impl Map {
     pub(crate) fn new(client: Client, name: String) -> Self {
-        Self { handle: Handle::new(client, name), fence: None }
+        Self { handle: Handle::new(client, name), fence: None, lifetime: Lifetime::default() }
     }
 
     /// Returns a handle to the map of the same name in another partition group.
     #[must_use]
     pub fn in_partition_group(&self, partition_group: &str) -> Self {
-        Self { handle: self.handle.in_partition_group(partition_group), fence: self.fence.clone() }
+        Self { handle: self.handle.in_partition_group(partition_group), ..self.clone() }
     }
 
     /// Returns a handle whose writes carry this request ID. Use it to retry the one write that returned
     /// [`Error::Unknown`], so that the write is applied once. Do not use the handle for other writes.
     #[must_use]
     pub fn with_request(&self, request: RequestId) -> Self {
-        Self { handle: self.handle.with_request(request), fence: self.fence.clone() }
+        Self { handle: self.handle.with_request(request), ..self.clone() }
     }
 
     /// Returns a handle whose writes carry a fence.
@@ -102,17 +115,21 @@ impl Map {
 
     /// Reads the entry for `key` with the given consistency, and reports how fresh the result is.
     pub async fn read(&self, key: &str, consistency: Consistency) -> Result<Found, Error> {
+        Ok(self.get_entry(key, consistency).await?.into())
+    }
+
+    async fn get_entry(&self, key: &str, consistency: Consistency) -> Result<v1::GetEntryResponse, Error> {
         let (map, partition_group) = self.address();
         let consistency = v1::Consistency::from(consistency).into();
         let request = v1::GetEntryRequest { map, partition_group, key: key.to_owned(), consistency };
         match self.handle.client.operations().read(Request::Get(request)).await? {
-            Response::Get(found) => Ok(found.into()),
+            Response::Get(found) => Ok(found),
             _ => Err(Error::Protocol { missing: "entry" }),
         }
     }
 
     /// Sets `key` unconditionally, and creates the map if it does not exist. A key has 1 to 1,024 bytes, and a value at
-    /// most 1 MiB.
+    /// most 1 MiB. The entry is permanent, unless the handle comes from [`Map::with_ttl`] or [`Map::ephemeral`].
     pub async fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<Changed, Error> {
         self.set(key, value.into(), 0, false).await
     }
@@ -174,12 +191,18 @@ impl Map {
     }
 
     async fn set(&self, key: &str, value: Bytes, if_revision: u64, if_absent: bool) -> Result<Changed, Error> {
+        if self.lifetime != Lifetime::default() {
+            return self
+                .set_expiring(key, value, (if_absent || if_revision != 0).then_some(Revision(if_revision)))
+                .await;
+        }
         let (map, partition_group) = self.address();
-        let class = OperationClass::Call(value.len());
+        let bytes = value.len();
         let key = key.to_owned();
         let fence = self.fence();
-        let request = Request::Put(v1::PutRequest { map, partition_group, key, value, if_revision, if_absent, fence });
-        match self.handle.client.operations().write(request, self.handle.request, class).await? {
+        let put =
+            v1::PutRequest { map, partition_group, key, value, if_revision, if_absent, fence, ..Default::default() };
+        match self.write(Request::Put(put), bytes).await? {
             Response::Put(written) => Ok(Changed::new(written.revision, written.previous_revision)),
             _ => Err(Error::Protocol { missing: "revision" }),
         }
@@ -190,10 +213,15 @@ impl Map {
         let (key, fence) = (key.to_owned(), self.fence());
         let request =
             Request::Delete(v1::DeleteEntryRequest { map, partition_group, key, if_revision, if_absent: false, fence });
-        match self.handle.client.operations().write(request, self.handle.request, OperationClass::Call(0)).await? {
+        match self.write(request, 0).await? {
             Response::Delete(written) => Ok(Changed::new(written.revision, written.previous_revision)),
             _ => Err(Error::Protocol { missing: "revision" }),
         }
+    }
+
+    /// Sends a write that carries values of `bytes`, with this handle's request ID or a new one.
+    async fn write(&self, request: Request, bytes: usize) -> Result<Response, Error> {
+        self.handle.client.operations().write(request, self.handle.request, OperationClass::Call(bytes)).await
     }
 
     pub(crate) fn address(&self) -> (String, String) {
@@ -202,7 +230,7 @@ impl Map {
 }
 
 /// Turns a failed revision condition into `None`.
-fn none_on_mismatch(written: Result<Changed, Error>) -> Result<Option<Changed>, Error> {
+fn none_on_mismatch<T>(written: Result<T, Error>) -> Result<Option<T>, Error> {
     match written {
         Ok(changed) => Ok(Some(changed)),
         Err(Error::Refused(refusal)) if refusal.code == "revision_mismatch" => Ok(None),

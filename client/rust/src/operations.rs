@@ -246,8 +246,9 @@ impl Operations {
         let mut uncertain = None;
         let mut starting = None;
         loop {
-            let (request, permit) = (request.clone(), permit.clone());
-            let attempt = Attempt { request, identity, permit, send_by: deadline, deadline, undo: None };
+            let permit = permit.clone();
+            let attempt =
+                Attempt { request: request.clone(), identity, permit, send_by: deadline, deadline, undo: None };
             match self.attempt(attempt).await {
                 Outcome::Response(Response::Failure(failure), _) if failure.code == "unknown" => {
                     uncertain = Some(failure.message);
@@ -263,6 +264,9 @@ impl Operations {
                 // The sidecar is still starting, and has applied nothing.
                 Outcome::Response(Response::Failure(failure), _) if failure.code == "waiting_for_management_group" => {
                     starting = Some(failure);
+                }
+                Outcome::Response(Response::Failure(failure), _) if is_unknown_operation(&failure) => {
+                    return Err(Error::unsupported(feature(&request)));
                 }
                 Outcome::Response(Response::Failure(failure), _) => return Err(rejection(failure)),
                 Outcome::Response(response, _) => return Ok(response),
@@ -387,6 +391,23 @@ impl Drop for PendingOperation<'_> {
 pub(crate) fn rejection(failure: v1::Failure) -> Error {
     let v1::Failure { code, message, retry } = failure;
     Error::Refused(Refusal { code, message, retry: Retry::parse(&retry) })
+}
+
+/// Returns whether the sidecar is older than the operation. It then decodes an operation without a request.
+fn is_unknown_operation(failure: &v1::Failure) -> bool {
+    failure.code == "invalid_argument" && failure.message.starts_with("request: is missing")
+}
+
+/// Names what an operation needs of the sidecar.
+fn feature(request: &Request) -> &'static str {
+    let ends = |change: &v1::EntryChange| change.ttl_ms != 0 || change.ephemeral;
+    match request {
+        Request::Transact(transaction) if !transaction.changes.iter().any(ends) => "transactions",
+        Request::Transact(_) | Request::Touch(_) => "entries that expire",
+        Request::Add(_) => "adding to an entry",
+        Request::SetSchedule(_) | Request::DeleteSchedule(_) | Request::ListSchedules(_) => "schedules",
+        _ => "this call",
+    }
 }
 
 fn too_many_waiters() -> Error {

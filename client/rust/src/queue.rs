@@ -12,7 +12,7 @@ use coterie_proto::v1::result::Response;
 use tonic::Streaming;
 
 use crate::backoff::Backoff;
-use crate::clock::{Deadline, milliseconds};
+use crate::clock::{Deadline, limit_ms, milliseconds, time_from_ms};
 use crate::error::{CallKind, Error, Retry};
 use crate::group::Group;
 use crate::operations::OperationClass;
@@ -21,6 +21,8 @@ use crate::types::MemberId;
 
 pub(crate) mod dead;
 mod listing;
+pub(crate) mod schedule;
+pub(crate) mod typed;
 pub(crate) mod waiting;
 
 /// The most tasks that a consumer can hold at once.
@@ -235,11 +237,6 @@ impl Queue {
     }
 }
 
-/// Encodes an optional time limit. On the wire, 0 means no limit, so a limit is at least 1 ms.
-fn limit_ms(time: Option<Duration>) -> u64 {
-    time.map_or(0, |time| milliseconds(time).max(1))
-}
-
 /// The task and consumer counts of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueInfo {
@@ -259,8 +256,7 @@ pub struct QueueInfo {
 
 impl From<&v1::Queue> for QueueInfo {
     fn from(&v1::Queue { ready, delayed, held, dead, consumers, oldest_ms, .. }: &v1::Queue) -> Self {
-        let oldest = (oldest_ms != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(oldest_ms));
-        Self { ready, delayed, held, dead, consumers, oldest }
+        Self { ready, delayed, held, dead, consumers, oldest: time_from_ms(oldest_ms) }
     }
 }
 
@@ -398,6 +394,21 @@ impl Task {
         self.task.attempt
     }
 
+    /// Returns the name of the task's queue.
+    pub fn queue(&self) -> &str {
+        self.queue.name()
+    }
+
+    /// Returns the name of the schedule that submitted the task; `None` if a producer did.
+    pub fn schedule(&self) -> Option<&str> {
+        Some(self.task.schedule.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Returns the due time for which a schedule submitted the task; `None` if a producer submitted it.
+    pub fn due(&self) -> Option<SystemTime> {
+        time_from_ms(self.task.due_ms)
+    }
+
     /// Completes the task, and returns once the cluster has committed that.
     ///
     /// # Errors
@@ -415,7 +426,7 @@ impl Task {
     }
 
     async fn done(self, reply: Option<Bytes>) -> Result<(), Error> {
-        let ((group, partition_group, queue), v1::Task { task, attempt, value: _ }) = (self.queue.address(), self.task);
+        let ((group, partition_group, queue), v1::Task { task, attempt, .. }) = (self.queue.address(), self.task);
         let bytes = reply.as_ref().map_or(0, Bytes::len);
         let request = v1::AckRequest { group, partition_group, queue, task, attempt, reply };
         settle(&self.queue, Request::Ack(request), bytes).await?;
@@ -427,7 +438,7 @@ impl Task {
     /// # Errors
     /// The same as [`Task::ack`].
     pub async fn fail(self, reason: impl Into<String>) -> Result<(), Error> {
-        let ((group, partition_group, queue), v1::Task { task, attempt, value: _ }) = (self.queue.address(), self.task);
+        let ((group, partition_group, queue), v1::Task { task, attempt, .. }) = (self.queue.address(), self.task);
         let reason = reason.into();
         let bytes = reason.len();
         let request = v1::FailRequest { group, partition_group, queue, task, attempt, reason };
@@ -453,7 +464,7 @@ impl Task {
     }
 
     async fn requeue_with(self, delay_ms: Option<u64>) -> Result<(), Error> {
-        let ((group, partition_group, queue), v1::Task { task, attempt, value: _ }) = (self.queue.address(), self.task);
+        let ((group, partition_group, queue), v1::Task { task, attempt, .. }) = (self.queue.address(), self.task);
         let request = v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms };
         settle(&self.queue, Request::Requeue(request), 0).await?;
         Ok(())
@@ -469,8 +480,7 @@ impl Task {
     /// # Errors
     /// The same as [`Task::ack`].
     pub async fn extend(&self, hold: Option<Duration>) -> Result<Deadline, Error> {
-        let ((group, partition_group, queue), v1::Task { task, attempt, value: _ }) =
-            (self.queue.address(), &self.task);
+        let ((group, partition_group, queue), v1::Task { task, attempt, .. }) = (self.queue.address(), &self.task);
         let (task, attempt, hold_ms) = (*task, *attempt, limit_ms(hold));
         let request = v1::ExtendRequest { group, partition_group, queue, task, attempt, hold_ms };
         let (extended, at) = settle(&self.queue, Request::Extend(request), 0).await?;

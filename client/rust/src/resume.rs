@@ -28,8 +28,8 @@ pub(crate) trait WatchSource: Send + 'static {
     fn open(&self, after: String) -> impl Future<Output = Result<Streaming<Self::Wire>, Error>> + Send;
     /// Resets the state that belongs to one stream.
     fn reset(&mut self) {}
-    /// Decodes one event.
-    fn decode(&mut self, event: Self::Wire) -> Result<Self::Event, Error>;
+    /// Decodes one event. Returns `None` for one that is held back, to be delivered with a later one.
+    fn decode(&mut self, event: Self::Wire) -> Result<Option<Self::Event>, Error>;
     /// Returns how an event affects resumption.
     fn role(event: &Self::Event) -> EventRole<'_>;
     /// Builds the event that reports a connection state.
@@ -118,7 +118,9 @@ impl<S: WatchSource> WatchDriver<S> {
                     Err(status) => return Err(self.client.error(&status, CallKind::Read)),
                 },
             };
-            if !self.deliver(event).await {
+            if let Some(event) = event
+                && !self.deliver(event).await
+            {
                 return Ok(StreamEnd::Done);
             }
         }

@@ -97,6 +97,12 @@ fn method(operation: &v1::Operation) -> &'static str {
         Some(Request::ListWaiting(_)) => "coterie.v1.Tasks/ListWaiting",
         Some(Request::CancelTask(_)) => "coterie.v1.Tasks/CancelTask",
         Some(Request::PurgeWaiting(_)) => "coterie.v1.Tasks/PurgeWaiting",
+        Some(Request::Touch(_)) => "coterie.v1.Maps/Touch",
+        Some(Request::Add(_)) => "coterie.v1.Maps/Add",
+        Some(Request::Transact(_)) => "coterie.v1.Maps/Transact",
+        Some(Request::SetSchedule(_)) => "coterie.v1.Tasks/SetSchedule",
+        Some(Request::DeleteSchedule(_)) => "coterie.v1.Tasks/DeleteSchedule",
+        Some(Request::ListSchedules(_)) => "coterie.v1.Tasks/ListSchedules",
         _ => "coterie.v1.Operations/Stream",
     }
 }

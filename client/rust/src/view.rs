@@ -6,6 +6,7 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::{CallKind, Error};
+use crate::follow;
 use crate::group::Group;
 use crate::types::{Event, EventKind, GroupInfo, MemberId, MemberInfo, SessionState, Term};
 use crate::watch::Watch;
@@ -44,7 +45,7 @@ impl Group {
         let first = tokio::time::timeout(self.client().options().timeout, first(&mut watch));
         let info = first.await.map_err(|_| Error::timeout(CallKind::Read))??;
         let (sender, state) = watch::channel(State { info: Arc::new(info), session: SessionState::Live, ended: None });
-        let task = tokio::spawn(follow(watch, sender));
+        let task = tokio::spawn(update(watch, sender));
         Ok(View { state, _task: Arc::new(AbortOnDropHandle::new(task)) })
     }
 }
@@ -104,7 +105,7 @@ async fn first(watch: &mut Watch) -> Result<GroupInfo, Error> {
     Err(Error::Protocol { missing: "snapshot" })
 }
 
-async fn follow(mut watch: Watch, state: watch::Sender<State>) {
+async fn update(mut watch: Watch, state: watch::Sender<State>) {
     while let Some(event) = watch.next().await {
         state.send_modify(|state| match event {
             Ok(event) => apply(state, event),
@@ -119,39 +120,5 @@ fn apply(state: &mut State, event: Event) {
         state.session = session;
         return;
     }
-    let info = Arc::make_mut(&mut state.info);
-    info.revision = event.revision.max(info.revision);
-    match event.kind {
-        EventKind::Snapshot(now) | EventKind::Resync(now) => *info = *now,
-        EventKind::Joined(member) | EventKind::Updated(member) => {
-            match info.members.iter_mut().find(|known| known.id == member.id) {
-                Some(known) => *known = member,
-                None => info.members.push(member),
-            }
-        }
-        EventKind::Left { member, .. } => info.members.retain(|known| known.id != member),
-        EventKind::Term(term) => {
-            info.term = term;
-            info.leader = None;
-        }
-        EventKind::Elected { term, leader } => {
-            info.term = term;
-            info.leader = Some(leader);
-            info.releasing = false;
-        }
-        EventKind::Vacated { .. } => {
-            info.leader = None;
-            info.releasing = false;
-        }
-        EventKind::Releasing { .. } => info.releasing = true,
-        EventKind::Config { config, revision } => {
-            info.config = config;
-            info.config_revision = revision;
-        }
-        EventKind::Deleted => {
-            info.members.clear();
-            info.leader = None;
-        }
-        EventKind::Promoted { .. } | EventKind::Connection(_) => {}
-    }
+    follow::apply(Arc::make_mut(&mut state.info), event);
 }

@@ -97,8 +97,8 @@ impl WatchSource for GroupSource {
         open(&self.0, after, None).await
     }
 
-    fn decode(&mut self, event: v1::GroupEvent) -> Result<Event, Error> {
-        event.try_into()
+    fn decode(&mut self, event: v1::GroupEvent) -> Result<Option<Event>, Error> {
+        event.try_into().map(Some)
     }
 
     fn role(event: &Event) -> EventRole<'_> {

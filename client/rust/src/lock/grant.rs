@@ -27,11 +27,14 @@ pub(super) enum HeldBy {
     Lease,
 }
 
-/// A granted lock. Dropping it releases the lock in the background.
+/// A granted lock or share. Dropping it releases the lock in the background.
 #[derive(Debug)]
 pub(super) struct Grant {
     pub(super) lock: Handle,
+    /// 0 for a share.
     pub(super) token: Token,
+    /// The ID of a share; 0 for a whole lock.
+    share: u64,
     pub(super) held_by: HeldBy,
     /// The generation of the stream that delivered the grant.
     pub(super) generation: u64,
@@ -39,15 +42,22 @@ pub(super) struct Grant {
 }
 
 impl Grant {
-    pub(super) fn new(lock: Handle, token: Token, held_by: HeldBy, generation: u64) -> Self {
-        Self { lock, token, held_by, generation, released: AtomicBool::new(false) }
+    pub(super) fn new(lock: Handle, granted: &v1::AcquireResponse, held_by: HeldBy, generation: u64) -> Self {
+        Self {
+            lock,
+            token: Token(granted.token),
+            share: granted.share,
+            held_by,
+            generation,
+            released: AtomicBool::new(false),
+        }
     }
 
     /// Returns a callback that releases a lock if it is granted after the caller has stopped waiting.
     pub(super) fn undo(lock: Handle, held_by: HeldBy) -> Undo {
         Box::new(move |response, generation| {
             if let Response::Acquire(granted) = response {
-                drop(Self::new(lock, Token(granted.token), held_by, generation));
+                drop(Self::new(lock, &granted, held_by, generation));
             }
         })
     }
@@ -56,7 +66,8 @@ impl Grant {
     /// that confirmed it.
     pub(super) async fn renew(&self, timeout: Duration) -> Result<(Deadline, u64), Error> {
         let (lock, partition_group) = self.lock.address();
-        let request = Request::RenewLock(v1::RenewLockRequest { lock, partition_group, token: self.token.0 });
+        let request =
+            Request::RenewLock(v1::RenewLockRequest { lock, partition_group, token: self.token.0, share: self.share });
         let operations = self.lock.client.operations();
         let generations = operations.generation();
         let deadline = Instant::now() + timeout;
@@ -76,7 +87,12 @@ impl Grant {
     /// Releases the lock. If this fails, dropping the grant retries it.
     pub(super) async fn release(&self) -> Result<(), Error> {
         let (lock, partition_group) = self.lock.address();
-        let request = Request::ReleaseLock(v1::ReleaseLockRequest { lock, partition_group, token: self.token.0 });
+        let request = Request::ReleaseLock(v1::ReleaseLockRequest {
+            lock,
+            partition_group,
+            token: self.token.0,
+            share: self.share,
+        });
         let released = self.lock.client.operations().write(request, None, OperationClass::Urgent).await.map(drop);
         if is_final(&released) {
             self.mark_released();

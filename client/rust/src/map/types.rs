@@ -1,5 +1,6 @@
 //! The entries and events of a map.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -42,12 +43,22 @@ pub struct Found {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MapEvent {
     /// The event's position, for [`crate::Map::watch_after`]. Empty for [`MapEventKind::Connection`], and for all parts
-    /// of a snapshot but the last.
+    /// of a snapshot and all changes of a transaction but the last.
     pub id: String,
     /// The revision of the change; 0 for [`MapEventKind::Connection`].
     pub revision: Revision,
     /// What changed.
     pub kind: MapEventKind,
+}
+
+/// Events that belong together, from [`crate::MapWatch::next_batch`]: the changes of a transaction, or a single event.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MapBatch {
+    /// The events, at least one. They have the same revision.
+    pub events: Vec<MapEvent>,
+    /// The keys that these events delete because a time to live or a session ended.
+    pub expired: BTreeSet<String>,
 }
 
 /// What changed in a map.
@@ -91,7 +102,7 @@ impl From<v1::Entry> for Entry {
 }
 
 impl From<v1::GetEntryResponse> for Found {
-    fn from(v1::GetEntryResponse { entry, revision, stale_ms }: v1::GetEntryResponse) -> Self {
+    fn from(v1::GetEntryResponse { entry, revision, stale_ms, .. }: v1::GetEntryResponse) -> Self {
         let entry = entry.map(Into::into);
         Self { entry, revision: Revision(revision), stale_for: Duration::from_millis(stale_ms) }
     }

@@ -151,15 +151,15 @@ impl WatchSource for LeaseWatch {
         crate::watch::open(&self.group, after, Some(self.member)).await
     }
 
-    fn decode(&mut self, event: v1::GroupEvent) -> Result<PresenceEvent, Error> {
-        Ok(match event.kind {
+    fn decode(&mut self, event: v1::GroupEvent) -> Result<Option<PresenceEvent>, Error> {
+        Ok(Some(match event.kind {
             Some(Change::SelfState(state)) => PresenceEvent::SelfState(state),
             // An older sidecar ignores `member` and sends the events of the whole group.
             Some(Change::Left(left)) if left.member == self.member.0 => PresenceEvent::Ended,
             Some(Change::Deleted(_)) => PresenceEvent::Ended,
             Some(Change::Joined(_) | Change::Updated(_) | Change::Left(_)) | None => PresenceEvent::Irrelevant,
             Some(_) => PresenceEvent::Changed,
-        })
+        }))
     }
 
     fn role(_: &PresenceEvent) -> EventRole<'_> {

@@ -1,12 +1,20 @@
 //! Groups, leadership, maps, locks, task queues and messages in the Rust SDK (D21).
 
+mod barriers;
 mod cancellation;
 mod catalog;
 mod connect;
+mod counters;
+mod expiry;
 mod groups;
 mod lead;
 mod locks;
 mod maps;
 mod messages;
+mod older_sidecar;
 mod proxy;
+mod schedules;
+mod shares;
 mod tasks;
+mod transactions;
+mod worker;

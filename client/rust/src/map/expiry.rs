@@ -1,0 +1,118 @@
+//! Entries that end: after a time to live, or with the sidecar's session.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use coterie_proto::v1;
+use coterie_proto::v1::operation::Request;
+use coterie_proto::v1::result::Response;
+
+use super::transaction::{Change, Condition};
+use super::types::{Changed, Found};
+use super::{Lifetime, Map, none_on_mismatch};
+use crate::clock::{limit_ms, time_from_ms};
+use crate::error::Error;
+use crate::types::{Consistency, Revision};
+
+/// What ends an entry, from [`Map::read_with_expiry`]. The default is a permanent or missing entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Expiry {
+    /// When the time to live ends, by the clock of the partition's leader; `None` if the entry has none.
+    pub at: Option<SystemTime>,
+    /// Whether the entry ends with the session of the sidecar that wrote it.
+    pub ephemeral: bool,
+}
+
+/// The result of [`Map::touch`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Touched {
+    /// The revision of the entry's last change.
+    pub revision: Revision,
+    /// The time to live that has begun.
+    pub ttl: Duration,
+}
+
+impl Map {
+    /// Returns a handle whose puts give their entry a time to live of 100 ms to 366 days. The entry is then deleted,
+    /// never earlier, unless it is touched or put again. An add through the handle gives the time to live to an entry
+    /// that has none.
+    ///
+    /// ```no_run
+    /// # async fn example(map: coterie_client::Map) -> Result<(), coterie_client::Error> {
+    /// let hourly = map.with_ttl(std::time::Duration::from_secs(3_600));
+    /// if hourly.put_if_absent("alerted", "").await?.is_some() {
+    ///     println!("the first alert of this hour");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_ttl(&self, ttl: Duration) -> Self {
+        Self { lifetime: Lifetime { ttl: Some(ttl), ..self.lifetime }, ..self.clone() }
+    }
+
+    /// Returns a handle whose puts bind their entry to the *sidecar's* session. The entry is deleted when the sidecar
+    /// stops, or is cut off for the session timeout. An add through the handle fails with `invalid_argument`.
+    ///
+    /// The entry outlives this client. To cover an application that dies alone, also use [`Map::with_ttl`] and
+    /// [`Map::touch`].
+    #[must_use]
+    pub fn ephemeral(&self) -> Self {
+        Self { lifetime: Lifetime { ephemeral: true, ..self.lifetime }, ..self.clone() }
+    }
+
+    /// Reads the entry for `key` like [`Map::read`], together with what ends it.
+    pub async fn read_with_expiry(&self, key: &str, consistency: Consistency) -> Result<(Found, Expiry), Error> {
+        let found = self.get_entry(key, consistency).await?;
+        let expiry = Expiry { at: time_from_ms(found.expires_ms), ephemeral: found.ephemeral };
+        Ok((found.into(), expiry))
+    }
+
+    /// Restarts the time to live of an entry: `ttl`, else that of this handle, else the entry's own. The value and the
+    /// revision stay, and watchers get no event.
+    ///
+    /// # Errors
+    /// `entry_unknown` if the entry has ended, and `invalid_argument` if there is no time to live to restart.
+    pub async fn touch(&self, key: &str, ttl: Option<Duration>) -> Result<Touched, Error> {
+        self.restart_ttl(key, ttl, 0).await
+    }
+
+    /// Touches `key` if its [`crate::Entry::revision`] equals `revision`. Otherwise changes nothing and returns `None`.
+    ///
+    /// # Errors
+    /// The same as [`Map::touch`], and `invalid_argument` for revision 0.
+    pub async fn touch_if(
+        &self,
+        key: &str,
+        ttl: Option<Duration>,
+        revision: Revision,
+    ) -> Result<Option<Touched>, Error> {
+        if revision.0 == 0 {
+            return Err(Error::invalid("revision", "is 0, which no entry has; give that of the entry"));
+        }
+        none_on_mismatch(self.restart_ttl(key, ttl, revision.0).await)
+    }
+
+    async fn restart_ttl(&self, key: &str, ttl: Option<Duration>, if_revision: u64) -> Result<Touched, Error> {
+        let (map, partition_group) = self.address();
+        let (key, ttl_ms, fence) = (key.to_owned(), limit_ms(ttl.or(self.lifetime.ttl)), self.fence());
+        let request = v1::TouchRequest { map, partition_group, key, ttl_ms, if_revision, fence };
+        match self.write(Request::Touch(request), 0).await? {
+            Response::Touch(v1::TouchResponse { revision, ttl_ms }) => {
+                Ok(Touched { revision: Revision(revision), ttl: Duration::from_millis(ttl_ms) })
+            }
+            _ => Err(Error::Protocol { missing: "time to live" }),
+        }
+    }
+
+    /// Puts an entry that ends. It is sent as a transaction, which an older sidecar rejects. That sidecar would ignore
+    /// the lifetime of a plain put, and keep the entry for ever.
+    pub(super) async fn set_expiring(&self, key: &str, value: Bytes, at: Option<Revision>) -> Result<Changed, Error> {
+        let condition = at.map(|revision| Condition::revision(key, revision));
+        let transacted = self.transact(condition, [Change::put(key, value)]).await?;
+        let result = transacted.results.first().ok_or(Error::Protocol { missing: "result" })?;
+        Ok(Changed { revision: transacted.revision, previous: result.previous })
+    }
+}

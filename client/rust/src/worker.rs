@@ -1,0 +1,196 @@
+//! A worker: consumes the queues of a group, and runs a handler for each task.
+//!
+//! ```text
+//!  consuming ── stop, or a queue fails ──▶ draining ── handlers finish, or the grace ends ──▶ the consumer closes
+//! ```
+//! Closing a consumer returns all its tasks, including those whose handlers run. So it stays open while the worker
+//! drains, and the tasks that are delivered meanwhile go back only when it closes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::codec::{Decode, Encode, Json};
+use crate::error::Error;
+use crate::group::Group;
+use crate::queue::Task;
+use crate::retry::RetryPolicy;
+use attempt::FailurePolicy;
+use handler::{Handler, HandlerError};
+
+mod attempt;
+pub(crate) mod handler;
+
+/// The default grace. It leaves 5 s of the 30 s that Kubernetes gives a pod to stop.
+const GRACE: Duration = Duration::from_secs(25);
+
+/// Runs handlers for the tasks of a group's queues. Returned by [`Group::worker`].
+///
+/// | the handler | the task |
+/// |---|---|
+/// | returns a value | is done, with that reply |
+/// | returns an error, or panics | is requeued with a growing pause, and becomes a dead letter after its last attempt |
+/// | returns [`HandlerError::permanent`], or the value cannot be decoded | becomes a dead letter with the reason |
+/// | is still running | has its hold extended. If the task goes to another consumer anyway, the handler is cancelled. |
+///
+/// A task can start more than once, so make its effects safe to repeat; see [`Task::fence`].
+///
+/// ```no_run
+/// # async fn example(group: coterie_client::Group) -> Result<(), coterie_client::Error> {
+/// let worker = group.worker().handle("sums", 8, |numbers: Vec<u32>, _task| async move {
+///     Ok(numbers.iter().sum::<u32>())
+/// });
+/// worker.run_until(tokio::signal::ctrl_c()).await
+/// # }
+/// ```
+#[must_use = "a worker does nothing until it runs"]
+pub struct Worker {
+    group: Group,
+    /// The concurrency and the handler of each queue.
+    handlers: BTreeMap<String, (u32, Handler)>,
+    grace: Duration,
+    failures: FailurePolicy,
+}
+
+impl Group {
+    /// Returns a worker without handlers. Sends no request, and the worker does not join the group.
+    pub fn worker(&self) -> Worker {
+        Worker { group: self.clone(), handlers: BTreeMap::new(), grace: GRACE, failures: FailurePolicy::default() }
+    }
+}
+
+impl Worker {
+    /// Sets the handler of a queue, for at most `concurrency` tasks at once, 1 to 256. Values and replies are JSON.
+    ///
+    /// The handler also gets the [`Task`], for its attempt, fence and due time. The worker settles the task, so the
+    /// handler must not.
+    pub fn handle<T, R, F>(
+        self,
+        queue: impl Into<String>,
+        concurrency: u32,
+        handler: impl Fn(T, Task) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        T: DeserializeOwned,
+        R: Serialize,
+        F: Future<Output = Result<R, HandlerError>> + Send + 'static,
+    {
+        self.handle_with(queue, concurrency, Json, handler)
+    }
+
+    /// Sets a handler like [`Worker::handle`], with another codec, such as [`crate::Raw`].
+    pub fn handle_with<T, R, F>(
+        mut self,
+        queue: impl Into<String>,
+        concurrency: u32,
+        codec: impl Decode<T> + Encode<R> + Send + Sync + 'static,
+        handler: impl Fn(T, Task) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<R, HandlerError>> + Send + 'static,
+    {
+        self.handlers.insert(queue.into(), (concurrency, Handler::new(codec, handler)));
+        self
+    }
+
+    /// Sets how long running handlers may take to finish when the worker stops. Default: 25 s.
+    pub fn grace(self, grace: Duration) -> Self {
+        Self { grace, ..self }
+    }
+
+    /// Takes the pauses before redeliveries from this policy. Default: those of [`Task::requeue`].
+    ///
+    /// A task becomes a dead letter when the policy's attempts or its own are used up. The total time does not apply.
+    pub fn retry(mut self, policy: RetryPolicy) -> Self {
+        self.failures.retry = Some(policy);
+        self
+    }
+
+    /// Calls `report` with each failed attempt, for example to log it. The queue keeps no reason for a requeue.
+    pub fn on_error(mut self, report: impl Fn(&Task, &HandlerError) + Send + Sync + 'static) -> Self {
+        self.failures.report = Some(Arc::new(report));
+        self
+    }
+
+    /// Runs until a queue fails permanently. Dropping the future cancels the handlers at once, and their tasks go to
+    /// other consumers.
+    ///
+    /// # Errors
+    /// The same as [`Worker::run_until`].
+    pub async fn run(self) -> Result<(), Error> {
+        self.run_until(std::future::pending::<()>()).await
+    }
+
+    /// Runs until `stop` completes, and then stops gracefully. The worker begins no new task, and running handlers may
+    /// finish within the grace. It then cancels the others. Their tasks go to other consumers, and so do those that
+    /// were delivered but not begun.
+    ///
+    /// # Errors
+    /// A permanent error of one queue stops the whole worker in the same way. That is `group_unknown` if the group does
+    /// not exist or is deleted. Broken connections are no error.
+    pub async fn run_until(self, stop: impl Future) -> Result<(), Error> {
+        if self.handlers.is_empty() {
+            return Err(Error::invalid("handlers", "the worker has none; add one with `handle`"));
+        }
+        let stopping = CancellationToken::new();
+        let queues = self
+            .handlers
+            .iter()
+            .map(|(queue, (concurrency, handler))| self.serve(queue, *concurrency, handler, &stopping));
+        let mut queues = std::pin::pin!(join_all(queues));
+        tokio::select! {
+            biased;
+            _ = stop => stopping.cancel(),
+            ended = &mut queues => return ended.into_iter().collect(),
+        }
+        queues.await.into_iter().collect()
+    }
+
+    /// Consumes one queue until the worker stops, and drains it.
+    async fn serve(
+        &self,
+        queue: &str,
+        concurrency: u32,
+        handler: &Handler,
+        stopping: &CancellationToken,
+    ) -> Result<(), Error> {
+        let mut consumer = self.group.queue(queue).consume(concurrency);
+        let mut running = JoinSet::new();
+        let ended = loop {
+            // The credit alone is no limit, because a consumer that reconnects starts with all of it.
+            let has_room = running.is_empty() || running.len() < concurrency as usize;
+            tokio::select! {
+                biased;
+                () = stopping.cancelled() => break Ok(()),
+                Some(_) = running.join_next() => {}
+                task = consumer.next(), if has_room => match task {
+                    Some(Ok(task)) => _ = running.spawn(attempt::run(task, handler.clone(), self.failures.clone())),
+                    Some(Err(error)) => break Err(error),
+                    None => break Err(Error::rejected("group_unknown", format!("group `{}` was deleted", self.group.name()))),
+                },
+            }
+        };
+        stopping.cancel();
+        let finished = async { while running.join_next().await.is_some() {} };
+        if tokio::time::timeout(self.grace, finished).await.is_err() {
+            running.shutdown().await;
+        }
+        ended
+    }
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Worker")
+            .field("group", &self.group.name())
+            .field("queues", &self.handlers.keys())
+            .finish_non_exhaustive()
+    }
+}

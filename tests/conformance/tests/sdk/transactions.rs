@@ -1,0 +1,79 @@
+//! Transactions of a map.
+
+use std::time::Duration;
+
+use coterie_client::{Change, Condition, Consistency, MapEventKind, SessionState};
+use coterie_conformance::{run, shared_cluster, unique_name};
+
+use crate::connect::{client, code, connect_patiently, in_time};
+use crate::proxy::Proxy;
+
+#[test]
+fn a_transaction_makes_all_its_changes_at_one_revision_or_none() {
+    run(async {
+        let map = client(0).await.map(unique_name("sdk-transact"));
+        let stock = map.put("stock", "1").await.expect("put").revision;
+        map.put("cart", "apple").await.expect("put");
+        let order = |key: &str| {
+            let placed = Change::put(key, "placed").with_ttl(Duration::from_secs(3_600));
+            [placed, Change::add_within("stock", -1, 0..), Change::delete("cart")]
+        };
+        let failed = map.transact([Condition::present("cart"), Condition::value("cart", "pear")], order("a")).await;
+        let failed = failed.expect_err("the cart has an apple");
+        assert!(failed.code() == "revision_mismatch" && failed.to_string().contains("conditions[1]"), "{failed}");
+
+        let conditions =
+            [Condition::absent("a"), Condition::revision("stock", stock), Condition::value("cart", "apple")];
+        let done = map.transact(conditions, order("a")).await.expect("transact");
+        let results: Vec<_> = done.results.iter().map(|result| (result.previous.is_some(), result.sum)).collect();
+        assert_eq!(results, [(false, None), (true, Some(0)), (true, None)]);
+        assert_eq!(code(map.transact([], order("b")).await), "out_of_range");
+
+        let entries = map.list("").all().await.expect("list");
+        let found: Vec<_> = entries.iter().map(|entry| (entry.key.as_str(), entry.revision)).collect();
+        assert_eq!(found, [("a", done.revision), ("stock", done.revision)]);
+        assert!(map.read_with_expiry("a", Consistency::Linearizable).await.expect("read").1.at.is_some());
+    });
+}
+
+#[test]
+fn a_watch_delivers_each_transaction_whole_and_once_across_broken_connections() {
+    run(async {
+        const KEYS: usize = 8;
+        let map = client(0).await.map(unique_name("sdk-together"));
+        let proxy = Proxy::start(&shared_cluster().await.endpoint(0)).await;
+        let mut watch = connect_patiently(&proxy.endpoint()).map(map.name()).watch("in/");
+        while let MapEventKind::Connection(_) = watch.next().await.expect("an event").expect("no error").kind {}
+        for round in 0..4 {
+            // Several times the window of a stream, so that a cut can fall inside the transaction.
+            let puts = (0..KEYS).map(|key| Change::put(format!("in/{key}"), vec![round; 64 * 1024]));
+            let done = map.transact([], puts.chain([Change::put("out", "")])).await.expect("transact");
+            proxy.cut();
+            let events = loop {
+                let batch = in_time("the transaction", watch.next_batch()).await.expect("a batch").expect("no error");
+                if !matches!(
+                    batch.events[0].kind,
+                    MapEventKind::Connection(SessionState::Live | SessionState::Suspended)
+                ) {
+                    break batch.events;
+                }
+            };
+            let found: Vec<_> = events.iter().map(|event| (event.revision, event.id.is_empty())).collect();
+            assert_eq!(found, (1..=KEYS).map(|number| (done.revision, number < KEYS)).collect::<Vec<_>>());
+        }
+    });
+}
+
+#[test]
+fn a_plain_watch_gets_the_changes_of_a_transaction_one_by_one() {
+    run(async {
+        let map = client(2).await.map(unique_name("sdk-one-by-one"));
+        let mut watch = map.watch("");
+        let mut next = async || in_time("an event", watch.next()).await.expect("an event").expect("no error").kind;
+        next().await;
+        map.transact([], ["a", "b", "c"].map(|key| Change::put(key, ""))).await.expect("transact");
+        for key in ["a", "b", "c"] {
+            assert!(matches!(next().await, MapEventKind::Put(entry) if entry.key == key));
+        }
+    });
+}
