@@ -4,12 +4,13 @@ use clap::{Parser, Subcommand};
 
 use crate::lead::supervisor;
 use crate::output::Format;
-use crate::{admin, backup, demo, group, kubernetes, lead, list, probe, up};
+use crate::{admin, backup, completion, demo, group, kubernetes, lead, list, lock, map, probe, queue, up};
 
 #[cfg(test)]
 mod reference;
 
-/// Runs local clusters, inspects and administers a cluster, and runs a command in one place at a time.
+/// Runs local clusters, inspects and administers a cluster, uses its maps, locks and queues, and runs a command in one
+/// place at a time.
 ///
 /// In a pod with a sidecar, this program is `/run/coterie/bin/coterie`.
 ///
@@ -64,6 +65,9 @@ pub enum Command {
     Partitions,
     #[command(after_long_help = "Example:\n  $ coterie group workers")]
     Group(group::Args),
+    Map(map::Args),
+    Lock(lock::Args),
+    Queue(queue::Args),
     /// Lists groups with their leaders.
     #[command(after_long_help = "Example:\n  $ coterie groups")]
     Groups(list::Args),
@@ -96,6 +100,7 @@ pub enum Command {
     DefaultPartitionGroup(admin::DefaultPartitionGroup),
     #[command(after_long_help = "Example:\n  $ coterie delete-partition-group data --force")]
     DeletePartitionGroup(admin::DeletePartitionGroup),
+    Completion(completion::Args),
     #[command(flatten)]
     Kubernetes(kubernetes::Command),
 }
@@ -103,8 +108,9 @@ pub enum Command {
 const GENERAL_HELP: &str = "\
 JSON output:
   Results go to standard output, and progress and errors to standard error. 64-bit numbers are
-  strings, and lists are arrays. `up`, `demo`, `logs` and `group --watch` print one object per line.
-  `lead` leaves standard output to its command.
+  strings, and lists are arrays. `up`, `demo`, `logs`, `group --watch`, `map watch` and
+  `queue consume` print one object per line. `lead` and `lock run` leave standard output to their
+  command. A stored value is base64 in `value`, and also plain in `text` if it is UTF-8.
 
 Durations:
   A number of seconds, or a value with units: 30, 500ms, 1h30m, 1d.
@@ -117,8 +123,15 @@ Environment:
   `coterie up` prints the last two.
 
 Exit status:
-  0 on success, 1 on failure, 2 for invalid arguments. `lead` has its own. Signal N ends `demo`
-  and the commands for Kubernetes with 128 + N.";
+  0   success, or the reader of the output has gone away
+  1   failure
+  2   invalid arguments
+  3   `map`, `queue`: the entry, task or schedule does not exist
+  4   `map`: a condition does not hold, or a sum is out of range. Nothing was changed.
+  5   `queue`: the awaited task has failed
+  75  the lock is held, or --timeout has passed
+  `lead` and `lock run` pass on the status of their command. Signal N ends `demo` and the commands
+  for Kubernetes with 128 + N.";
 
 const LEAD_HELP: &str = "\
 Environment of the command:

@@ -1,17 +1,20 @@
-//! `coterie group`: shows or watches one group, and changes its leader.
+//! `coterie group`: shows, watches or waits for one group, and changes it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use coterie_client::{Client, Consistency, Event, EventKind, Group, GroupInfo, MemberId};
 
 use crate::output::Format;
 use crate::table::{or_dash, table};
+use crate::{exit, parse};
 
 pub(crate) mod json;
 
 /// Shows a group's members, leader and term, or changes its leader.
 ///
-/// With --step-down, --promote or --evict, it makes the change and then shows the group.
+/// With --create, --step-down, --promote or --evict, it makes the change and then shows the group. `coterie groups`
+/// lists all groups.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// The group's name.
@@ -25,6 +28,12 @@ pub struct Args {
     /// Reads from the nearest replica. This works without a quorum.
     #[arg(long, conflicts_with = "watch")]
     stale: bool,
+    /// Waits until the group exists and has this many members, without joining it. Then shows the group.
+    #[arg(long, value_name = "MEMBERS", conflicts_with_all = ["watch", "stale", "Change"])]
+    wait_for: Option<usize>,
+    /// Ends --wait-for with status 75 after this time. Default: no limit.
+    #[arg(long, requires = "wait_for", value_parser = parse::duration, value_name = "DURATION")]
+    timeout: Option<Duration>,
     #[command(flatten)]
     change: Change,
     /// The reason for the change. Watchers of the group see it in the event.
@@ -45,6 +54,12 @@ struct Change {
     /// Removes this member. A leader is first asked to release. MEMBER is an ID or the name of its sidecar.
     #[arg(long, value_name = "MEMBER")]
     evict: Option<String>,
+    /// Creates the group if it does not exist. A queue needs its group.
+    #[arg(long)]
+    create: bool,
+    /// Deletes the group, with its memberships, queues and schedules.
+    #[arg(long)]
+    delete: bool,
 }
 
 /// Runs `coterie group`.
@@ -53,7 +68,19 @@ pub async fn run(client: &Client, args: Args, format: Format) -> anyhow::Result<
     if args.watch {
         return watch(&group, format).await;
     }
+    if let Some(members) = args.wait_for {
+        // A watch waits for a missing sidecar as well, which would hide a wrong address.
+        client.status().await?;
+        let missing = format!("{} has fewer than {members} members", group.name());
+        let info = exit::within(args.timeout, &missing, group.barrier(members).wait()).await??;
+        return Ok(format.result(render(&info), &json::group(&info))?);
+    }
     let info = match &args.change {
+        Change { delete: true, .. } => {
+            group.delete().await?;
+            return Ok(format.result(format_args!("deleted {}", group.name()), &serde_json::json!({}))?);
+        }
+        Change { create: true, .. } => group.create(None).await?,
         Change { step_down: true, .. } => group.step_down(None, &args.reason).await?,
         Change { promote: Some(member), .. } => group.promote(find_member(&group, member).await?, &args.reason).await?,
         Change { evict: Some(member), .. } => group.evict(find_member(&group, member).await?, &args.reason).await?,

@@ -8,25 +8,26 @@
 //! ```
 
 use std::ffi::OsString;
-use std::os::unix::process::ExitStatusExt as _;
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use coterie_client::{Client, Group, JoinOptions, Member, Retry, Term};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tokio::sync::watch;
 
+use crate::exit::TEMPORARY_FAILURE;
 use crate::output::log;
 use crate::parse;
 use crate::signals::{self, SHUTDOWN, Signals};
 use once::RunRecord;
+use supervised::Interruption;
 
+pub(crate) mod program;
 pub(crate) mod state;
+pub(crate) mod supervised;
 pub mod supervisor;
 
 mod descendants;
 mod once;
-mod program;
 mod terminal;
 
 /// The delay before a failed call is retried.
@@ -35,8 +36,6 @@ const BACKOFF: Duration = Duration::from_millis(500);
 const NO_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a finished run tries to record itself. It outlasts the restart of a sidecar.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
-/// `EX_TEMPFAIL` of sysexits.h: with `--no-wait`, the cluster was unavailable or leadership ended early.
-const TEMPORARY_FAILURE: u8 = 75;
 
 /// Runs a command in one place at a time: wherever the group's leader is.
 ///
@@ -81,16 +80,7 @@ pub async fn run(client: &Client, args: Args) -> anyhow::Result<u8> {
     if let Err(error) = program::check(&args.command[0]) {
         return Ok(program::report(&args.command[0], &error));
     }
-    let mut shutdown = Signals::listen(&SHUTDOWN)?;
-    let mut others = Signals::listen(&[&supervisor::FORWARDED[..], &[Signal::TSTP]].concat())?;
-    tokio::spawn(async move {
-        loop {
-            if others.next().await == Signal::TSTP {
-                log(supervisor::NOT_SUSPENDED);
-            }
-        }
-    });
-    descendants::adopt();
+    let mut shutdown = supervised::prepare()?;
 
     let partition_group = args.partition_group.as_deref().unwrap_or_default();
     let group = client.group(&args.group).in_partition_group(partition_group);
@@ -113,14 +103,6 @@ pub async fn run(client: &Client, args: Args) -> anyhow::Result<u8> {
 enum Election {
     Won(Term),
     Skipped { status: u8 },
-}
-
-/// Why the command was stopped before it finished.
-#[derive(Clone, Copy)]
-enum Interruption {
-    Shutdown(Signal),
-    Release,
-    LeadershipLost,
 }
 
 struct Candidate {
@@ -159,17 +141,13 @@ impl Candidate {
                     }
                     return Ok(status);
                 }
-                Some(Interruption::Shutdown(signal)) => {
-                    // A command that SIGTERM killed has no status of its own. The caller expects 130 after Ctrl-C.
-                    let was_terminated = status == signals::exit_status(Signal::TERM.as_raw());
-                    return Ok(if was_terminated { signals::exit_status(signal.as_raw()) } else { status });
-                }
+                Some(Interruption::Shutdown(_)) => return Ok(status),
                 Some(Interruption::Release) => {
                     log(format_args!("asked to release {group} in term {term}; stopped the command"));
                     // If this fails, the release timeout ends the term.
                     let _ = member.release(term).await;
                 }
-                Some(Interruption::LeadershipLost) => {
+                Some(Interruption::Lost) => {
                     log(format_args!("lost leadership of {group} in term {term}; killed the command"));
                 }
             }
@@ -245,48 +223,23 @@ impl Candidate {
         term: Term,
         shutdown: &mut Signals,
     ) -> anyhow::Result<(u8, Option<Interruption>)> {
-        let (mut forwarded, mut exits) = (Signals::listen(&supervisor::FORWARDED)?, Signals::listen(&[Signal::CHILD])?);
         let mut command = supervisor::command(&self.args.command, self.args.grace)?;
         command.env("COTERIE_TERM", term.to_string()).env("COTERIE_GROUP", &self.args.group);
         command.envs(self.record.as_ref().map(|record| ("COTERIE_RUN", &record.key)));
-        let mut child = command.spawn().context("start the command's supervisor")?;
-        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("the child has not been reaped");
-        self.started.send_replace(Some(Instant::now()));
-
-        let (mut leadership, mut interruption, mut is_killed) = (member.leadership(), None, false);
+        let mut leadership = member.leadership();
         leadership.mark_changed();
-        let status = loop {
-            tokio::select! {
-                biased;
-                // This comes first, because systemd signals all processes at once: the command may have exited without
-                // finishing.
-                signal = shutdown.next() => {
-                    interruption = Some(Interruption::Shutdown(signal));
-                    let _ = kill_process(pid, Signal::TERM);
-                }
-                status = child.wait() => break status.context("wait for the command")?,
-                changed = leadership.changed(), if !is_killed => {
-                    if changed.is_err() || member.guard() != Some(term) {
-                        interruption.get_or_insert(Interruption::LeadershipLost);
-                        is_killed = true;
-                        let _ = kill_process(pid, supervisor::KILL);
-                    } else if leadership.borrow().releasing {
-                        interruption.get_or_insert(Interruption::Release);
-                        self.started.send_replace(None);
-                        let _ = kill_process(pid, Signal::TERM);
-                    }
-                }
-                signal = forwarded.next() => { let _ = kill_process(pid, signal); }
-                // The first process of a container inherits the orphans of probes and of `kubectl exec`.
-                _ = exits.next() => { let _ = descendants::reap(Some(pid)); }
+        let interrupted = async || loop {
+            if leadership.changed().await.is_err() || member.guard() != Some(term) {
+                return Interruption::Lost;
+            } else if leadership.borrow().releasing {
+                self.started.send_replace(None);
+                return Interruption::Release;
             }
         };
+        self.started.send_replace(Some(Instant::now()));
+        let ended = supervised::run(command, shutdown, interrupted).await;
         self.started.send_replace(None);
-        if let Some(signal) = status.signal() {
-            descendants::stop(Signal::KILL).await;
-            return Ok((signals::exit_status(signal), interruption));
-        }
-        Ok((status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX), interruption))
+        ended
     }
 }
 

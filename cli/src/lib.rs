@@ -10,6 +10,8 @@
 //! | [`probe`] | `coterie probe` |
 //! | [`status`] | `coterie status`, `members`, `partitions` |
 //! | [`group`] | `coterie group` |
+//! | [`map`], [`lock`], [`queue`] | `coterie map`, `lock`, `queue` |
+//! | [`completion`] | `coterie completion` |
 //! | [`list`] | `coterie groups`, `maps`, `locks`, `queues` |
 //! | [`backup`] | `coterie backup`, `inspect`, `restore` |
 //! | [`admin`] | `coterie drain`, `transfer`, `voters`, `default-partition-group`, `delete-partition-group` |
@@ -20,19 +22,25 @@
 pub mod admin;
 pub mod args;
 pub mod backup;
+pub mod completion;
 pub mod demo;
+pub mod exit;
 pub mod group;
 pub mod invocation;
 pub mod kubernetes;
 pub mod lead;
 pub mod list;
 pub mod local;
+pub mod lock;
+pub mod map;
 pub mod output;
 pub mod parse;
 pub mod probe;
+pub mod queue;
 pub mod status;
 pub mod up;
 
 mod http;
 mod signals;
 mod table;
+mod value;

@@ -1,22 +1,21 @@
 //! `coterie groups`, `maps`, `locks` and `queues`. JSON fields are named as in the HTTP API.
 
-use std::time::SystemTime;
-
-use coterie_client::{Client, ListOptions, LockSummary, MapSummary, QueueSummary};
+use coterie_client::{Client, ListOptions, LockSummary, MapSummary, QueueInfo, QueueSummary};
 use serde_json::{Value, json};
 
 use crate::output::Format;
 use crate::table::table;
+use crate::value::unix_ms;
 
 /// The filters of a listing.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// Lists only this partition group. Default: all.
     #[arg(long)]
-    partition_group: Option<String>,
+    pub(crate) partition_group: Option<String>,
     /// Lists only names that start with this prefix.
     #[arg(long)]
-    prefix: Option<String>,
+    pub(crate) prefix: Option<String>,
 }
 
 impl From<Args> for ListOptions {
@@ -49,13 +48,15 @@ pub async fn maps(client: &Client, args: Args, format: Format) -> anyhow::Result
 /// Runs `coterie locks`.
 pub async fn locks(client: &Client, args: Args, format: Format) -> anyhow::Result<()> {
     let locks = client.list_locks(&args.into()).await?;
-    let items = locks.iter().map(|LockSummary { name, partition_group, info, .. }| {
-        json!({
-            "name": name, "partition_group": partition_group, "sidecar": info.sidecar,
-            "token": info.token.unwrap_or_default().to_string(), "waiting": info.waiting,
-        })
-    });
-    print(format, &["NAME", "PARTITION GROUP", "SIDECAR", "TOKEN", "WAITING"], items.collect())
+    print(format, &["NAME", "PARTITION GROUP", "SIDECAR", "TOKEN", "WAITING"], locks.iter().map(lock).collect())
+}
+
+pub(crate) fn lock(LockSummary { name, partition_group, info, shares, permits, .. }: &LockSummary) -> Value {
+    json!({
+        "name": name, "partition_group": partition_group, "sidecar": info.sidecar,
+        "token": info.token.unwrap_or_default().to_string(), "waiting": info.waiting,
+        "shares": shares, "permits": permits.to_string(),
+    })
 }
 
 /// Runs `coterie queues`.
@@ -70,23 +71,33 @@ pub async fn queues(client: &Client, group: Option<String>, args: Args, format: 
         );
     }
     let items = queues.iter().map(|QueueSummary { name, group, partition_group, info, .. }| {
-        let oldest = info.oldest.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok()).unwrap_or_default();
-        json!({
-            "name": name, "group": group, "partition_group": partition_group, "ready": info.ready.to_string(),
-            "delayed": info.delayed.to_string(), "held": info.held.to_string(), "dead": info.dead.to_string(),
-            "consumers": info.consumers.to_string(), "oldest_ms": oldest.as_millis().to_string(),
-        })
+        let mut item = queue(group, name, info);
+        item["partition_group"] = partition_group.as_str().into();
+        item
     });
     let header = ["NAME", "GROUP", "PARTITION GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS"];
     print(format, &header, items.collect())
 }
 
-/// Prints the items. Each column of the table shows the JSON field of the same name.
-fn print(format: Format, header: &[&str], items: Vec<Value>) -> anyhow::Result<()> {
+pub(crate) fn queue(group: &str, name: &str, info: &QueueInfo) -> Value {
+    json!({
+        "name": name, "group": group, "ready": info.ready.to_string(), "delayed": info.delayed.to_string(),
+        "held": info.held.to_string(), "dead": info.dead.to_string(), "consumers": info.consumers.to_string(),
+        "oldest_ms": unix_ms(info.oldest),
+    })
+}
+
+/// Prints the items as a table or as an array.
+pub(crate) fn print(format: Format, header: &[&str], items: Vec<Value>) -> anyhow::Result<()> {
+    Ok(format.result(render(header, &items), &items.into())?)
+}
+
+/// Formats the items as a table. Each column shows the JSON field of the same name.
+pub(crate) fn render(header: &[&str], items: &[Value]) -> String {
     let mut table = table(header);
-    for item in &items {
+    for item in items {
         let fields = header.iter().map(|column| &item[column.to_lowercase().replace(' ', "_")]);
         table.add_row(fields.map(|field| field.as_str().map_or_else(|| field.to_string(), str::to_owned)));
     }
-    Ok(format.result(table.trim_fmt(), &items.into())?)
+    table.trim_fmt()
 }

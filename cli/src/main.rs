@@ -8,7 +8,10 @@ use coterie_cli::args::{Cli, Command};
 use coterie_cli::lead::supervisor;
 use coterie_cli::output::{Format, log};
 use coterie_cli::status::Section;
-use coterie_cli::{admin, backup, demo, group, invocation, kubernetes, lead, list, parse, probe, status, up};
+use coterie_cli::{
+    admin, backup, completion, demo, exit, group, invocation, kubernetes, lead, list, lock, map, parse, probe, queue,
+    status, up,
+};
 use coterie_client::Client;
 
 // One thread keeps `coterie probe` cheap on a node with many cores.
@@ -26,7 +29,7 @@ async fn main() -> ExitCode {
             if is_unreachable(&error) && !starts_cluster {
                 log(invocation::unreachable_hint());
             }
-            ExitCode::FAILURE
+            exit::status(&error).into()
         }
     }
 }
@@ -96,6 +99,10 @@ async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) 
         Command::Members => status::run(&client()?, Section::Members, format).await?,
         Command::Partitions => status::run(&client()?, Section::Partitions, format).await?,
         Command::Group(args) => group::run(&client()?, args, format).await?,
+        Command::Map(args) => Box::pin(map::run(&client()?, args, format)).await?,
+        Command::Lock(args) => return Box::pin(lock::run(&client()?, args, format)).await,
+        Command::Queue(args) => return Box::pin(queue::run(&client()?, args, format)).await,
+        Command::Completion(args) => completion::run(&args, &Cli::command())?,
         Command::Groups(args) => list::groups(&client()?, args, format).await?,
         Command::Maps(args) => list::maps(&client()?, args, format).await?,
         Command::Locks(args) => list::locks(&client()?, args, format).await?,

@@ -1,7 +1,7 @@
 //! Results go to standard output, as text or JSON. Diagnostics go to standard error.
 
 use std::fmt::Display;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use serde_json::Value;
 
@@ -21,6 +21,15 @@ impl Format {
         match self {
             Self::Text => line(text),
             Self::Json => line(format_args!("{json:#}")),
+        }
+    }
+
+    /// Prints a value as a command's only result. As text it is unchanged, except for a final newline on a terminal.
+    pub(crate) fn value(self, value: &[u8], json: &Value) -> io::Result<()> {
+        match self {
+            Self::Text if io::stdout().is_terminal() && !value.is_empty() => raw_line(value),
+            Self::Text => raw(value),
+            Self::Json => self.result("", json),
         }
     }
 
@@ -47,6 +56,18 @@ fn line(text: impl Display) -> io::Result<()> {
     let mut output = io::stdout().lock();
     writeln!(output, "{text}")?;
     output.flush()
+}
+
+/// Prints bytes unchanged.
+pub(crate) fn raw(bytes: &[u8]) -> io::Result<()> {
+    let mut output = io::stdout().lock();
+    output.write_all(bytes)?;
+    output.flush()
+}
+
+/// Prints bytes, and a newline unless they end with one.
+pub(crate) fn raw_line(bytes: &[u8]) -> io::Result<()> {
+    raw(&[bytes.strip_suffix(b"\n").unwrap_or(bytes), b"\n"].concat())
 }
 
 /// Prints a diagnostic. Unlike `eprintln!`, it does not panic after the terminal was closed.

@@ -19,18 +19,17 @@ fn page() -> String {
     let mut blocks = vec![
         "# Command line reference".to_owned(),
         format!("<!-- Generated from the help text in cli/src. Do not edit. To regenerate: {REGENERATE} -->"),
-        "This page has the text of `coterie COMMAND --help`. For a guide to `coterie lead`, see\n\
+        "This page has the text of `coterie COMMAND --help`. For guides, see [The command line](../guides/command-line.md) and\n\
          [Run a command in one place](../guides/run-in-one-place.md)."
             .to_owned(),
         index,
     ];
-    blocks.extend(section(&root, true));
-    blocks.extend(commands.into_iter().flat_map(|command| section(command, false)));
+    blocks.extend(section(&root, None));
     blocks.join("\n\n") + "\n"
 }
 
-/// Returns the Markdown blocks of one command. Only the root lists the global options.
-fn section(command: &clap::Command, is_root: bool) -> Vec<String> {
+/// Returns the Markdown blocks of a command and its subcommands. A global option is listed where it is declared.
+fn section(command: &clap::Command, parent: Option<&clap::Command>) -> Vec<String> {
     let about = command.get_long_about().or(command.get_about()).expect("every command has help");
     let usage = command.clone().render_usage().to_string();
     let mut blocks = vec![
@@ -38,12 +37,18 @@ fn section(command: &clap::Command, is_root: bool) -> Vec<String> {
         sentence(about),
         format!("```text\n{}\n```", usage.trim_start_matches("Usage: ")),
     ];
-    let is_listed = |arg: &&Arg| !arg.is_hide_set() && (is_root || !(arg.is_global_set() || arg.get_id() == "help"));
+    let is_inherited = |arg: &Arg| {
+        let in_parent = parent.is_some_and(|parent| parent.get_arguments().any(|own| own.get_id() == arg.get_id()));
+        in_parent && (arg.is_global_set() || arg.get_id() == "help")
+    };
+    let is_listed = |arg: &&Arg| !arg.is_hide_set() && !is_inherited(arg);
     let rows: Vec<_> = command.get_arguments().filter(is_listed).map(row).collect();
     if !rows.is_empty() {
         blocks.push(format!("| argument | description |\n|---|---|\n{}", rows.join("\n")));
     }
     blocks.extend(command.get_after_long_help().map(|text| format!("```text\n{text}\n```")));
+    let subcommands = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
+    blocks.extend(subcommands.flat_map(|subcommand| section(subcommand, Some(command))));
     blocks
 }
 

@@ -45,6 +45,14 @@ pub(super) fn presence(member: &MemberInfo) -> &'static str {
     }
 }
 
+pub(crate) fn session(state: SessionState) -> &'static str {
+    match state {
+        SessionState::Live => "live",
+        SessionState::Suspended => "suspended",
+        SessionState::Lost => "lost",
+    }
+}
+
 fn config(config: &GroupConfig) -> Value {
     let timeout_ms = config.release_timeout.map(|timeout| timeout.as_millis().to_string());
     json!({"release_timeout_ms": timeout_ms, "max_members": config.max_members})
@@ -83,9 +91,7 @@ pub(super) fn event(Event { id, revision, kind }: &Event) -> Value {
             ("config", json!({"config": config(changed), "config_revision": revision.to_string()}))
         }
         EventKind::Deleted => ("deleted", json!({})),
-        EventKind::Connection(SessionState::Live) => ("connection", json!({"state": "live"})),
-        EventKind::Connection(SessionState::Suspended) => ("connection", json!({"state": "suspended"})),
-        EventKind::Connection(SessionState::Lost) => ("connection", json!({"state": "lost"})),
+        EventKind::Connection(state) => ("connection", json!({"state": session(*state)})),
     };
     json!({"id": id, "revision": revision.to_string(), name: value})
 }

@@ -16,7 +16,7 @@ use crate::output::log;
 const SHEBANG_BYTES_MAX: u64 = 256;
 
 /// Checks that the program exists and is executable, searching as execvp(3) does.
-pub(super) fn check(program: &OsStr) -> io::Result<()> {
+pub(crate) fn check(program: &OsStr) -> io::Result<()> {
     if program.as_encoded_bytes().contains(&b'/') {
         return check_file(program.as_ref());
     }
@@ -63,7 +63,7 @@ pub(super) fn spawn(command: &[OsString]) -> io::Result<Child> {
 }
 
 /// Logs why the program cannot start, and returns the exit status that a shell has for it.
-pub(super) fn report(program: &OsStr, error: &io::Error) -> u8 {
+pub(crate) fn report(program: &OsStr, error: &io::Error) -> u8 {
     log(format_args!("cannot run `{}`: {error}", program.display()));
     if error.kind() == ErrorKind::NotFound { 127 } else { 126 }
 }

@@ -1,4 +1,5 @@
 //! The process between `coterie lead` and the command. It exits with the command's status once all descendants are gone.
+//! `coterie lock run` and `coterie queue consume` start their commands in the same way.
 //!
 //! | event | the command and its descendants get |
 //! |---|---|
@@ -23,11 +24,11 @@ use crate::signals::{self, SHUTDOWN, Signals};
 /// The name of the hidden subcommand.
 pub const NAME: &str = "supervise";
 /// Tells the supervisor to kill the command at once.
-pub(super) const KILL: Signal = Signal::ALARM;
+pub(crate) const KILL: Signal = Signal::ALARM;
 /// The signals that are passed on to the command.
 pub(super) const FORWARDED: [Signal; 2] = [Signal::USR1, Signal::USR2];
 /// The message for Ctrl-Z.
-pub(super) const NOT_SUSPENDED: &str = "not suspended, since that would block the group; Ctrl-C stops it";
+pub(super) const NOT_SUSPENDED: &str = "not suspended, since that would block the others; Ctrl-C stops it";
 /// The interval of checks for events that no signal announces.
 const POLL: Duration = Duration::from_millis(250);
 
@@ -42,7 +43,7 @@ pub struct Args {
 }
 
 /// Prepares a supervisor for `command`, as a child of this process.
-pub(super) fn command(command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
+pub(crate) fn command(command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
     // This link also works after an upgrade has replaced the binary.
     let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
     let mut supervisor = tokio::process::Command::new(program);

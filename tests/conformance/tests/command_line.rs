@@ -8,16 +8,26 @@ use coterie_conformance::{Grpc, Http, Wire as _, eventually, run};
 
 #[path = "command_line/backup.rs"]
 mod backup;
+#[path = "command_line/completion.rs"]
+mod completion;
 #[path = "command_line/copies.rs"]
 mod copies;
 #[path = "command_line/demo.rs"]
 mod demo;
+#[path = "command_line/group.rs"]
+mod group;
 #[path = "command_line/installed.rs"]
 mod installed;
 #[path = "command_line/lead.rs"]
 mod lead;
+#[path = "command_line/lock.rs"]
+mod lock;
+#[path = "command_line/map.rs"]
+mod map;
 #[path = "command_line/output.rs"]
 mod output;
+#[path = "command_line/queue.rs"]
+mod queue;
 #[path = "command_line/shell.rs"]
 mod shell;
 #[path = "command_line/terminal.rs"]

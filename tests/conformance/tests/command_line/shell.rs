@@ -47,6 +47,20 @@ impl Shell {
         exits(self.command(line), status).await
     }
 
+    /// Runs a line that must succeed, and parses its output.
+    pub(crate) async fn json(&self, line: &str) -> Value {
+        self.exits(0, line).await.parse().expect("JSON")
+    }
+
+    /// Repeats a line until it succeeds.
+    pub(crate) async fn until(&self, line: &str) {
+        eventually(line, || async {
+            let output = self.command(line).output().await.expect("run sh");
+            if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
+        })
+        .await;
+    }
+
     pub(crate) async fn wait_for_members(&self, group: &str, count: usize) {
         eventually("all have joined", || async {
             let members = self.client.group(group).members().await.map_err(|error| error.to_string())?;

@@ -1,0 +1,96 @@
+//! `coterie queue waiting`, `cancel`, `dead`, `redrive` and `purge`.
+
+use coterie_client::{Error, Queue};
+use serde_json::json;
+
+use super::QueueName;
+use crate::output::Format;
+use crate::table::table;
+use crate::{exit, value};
+
+/// The most tasks that one call changes.
+const TASKS_PER_CALL_MAX: u64 = 10_000;
+
+/// One task of a queue, or all.
+#[derive(clap::Args, Debug)]
+pub(super) struct Selection {
+    #[command(flatten)]
+    pub(super) name: QueueName,
+    /// The task's ID. Exits with status 3 if there is no such task in this state.
+    #[arg(required_unless_present = "all")]
+    pub(super) task: Option<u64>,
+    /// Selects all such tasks.
+    #[arg(long, conflicts_with = "task")]
+    all: bool,
+}
+
+pub(super) async fn waiting(queue: Queue, format: Format) -> anyhow::Result<()> {
+    let mut table = table(&["TASK", "STATUS", "PRIORITY", "ATTEMPTS", "SUBMITTED", "VALUE"]);
+    let (mut tasks, mut items) = (queue.waiting_tasks(), Vec::new());
+    while let Some(task) = tasks.next().await.transpose()? {
+        let (id, status) = (task.id.to_string(), if task.delayed { "delayed" } else { "ready" });
+        let item = json!({
+            "task": id, "status": status, "priority": task.priority, "attempts": task.attempts,
+            "member": task.member.unwrap_or_default().to_string(), "submitted_ms": value::unix_ms(Some(task.submitted)),
+        });
+        items.push(value::with_value(item, &task.value));
+        let (priority, attempts) = (task.priority.to_string(), task.attempts.to_string());
+        table.add_row([
+            id,
+            status.to_owned(),
+            priority,
+            attempts,
+            value::time(Some(task.submitted)),
+            value::cell(&task.value),
+        ]);
+    }
+    Ok(format.result(table.trim_fmt(), &items.into())?)
+}
+
+pub(super) async fn dead(queue: Queue, format: Format) -> anyhow::Result<()> {
+    let mut table = table(&["TASK", "ATTEMPTS", "REASON", "VALUE"]);
+    let (mut letters, mut items) = (queue.dead_letters(), Vec::new());
+    while let Some(letter) = letters.next().await.transpose()? {
+        let (id, member) = (letter.id.to_string(), letter.member.unwrap_or_default().to_string());
+        let item = json!({"task": id, "attempts": letter.attempts, "reason": letter.reason, "member": member});
+        items.push(value::with_value(item, &letter.value));
+        table.add_row([id, letter.attempts.to_string(), letter.reason, value::cell(&letter.value)]);
+    }
+    Ok(format.result(table.trim_fmt(), &items.into())?)
+}
+
+pub(super) async fn cancel(queue: Queue, task: Option<u64>, format: Format) -> anyhow::Result<()> {
+    let call = async || match task {
+        Some(task) => queue.cancel(task).await.map(u64::from),
+        None => queue.purge_waiting().await,
+    };
+    change("cancelled", "waiting task", task, call, format).await
+}
+
+pub(super) async fn redrive(queue: Queue, task: Option<u64>, format: Format) -> anyhow::Result<()> {
+    change("redrove", "dead letter", task, async || queue.redrive(task).await, format).await
+}
+
+pub(super) async fn purge(queue: Queue, task: Option<u64>, format: Format) -> anyhow::Result<()> {
+    change("purged", "dead letter", task, async || queue.purge(task).await, format).await
+}
+
+/// Repeats a call until it has changed all selected tasks, and prints their number.
+async fn change(
+    verb: &str,
+    noun: &str,
+    task: Option<u64>,
+    call: impl AsyncFn() -> Result<u64, Error>,
+    format: Format,
+) -> anyhow::Result<()> {
+    let (mut count, mut last) = (0, TASKS_PER_CALL_MAX);
+    while last >= TASKS_PER_CALL_MAX {
+        last = call().await?;
+        count += last;
+    }
+    if let Some(task) = task.filter(|_| count == 0) {
+        return Err(exit::with(exit::NOT_FOUND, format!("there is no {noun} {task}")));
+    }
+    let plural = if count == 1 { "" } else { "s" };
+    Ok(format.result(format_args!("{verb} {count} {noun}{plural}"), &json!({"count": count.to_string()}))?)
+}

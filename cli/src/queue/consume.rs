@@ -1,0 +1,160 @@
+//! `coterie queue consume`: prints each task, or runs a command for it.
+
+use std::ffi::OsString;
+use std::io;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coterie_client::{Group, HandlerError, Raw, Task};
+use rustix::process::{Pid, kill_process};
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::Child;
+use tokio::sync::mpsc;
+
+use super::QueueName;
+use crate::lead::{program, supervisor};
+use crate::output::{self, Format, log};
+use crate::signals::{SHUTDOWN, Signals};
+use crate::{parse, value};
+
+/// `EX_DATAERR` of sysexits.h: the command's input is wrong, so another attempt cannot succeed.
+const BAD_INPUT: i32 = 65;
+/// How long the processes that a command leaves behind may take to exit after SIGTERM.
+const LEFTOVER_GRACE: Duration = Duration::from_secs(4);
+
+pub(super) const HELP: &str = "\
+Environment of the command:
+  COTERIE_TASK      the task's ID
+  COTERIE_ATTEMPT   the number of this delivery, from 1. A task can start more than once.
+  COTERIE_SCHEDULE  the schedule that submitted the task; empty if none did
+  COTERIE_DUE_MS    its due time in Unix milliseconds; 0 without a schedule
+
+Exit status of the command:
+  0      the task is done, and the command's standard output is its reply
+  65     the task becomes a dead letter
+  other  the task is delivered again after a growing pause, until its attempts are used up
+
+The task's hold is extended while the command runs. If the task goes to another consumer anyway,
+the command and its descendants get SIGKILL. After SIGTERM or Ctrl-C, `consume` begins no new task,
+and exits with status 0 once its commands have finished or --grace has passed.";
+
+/// Consumes tasks until Ctrl-C. It runs a command for each, with the payload on standard input.
+///
+/// Without a command, it prints each payload as a line, and then acknowledges the task.
+#[derive(clap::Args, Debug)]
+pub(super) struct Args {
+    #[command(flatten)]
+    pub(super) name: QueueName,
+    /// Exits after this many deliveries.
+    #[arg(long, conflicts_with = "concurrency", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// How many commands may run at once, 1 to 256.
+    #[arg(long, default_value_t = 1, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=256))]
+    concurrency: u32,
+    /// How long running tasks may take to finish when `consume` stops. They then go to other consumers.
+    #[arg(long, default_value = "25s", value_parser = parse::duration, value_name = "DURATION")]
+    grace: Duration,
+    /// The command with its arguments.
+    #[arg(last = true)]
+    command: Vec<OsString>,
+}
+
+/// Runs until a shutdown signal, the last of `--count`, or a failure. Returns the exit status.
+pub(super) async fn run(group: Group, args: Args, format: Format) -> anyhow::Result<u8> {
+    if let Some(program) = args.command.first()
+        && let Err(error) = program::check(program)
+    {
+        return Ok(program::report(program, &error));
+    }
+    // A consumer waits for a missing sidecar, which would hide a wrong address.
+    group.client().status().await?;
+    let mut shutdown = Signals::listen(&SHUTDOWN)?;
+
+    // Each delivery reports its end here, with the error if standard output has failed.
+    let (handled, mut deliveries) = mpsc::unbounded_channel();
+    let command: Arc<[OsString]> = args.command.into();
+    let handler = move |_: Bytes, task: Task| {
+        let (command, handled) = (command.clone(), handled.clone());
+        async move {
+            let (reply, printed) = if command.is_empty() {
+                let printed = print(&task, format);
+                (printed.as_ref().map(|()| Bytes::new()).map_err(|error| error.to_string().into()), printed)
+            } else {
+                (execute(&command, &task).await, Ok(()))
+            };
+            // The receiver outlives the worker.
+            let _ = handled.send(printed);
+            reply
+        }
+    };
+    let mut printed = Ok(());
+    let stop = async {
+        let mut left = args.count.unwrap_or(u64::MAX);
+        while left > 0 && printed.is_ok() {
+            tokio::select! {
+                _ = shutdown.next() => return,
+                Some(delivery) = deliveries.recv() => (left, printed) = (left - 1, delivery),
+            }
+        }
+    };
+    let worker = group.worker().handle_with(args.name.queue, args.concurrency, Raw, handler).grace(args.grace);
+    let worker =
+        worker.on_error(|task, error| log(format_args!("task {}, attempt {}: {error}", task.id(), task.attempt())));
+    worker.run_until(stop).await?;
+    printed?;
+    Ok(0)
+}
+
+fn print(task: &Task, format: Format) -> io::Result<()> {
+    if format == Format::Text {
+        return output::raw_line(task.value());
+    }
+    let json = json!({
+        "task": task.id().to_string(), "attempt": task.attempt(), "schedule": task.schedule().unwrap_or_default(),
+        "due_ms": value::unix_ms(task.due()),
+    });
+    format.event("", &value::with_value(json, task.value()))
+}
+
+/// Runs the command for one task, and returns its output.
+async fn execute(command: &[OsString], task: &Task) -> Result<Bytes, HandlerError> {
+    let mut command = supervisor::command(command, LEFTOVER_GRACE)?;
+    command.env("COTERIE_TASK", task.id().to_string()).env("COTERIE_ATTEMPT", task.attempt().to_string());
+    command
+        .env("COTERIE_SCHEDULE", task.schedule().unwrap_or_default())
+        .env("COTERIE_DUE_MS", value::unix_ms(task.due()));
+    let mut running = Supervisor(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+    let (mut input, mut output) = running.0.stdin.take().zip(running.0.stdout.take()).expect("both are piped");
+    // A command need not read its input.
+    let write = async move { input.write_all(task.value()).await.unwrap_or_default() };
+    let read = async {
+        let mut reply = Vec::new();
+        (&mut output).take(value::BYTES_MAX as u64).read_to_end(&mut reply).await?;
+        let excess = tokio::io::copy(&mut output, &mut tokio::io::sink()).await?;
+        Ok::<_, io::Error>((reply, excess))
+    };
+    let ((), read, status) = tokio::join!(write, read, running.0.wait());
+    let ((reply, excess), status) = (read?, status?);
+    match status.code() {
+        Some(0) if excess == 0 => Ok(reply.into()),
+        Some(0) => Err(HandlerError::permanent("the command printed more than 1 MiB, which is the limit of a reply")),
+        Some(BAD_INPUT) => Err(HandlerError::permanent(format_args!("the command exited with status {BAD_INPUT}"))),
+        Some(code) => Err(format!("the command exited with status {code}").into()),
+        None => Err(format!("the command's supervisor ended with {status}").into()),
+    }
+}
+
+/// The supervisor of a running command. Dropping it kills the command and its descendants.
+struct Supervisor(Child);
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        // A child that was reaped has no ID.
+        if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process(pid, supervisor::KILL);
+        }
+    }
+}

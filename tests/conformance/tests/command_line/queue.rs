@@ -1,0 +1,93 @@
+//! `coterie queue`.
+
+use coterie_conformance::{eventually, run};
+
+use crate::is_running;
+use crate::shell::Shell;
+
+async fn shell_with_group() -> Shell {
+    let shell = Shell::new(1).await;
+    shell.client.group("g").create(None).await.expect("create");
+    shell
+}
+
+#[test]
+fn waiting_tasks_are_listed_cancelled_and_consumed_by_priority() {
+    run(async {
+        let shell = shell_with_group().await;
+        let delayed = shell.exits(0, "coterie queue submit g q later --delay 1h --key once").await;
+        assert_eq!(shell.exits(0, "coterie queue submit g q again --key once").await, delayed);
+        shell.exits(0, "echo second | coterie queue submit g q && coterie queue submit g q first --priority 9").await;
+        shell.exits(75, "coterie queue submit g q third --wait --timeout 50ms").await;
+        assert_eq!(shell.exits(0, "coterie queue consume g q --count 2").await, "first\nsecond");
+        shell.until(r#"coterie queue get g q --json | grep '"ready": "1"'"#).await;
+        let waiting = shell.json("coterie queue waiting g q --json").await;
+        assert!(waiting[0]["status"] == "delayed" && waiting[1]["text"] == "third", "{waiting}");
+
+        for (status, line) in [(0, "cancel"), (3, "cancel"), (5, "wait"), (3, "redrive"), (3, "purge")] {
+            shell.exits(status, &format!("coterie queue {line} g q {delayed}")).await;
+        }
+        shell.exits(2, "coterie queue cancel g q").await;
+        assert_eq!(shell.exits(0, "coterie queue cancel g q --all").await, "cancelled 1 waiting task");
+        shell.exits(1, "coterie queue consume other q").await;
+    });
+}
+
+#[test]
+fn the_status_of_a_consumers_command_settles_its_task() {
+    run(async {
+        let shell = shell_with_group().await;
+        let script =
+            r#"read status; [ $COTERIE_ATTEMPT = 2 ] && status=0; echo "attempt $COTERIE_ATTEMPT"; exit $status"#;
+        let consumer = shell.spawn(&format!("coterie queue consume g q --concurrency 2 -- sh -c '{script}'"));
+        assert_eq!(shell.exits(0, "coterie queue submit g q 0 --wait").await, "attempt 1");
+        assert_eq!(shell.exits(0, "coterie queue submit g q 1 --wait").await, "attempt 2");
+        shell.exits(5, "coterie queue submit g q 65 --wait").await;
+        consumer.signal("-TERM");
+        assert_eq!(consumer.status().await, Some(0));
+
+        let dead = shell.json("coterie queue dead g q --json").await;
+        assert!(dead[0]["text"] == "65" && dead[0]["reason"] == "the command exited with status 65", "{dead}");
+        assert_eq!(shell.exits(0, "coterie queue redrive g q --all").await, "redrove 1 dead letter");
+        shell.exits(0, "coterie queue consume g q --count 1 -- head -c 2000000 /dev/zero").await;
+        assert_eq!(
+            shell.exits(0, &format!("coterie queue purge g q {}", dead[0]["task"])).await,
+            "purged 1 dead letter"
+        );
+    });
+}
+
+#[test]
+fn a_consumer_that_cannot_finish_leaves_no_process_and_returns_its_task() {
+    run(async {
+        let shell = shell_with_group().await;
+        shell.exits(0, "coterie queue submit g q kept").await;
+        let consumer = shell.spawn("coterie queue consume g q --grace 50ms -- sh -c 'echo $$ > pid; exec sleep 600'");
+        shell.until("test -s pid").await;
+        let command = shell.exits(0, "cat pid").await.parse().expect("a pid");
+        consumer.signal("-INT");
+        assert_eq!(consumer.status().await, Some(0));
+        eventually("it is gone", || async { if is_running(command) { Err(command.to_string()) } else { Ok(()) } })
+            .await;
+
+        shell.exits(1, "coterie queue consume g q > /dev/full").await;
+        assert_eq!(shell.exits(0, "coterie queue consume g q --count 1").await, "kept");
+    });
+}
+
+#[test]
+fn a_schedule_is_set_consumed_listed_and_deleted() {
+    run(async {
+        let shell = shell_with_group().await;
+        shell.exits(0, "coterie queue schedule set g q tick now --every 100ms --grace 1m --missed none").await;
+        let task = shell.json("coterie queue consume g q --count 1 --json").await;
+        assert!(task["schedule"] == "tick" && task["text"] == "now" && task["due_ms"] != "0", "{task}");
+        let listed = shell.json("coterie queue schedule list g q --json").await;
+        assert!(listed[0]["interval_ms"] == "100" && listed[0]["missed"] == "none", "{listed}");
+        for (status, line) in
+            [(0, "delete g q tick"), (3, "delete g q tick"), (2, "set g q a"), (1, "set g q a --cron soon")]
+        {
+            shell.exits(status, &format!("coterie queue schedule {line}")).await;
+        }
+    });
+}
