@@ -9,7 +9,7 @@ mod run;
 
 const HEADER: [&str; 7] = ["NAME", "PARTITION GROUP", "TOKEN", "SHARES", "PERMITS", "WAITING", "SIDECAR"];
 
-/// Runs a command under a lock or a semaphore, and shows who holds locks.
+/// Runs a command under a lock or a semaphore, and shows the holders of locks.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// The partition group. Default: the cluster's, and all for a list.

@@ -82,7 +82,7 @@ pub struct LockHolder {
     pub sidecar: MemberName,
 }
 
-/// Who holds a lock. The first two variants have the encoding of an `Option`, which machine version 6 expects here.
+/// The holders of a lock. The first two variants are encoded as an `Option`, which machine version 6 expects here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockHolders {
     /// Nobody.

@@ -2,7 +2,7 @@
 //!
 //! The machine knows no calendar. The leader decides each step ([`crate::due_times`]), and the machine applies it only to
 //! the schedule on which it was decided. The step that submits a task also records its due time as handled, and that
-//! record never falls. So no due time gets two tasks, whoever leads and whatever its clock does.
+//! record never falls. So no due time gets two tasks, even if the leader changes or its clock steps back.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -70,7 +70,7 @@ impl Machine {
                 SessionResource::Consumer(queue, consumer) => consumers.entry(queue).or_default().insert(consumer),
             };
         }
-        // First, so that whoever leads or holds a lock next finds no entry of its predecessor.
+        // First, so that the next leader or lock holder finds no entry of its predecessor.
         self.maps.end_sessions(context, sessions);
         for (name, members) in members {
             let group = self.groups.get_mut(&name).expect("memberships are of groups that exist");
