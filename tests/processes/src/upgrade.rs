@@ -25,8 +25,6 @@ use serde_json::Value;
 const MEMBERS: usize = 3;
 /// The index of the client sidecar, which follows the members.
 const CLIENT: usize = MEMBERS;
-/// The management group and the three partitions that the earlier release creates by default. The upgrade keeps them.
-const PARTITIONS: usize = 4;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(20);
 /// The resources that the workloads change.
@@ -95,6 +93,7 @@ impl Upgrade<'_> {
         // A new cluster starts at the first machine version, and rises to that of the earlier release.
         let at_start = self.count_in_logs(RAISED);
         let raised = || self.count_in_logs(RAISED) - at_start;
+        let partitions = self.count_partitions().await?;
 
         for member in 0..last {
             self.replace(member, current, "this build").await?;
@@ -110,7 +109,7 @@ impl Upgrade<'_> {
         }
         ensure!(raised() == 0, "the machine version rose before every sidecar supported it");
         self.replace(CLIENT, current, "this build").await?;
-        self.wait_until("every partition to raise its machine version", || raised() >= PARTITIONS).await?;
+        self.wait_until("every partition to raise its machine version", || raised() >= partitions).await?;
         self.report(&format!("the machine version rose from {version} to {}", self.machine_version(0).await?));
 
         self.expect_refusal(0, released).await?;
@@ -187,6 +186,14 @@ impl Upgrade<'_> {
         let metrics = self.http.get(url).send().await?.text().await?;
         let value = metrics.lines().find_map(|line| line.strip_prefix("coterie_machine_version "));
         Ok(value.context("the metrics have no machine version")?.parse()?)
+    }
+
+    /// Counts the partitions of all groups, including the management group. The default differs between releases.
+    async fn count_partitions(&self) -> Result<usize> {
+        let url = format!("{}/v1/status", self.cluster.endpoint(0));
+        let status: Value = self.http.get(url).send().await?.error_for_status()?.json().await?;
+        let groups = status["partition_groups"].as_array().context("the status has no partition groups")?;
+        groups.iter().map(|group| Ok(group["partitions"].as_array().context("a group has no partitions")?.len())).sum()
     }
 
     fn count_in_logs(&self, text: &str) -> usize {
