@@ -134,11 +134,9 @@ pub(crate) fn finish(seed: u64, cluster: &mut Cluster<'_>, release: Release) -> 
         history.observations().versions.common(&configured, &HOSTS) == Some(release.versions().machine)
     })?;
     clients.stop_clients();
-    cluster.wait_for("a final read of every key", || clients.observations().unread_keys.is_empty())?;
-    cluster.wait_for("every task to finish", || clients.observations().are_tasks_done())?;
-    cluster.wait_for("every entry to end", || clients.observations().lifetimes.have_ended())?;
-    cluster.wait_for("the task of every due time", || clients.observations().schedules.is_drained())?;
-    cluster.wait_for("watchers to catch up", || clients.observations().have_watchers_caught_up(&HOSTS))?;
+    for (what, holds) in coterie_workloads::history::END_CONDITIONS {
+        cluster.wait_for(what, || holds(&clients.observations(), &HOSTS))?;
+    }
     let agree = || check_replicas_agree(&configured, &history.observations().digests);
     cluster.wait_for("replicas that agree", || agree().is_ok()).map_err(|error| match agree() {
         Err(cause) => error.context(cause),

@@ -82,7 +82,8 @@ impl Actor {
     }
 }
 
-/// Counts a submission as in flight. Consumers keep running until none is left.
+/// Counts a write as in flight whose effect the end of a run awaits: a task, an entry that ends, or a schedule. The
+/// clients that observe those effects keep running until none is left.
 pub(crate) struct Submitting(Arc<Actor>);
 
 impl Submitting {

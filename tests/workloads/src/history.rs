@@ -72,6 +72,18 @@ pub struct Observations {
     number: u64,
 }
 
+/// A condition on the observations, given the names of the members.
+pub type EndCondition = fn(&Observations, &[&str]) -> bool;
+
+/// What a run awaits, in this order, between the stop of its clients and the check of its history.
+pub const END_CONDITIONS: [(&str, EndCondition); 5] = [
+    ("a final read of every key", |observed, _| observed.unread_keys.is_empty()),
+    ("every task to finish", |observed, _| observed.are_tasks_done()),
+    ("every entry to end", |observed, _| observed.lifetimes.have_ended()),
+    ("the task of every due time", |observed, _| observed.schedules.is_drained()),
+    ("watchers to catch up", Observations::have_watchers_caught_up),
+];
+
 impl Observations {
     /// Returns whether every accepted task has a result, and no submission is in flight.
     pub fn are_tasks_done(&self) -> bool {

@@ -104,13 +104,10 @@ impl Clients {
         self.history.note("all", "PEACE");
         self.wait_for_writes().await?;
         self.history.stop_clients();
-        self.until("the final read of every key", || self.history.observations().unread_keys.is_empty()).await?;
-        self.until("the result of every task", || self.history.observations().are_tasks_done()).await?;
-        self.until("every entry to end", || self.history.observations().lifetimes.have_ended()).await?;
-        self.until("the task of every due time", || self.history.observations().schedules.is_drained()).await?;
         let members = self.members();
-        self.until("the watchers to catch up", || self.history.observations().have_watchers_caught_up(&members))
-            .await?;
+        for (what, holds) in crate::history::END_CONDITIONS {
+            self.until(what, || holds(&self.history.observations(), &members)).await?;
+        }
         let observations = self.history.observations();
         crate::check(&observations)?;
         let totals = Totals::from_observations(&observations);
