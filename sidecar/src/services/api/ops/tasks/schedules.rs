@@ -4,11 +4,11 @@ use coterie_core::command::{
     Command, MissedPolicy, Query, QueryResult, Recurrence, Reply, Schedule, ScheduleOp, ScheduleSpec, TaskTimes,
 };
 use coterie_core::due_times::DueTimes;
-use coterie_core::limits::ATTEMPTS_DEFAULT;
 use coterie_core::{validate, version};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 
+use super::submissions::{attempts_max, priority};
 use super::{Caller, OperationClass, Ops, Result, page_limit, unexpected_reply};
 use crate::applications::tasks::QueueAddress;
 use crate::base::rejections::invalid;
@@ -83,14 +83,13 @@ fn spec(request: &v1::SetScheduleRequest) -> Result<ScheduleSpec> {
         Ok(v1::Missed::None) => MissedPolicy::None,
         Err(_) => return Err(invalid("missed", format_args!("is {}; choose one or none", request.missed))),
     };
-    validate::in_range("priority", request.priority, 0..=u8::MAX.into(), "")?;
     let spec = ScheduleSpec {
         recurrence: recurrence(request)?,
         missed,
         grace_ms: request.grace_ms,
         value: request.value.clone(),
-        priority: u8::try_from(request.priority).unwrap_or(u8::MAX),
-        attempts_max: if request.max_attempts == 0 { ATTEMPTS_DEFAULT } else { request.max_attempts },
+        priority: priority(request.priority)?,
+        attempts_max: attempts_max(request.max_attempts)?,
         times: TaskTimes { delay_ms: 0, retention_ms: request.retention_ms, hold_ms: request.hold_ms },
     };
     validate::schedule(&spec)?;

@@ -144,6 +144,17 @@ impl Ops {
     }
 }
 
+/// Validates the `max_attempts` of a request, where 0 means the default.
+pub(super) fn attempts_max(given: u32) -> Result<u32> {
+    let attempts_max = if given == 0 { ATTEMPTS_DEFAULT } else { given };
+    validate::attempts(attempts_max).map(|()| attempts_max)
+}
+
+/// Validates the `priority` of a request.
+pub(super) fn priority(given: u32) -> Result<u8> {
+    u8::try_from(given).map_err(|_| invalid("priority", format_args!("is {given}; choose 0 to 255")))
+}
+
 fn submission(request: v1::SubmitRequest) -> Result<Submission> {
     let complete_when = request.complete_when();
     let v1::SubmitRequest { group: _, partition_group: _, queue: _, value, complete_when: number, .. } = &request;
@@ -157,10 +168,7 @@ fn submission(request: v1::SubmitRequest) -> Result<Submission> {
         v1::CompleteWhen::Replied => AwaitMode::Reply,
     };
     validate::value(value.len())?;
-    let attempts_max = if request.max_attempts == 0 { ATTEMPTS_DEFAULT } else { request.max_attempts };
-    validate::attempts(attempts_max)?;
-    let priority = u8::try_from(request.priority)
-        .map_err(|_| invalid("priority", format_args!("is {}; choose 0 to 255", request.priority)))?;
+    let (attempts_max, priority) = (attempts_max(request.max_attempts)?, priority(request.priority)?);
     let times = TaskTimes { delay_ms: request.delay_ms, retention_ms: request.retention_ms, hold_ms: request.hold_ms };
     validate::times(&times)?;
     validate::label("key", &request.key)?;
