@@ -85,7 +85,12 @@ pub async fn run(client: &Client, args: Args, format: Format) -> anyhow::Result<
         Change { promote: Some(member), .. } => group.promote(find_member(&group, member).await?, &args.reason).await?,
         Change { evict: Some(member), .. } => group.evict(find_member(&group, member).await?, &args.reason).await?,
         _ if args.stale => group.get(Consistency::Stale).await?,
-        _ => group.get(Consistency::Linearizable).await?,
+        _ => match group.get(Consistency::Linearizable).await {
+            Err(error) if error.code() == "group_unknown" && matches!(group.name(), "list" | "ls") => {
+                anyhow::bail!("{error}; `coterie groups` lists all groups")
+            }
+            info => info?,
+        },
     };
     Ok(format.result(render(&info), &json::group(&info))?)
 }

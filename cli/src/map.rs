@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use coterie_client::{Changed, Client, Consistency, Entry, Map, Revision};
+use coterie_core::limits::ENTRY_TTL_MS_MIN;
 use serde_json::{Value, json};
 
 use crate::output::Format;
@@ -69,10 +70,16 @@ struct Lifetime {
 }
 
 impl Lifetime {
-    fn apply(&self, map: Map) -> Map {
+    fn apply(&self, map: Map) -> anyhow::Result<Map> {
         let map = if self.ephemeral { map.ephemeral() } else { map };
-        self.ttl.map_or(map.clone(), |ttl| map.with_ttl(ttl))
+        Ok(check_ttl(self.ttl)?.map_or(map.clone(), |ttl| map.with_ttl(ttl)))
     }
+}
+
+/// Rejects `--ttl 0`. The SDK would send it as 1 ms, and the sidecar's error would then name a value that nobody gave.
+fn check_ttl(ttl: Option<Duration>) -> anyhow::Result<Option<Duration>> {
+    anyhow::ensure!(ttl != Some(Duration::ZERO), "--ttl is 0; give at least {ENTRY_TTL_MS_MIN}ms, or leave it out");
+    Ok(ttl)
 }
 
 /// The sums that an add may give.
@@ -183,7 +190,7 @@ pub async fn run(client: &Client, Args { partition_group, command }: Args, forma
 }
 
 async fn put(map: Map, args: Put, format: Format) -> anyhow::Result<()> {
-    let (map, key, value) = (args.lifetime.apply(map), &args.entry.key, value::read(args.value)?);
+    let (map, key, value) = (args.lifetime.apply(map)?, &args.entry.key, value::read(args.value)?);
     let changed = match args.if_revision.or(args.if_absent.then_some(0)) {
         Some(revision) => map.put_if(key, value, Revision(revision)).await?.ok_or_else(|| mismatch(key, revision))?,
         None => map.put(key, value).await?,
@@ -207,15 +214,17 @@ async fn touch(
     format: Format,
 ) -> anyhow::Result<()> {
     let touched = match if_revision {
-        Some(revision) => map.touch_if(&key, ttl, Revision(revision)).await?.ok_or_else(|| mismatch(&key, revision))?,
-        None => map.touch(&key, ttl).await?,
+        Some(revision) => {
+            map.touch_if(&key, check_ttl(ttl)?, Revision(revision)).await?.ok_or_else(|| mismatch(&key, revision))?
+        }
+        None => map.touch(&key, check_ttl(ttl)?).await?,
     };
     let json = json!({"revision": touched.revision.to_string(), "ttl_ms": value::ms(Some(touched.ttl))});
     Ok(format.result(format_args!("expires in {}", value::duration(touched.ttl)), &json)?)
 }
 
 async fn add(map: Map, Add { entry, by, limits, ttl }: Add, format: Format) -> anyhow::Result<()> {
-    let added = Lifetime { ttl, ephemeral: false }.apply(map).add_within(&entry.key, by, limits.range()).await?;
+    let added = Lifetime { ttl, ephemeral: false }.apply(map)?.add_within(&entry.key, by, limits.range()).await?;
     let (sum, revision) = (added.value.to_string(), added.revision.to_string());
     Ok(format.result(&sum, &json!({"value": sum, "revision": revision, "ttl_ms": value::ms(added.ttl)}))?)
 }

@@ -66,7 +66,7 @@ pub(super) async fn run(map: Map, args: Args, format: Format) -> anyhow::Result<
     changes.extend(args.delete.iter().map(|key| (key, Change::delete(key))));
     let (keys, changes): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
 
-    let transacted = args.lifetime.apply(map).transact(conditions, changes).await?;
+    let transacted = args.lifetime.apply(map)?.transact(conditions, changes).await?;
     let (mut text, mut results) = (format!("revision {}", transacted.revision), Vec::<Value>::new());
     for (key, result) in keys.into_iter().zip(transacted.results) {
         let mut json = json!({"key": key, "previous_revision": result.previous.unwrap_or_default().to_string()});

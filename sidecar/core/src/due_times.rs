@@ -38,10 +38,14 @@ impl DueTimes {
         };
         match cron::Schedule::parse_with_seconds(expression, Some(time_zone)) {
             Ok(schedule) => Ok(Self::Cron(Box::new(schedule))),
+            Err(cron::Error::Expression { expression, .. }) if expression.to_lowercase().starts_with("@every") => {
+                Err(invalid("cron", format_args!("is `{expression}`, which is an interval; give interval_ms instead")))
+            }
             Err(cron::Error::Expression { expression, cause }) => Err(invalid(
                 "cron",
                 format_args!(
-                    "is `{expression}` ({cause}); give minute, hour, day, month and weekday, as in `0 2 * * SAT`"
+                    "is `{expression}` ({cause}); give minute, hour, day, month and weekday, as in `0 2 * * SAT`; their \
+                     ranges are 0-59, 0-23, 1-31, 1-12 and 0-7"
                 ),
             )),
             Err(cron::Error::NeverOccurs(expression)) => {

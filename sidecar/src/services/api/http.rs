@@ -61,6 +61,16 @@ async fn wrong_method(State(ops): State<Ops>, method: Method, uri: Uri) -> Respo
 /// and the shorter path names another resource.
 fn path_advice(path: &str) -> String {
     let normalized: String = path.split('/').filter(|part| !part.is_empty()).flat_map(|part| ["/", part]).collect();
+    if let Some((map, key)) = path.strip_prefix("/v1/maps/").and_then(|rest| rest.split_once("/entries/"))
+        && normalized == path
+        && !map.contains('/')
+    {
+        return format!(
+            "write each `/` of a key as `%2F` (`{}`); nearest: {}",
+            key.replace('/', "%2F"),
+            nearest(path).join(", ")
+        );
+    }
     if normalized == path || methods_of(&normalized).is_empty() {
         return format!("nearest: {}", nearest(path).join(", "));
     }

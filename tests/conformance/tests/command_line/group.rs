@@ -17,6 +17,7 @@ fn a_script_waits_until_a_group_has_its_members() {
         assert_eq!(waiter.status().await, Some(0));
 
         shell.exits(0, "coterie group workers --delete").await;
+        assert!(shell.exits(1, "coterie group list 2>&1").await.contains("`coterie groups` lists all groups"));
         shell.exits(1, "coterie group workers").await;
     });
 }

@@ -44,9 +44,12 @@ fn the_exit_status_tells_a_missing_entry_and_a_failed_condition_from_an_error() 
             (2, "transact m --add key many"),
             (2, "transact m --put key 1 --max 3"),
             (2, "transact m --if-absent other"),
-            (1, "put m key 1 --ttl 0"),
         ] {
             shell.exits(status, &format!("coterie map {line}")).await;
+        }
+        for line in ["put m key 1", "touch m key", "add m key"] {
+            let error = shell.exits(1, &format!("coterie map {line} --ttl 0 2>&1")).await;
+            assert!(error.contains("--ttl is 0; give at least 100ms"), "{error}");
         }
         let line =
             format!("coterie map transact m --if-revision key {revision} --if-value key -5 --put a 1 --add key 7");

@@ -122,8 +122,10 @@ all_wires! {
         b.with_deadline(Duration::from_secs(20)).acquire(waiting).await.expect("the lease expires");
         let took = renewing.elapsed();
         assert!(took >= Duration::from_millis(guaranteed_ms), "guaranteed for {guaranteed_ms} ms, ended after {took:?}");
-        assert_eq!(a.renew_share(&lock, held.share).await.expect_err("the lease has expired").code, "token_unknown");
-        assert_eq!(a.release_share(&lock, held.share).await.expect_err("the lease has expired").code, "token_unknown");
+        let (renewed, released) = (a.renew_share(&lock, held.share).await, a.release_share(&lock, held.share).await);
+        for failure in [renewed.expect_err("the lease has expired"), released.expect_err("the lease has expired")] {
+            failure.assert_rejects("token_unknown", "share", &["acquire it again"]);
+        }
         c.renew_share(&lock, kept.share).await.expect("each share has its own lease");
         assert_eq!(counts(&a, &lock).await, (2, 2, 0));
     }

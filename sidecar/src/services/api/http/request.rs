@@ -98,13 +98,18 @@ impl HttpRequest {
     }
 
     fn unknown_parameter(&self, name: &str, fields: &[&str]) -> Rejection {
-        let fields = fields.iter().filter(|field| self.route.is_query_field(field));
-        let extras = self.route.extra_parameters.iter().map(|extra| extra.name.to_owned());
-        let known: Vec<String> = fields.map(|field| query_name(field).collect()).chain(extras).collect();
+        let known = self.query_parameters(fields);
         if known.is_empty() {
             return invalid(name, "is unknown; this request takes no query");
         }
         invalid(name, format_args!("is unknown; this request takes: {}", known.join(", ")))
+    }
+
+    /// Returns the names of the route's query parameters, given the fields of its message.
+    fn query_parameters(&self, fields: &[&str]) -> Vec<String> {
+        let fields = fields.iter().filter(|field| self.route.is_query_field(field));
+        let extras = self.route.extra_parameters.iter().map(|extra| extra.name.to_owned());
+        fields.map(|field| query_name(field).collect()).chain(extras).collect()
     }
 
     fn decode_body(&self, message: &mut dyn Reflect) -> Result<(), Rejection> {
@@ -118,7 +123,12 @@ impl HttpRequest {
             }
             (BodyFormat::Json { schema: _, fields }, body) => {
                 let present = json::read::fields(body.as_deref().unwrap_or_default(), message, fields);
-                let present = present.map_err(|problem| invalid("body", problem))?;
+                let present = present.map_err(|problem| match self.query_parameters(descriptor.fields).join(", ") {
+                    known if fields.is_empty() && !known.is_empty() => {
+                        invalid("body", format_args!("{problem}; send none, and use the query: {known}"))
+                    }
+                    _ => invalid("body", problem),
+                })?;
                 if let Some(missing) = self.route.required.iter().find(|field| !present.contains(field)) {
                     return Err(invalid("body", format_args!("missing field `{missing}`; add it")));
                 }

@@ -104,6 +104,8 @@ fn explain_value(document: &Value, path: &Path, error: &serde_json::Error) -> St
         None => return format!("{path}: {cause}"),
         Some("a boolean") => "give true or false, without quotes".to_owned(),
         Some("a string") if value.is_number() || value.is_boolean() => format!("put it in quotes: \"{shown}\""),
+        Some("base64") if path.to_string().starts_with("changes[") => "give base64, or use `text`".to_owned(),
+        Some("base64") if path.to_string().starts_with("conditions[") => "give base64, or use `if_text`".to_owned(),
         Some(expected) => format!("give {expected}"),
     };
     format!("{path}: is {shown}; {fix}")

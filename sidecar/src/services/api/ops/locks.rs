@@ -2,7 +2,7 @@
 
 use coterie_core::command::{Query, QueryResult, Share};
 use coterie_core::limits::{LOCK_WAIT_MS_MAX, SESSION_TTL_MS_DEFAULT};
-use coterie_core::{ErrorCode, PrimitiveKind, Token, validate, version};
+use coterie_core::{ErrorCode, PrimitiveKind, Rejection, Token, validate, version};
 use coterie_proto::v1;
 
 use super::{Caller, OperationClass, Ops, Result, read_kind, unexpected_reply};
@@ -130,12 +130,9 @@ impl Ops {
         location: &PrimitiveLocation,
         request: &v1::RenewLockRequest,
     ) -> Result<v1::RenewLockResponse> {
-        let ttl_ms = self.backend().locks.renew_lease(
-            &location.partition,
-            &location.lock_name(),
-            token(request.token, request.share)?,
-        )?;
-        Ok(v1::RenewLockResponse { ttl_ms })
+        let token = token(request.token, request.share)?;
+        let renewed = self.backend().locks.renew_lease(&location.partition, &location.lock_name(), token);
+        Ok(v1::RenewLockResponse { ttl_ms: renewed.map_err(name_share(request.share))? })
     }
 
     /// Releases a lock.
@@ -161,8 +158,8 @@ impl Ops {
         let Caller { request: id, minted: _, deadline } = caller;
         let locks = &self.backend().locks;
         let token = token(request.token, request.share)?;
-        let revision = locks.release(&location.partition, &location.lock_name(), token, *id, *deadline).await?;
-        Ok(v1::ReleaseLockResponse { revision: revision.0 })
+        let released = locks.release(&location.partition, &location.lock_name(), token, *id, *deadline).await;
+        Ok(v1::ReleaseLockResponse { revision: released.map_err(name_share(request.share))?.0 })
     }
 
     /// Reads a lock.
@@ -202,5 +199,13 @@ fn token(token: u64, share: u64) -> Result<Token> {
         (0, 0) => Err(invalid("token", "is missing; give the token that the acquire returned, or its `share`")),
         (id, 0) | (0, id) => Ok(Token(id)),
         _ => Err(invalid("share", "excludes token; send one of them")),
+    }
+}
+
+/// Returns a function that blames `share` instead of `token`, if the request had one. A partition does not tell them apart.
+fn name_share(share: u64) -> impl FnOnce(Rejection) -> Rejection {
+    move |rejection| match rejection.message.strip_prefix("token: ") {
+        Some(cause) if share != 0 => Rejection::new(rejection.code, format!("share: {cause}")),
+        _ => rejection,
     }
 }
