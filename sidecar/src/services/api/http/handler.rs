@@ -20,11 +20,13 @@ macro_rules! unary {
         unary!($operation, $crate::services::api::http::request::HttpRequest::decode)
     };
     ($operation:ident, $decode:expr) => {
-        custom!(|ops, request| async move {
-            let (route, message) = (request.route, $decode(&request)?);
-            let (ops, call, _) = $crate::services::api::http::handler::prepare(&ops, request);
-            Ok($crate::services::api::http::handler::respond(route, ops.$operation(call, message).await))
-        })
+        |ops, request| {
+            Box::pin(async move {
+                let (route, message) = (request.route, $decode(&request)?);
+                let (ops, call, _) = $crate::services::api::http::handler::prepare(&ops, request);
+                Ok($crate::services::api::http::handler::respond(route, ops.$operation(call, message).await))
+            })
+        }
     };
 }
 
@@ -35,39 +37,32 @@ macro_rules! streaming {
         streaming!($operation, $crate::services::api::http::request::HttpRequest::decode)
     };
     ($operation:ident, $decode:expr) => {
-        custom!(|ops, request| async move {
-            let message = $decode(&request)?;
-            let (ops, call, headers) = $crate::services::api::http::handler::prepare(&ops, request);
-            Ok($crate::services::api::sse::respond_to_get(&headers, ops.$operation(call, message).await))
-        })
+        |ops, request| {
+            Box::pin(async move {
+                let message = $decode(&request)?;
+                let (ops, call, headers) = $crate::services::api::http::handler::prepare(&ops, request);
+                Ok($crate::services::api::sse::respond_to_get(&headers, ops.$operation(call, message).await))
+            })
+        }
     };
 }
 
-/// A handler that is written out as a function for [`serve`].
+/// A handler that is written out as an `async` function with the arguments of a [`Handler`](super::route::Handler).
 macro_rules! custom {
     ($function:expr) => {
-        |route| $crate::services::api::http::handler::serve(route, $function)
+        |ops, request| Box::pin($function(ops, request))
     };
 }
 
 pub(super) use {custom, streaming, unary};
 
-/// Returns an axum handler that reads the request and passes it to `function`.
-///
-/// `function` returns `Err` only for a request that it cannot decode, and that error is counted here. An operation counts
-/// its own errors, so `function` turns those into responses.
-pub(super) fn serve<F>(
-    route: &'static Route,
-    function: impl Fn(Ops, HttpRequest) -> F + Copy + Send + Sync + 'static,
-) -> MethodRouter<Ops>
-where
-    F: Future<Output = Result<Response, Rejection>> + Send,
-{
+/// Returns an axum handler that reads the request and passes it to the route's handler.
+pub(super) fn serve(route: &'static Route) -> MethodRouter<Ops> {
     let method =
         Method::from_bytes(route.method.as_bytes()).ok().and_then(|method| MethodFilter::try_from(method).ok());
     on(method.expect("routes use standard methods"), move |State(ops): State<Ops>, request: Request| async move {
         let handled = match HttpRequest::read(route, request, |timeout_ms| ops.admit_request(timeout_ms)).await {
-            Ok(request) => function(ops.clone(), request).await,
+            Ok(request) => (route.handler)(ops.clone(), request).await,
             Err(rejection) => Err(rejection),
         };
         handled.unwrap_or_else(|rejection| {
