@@ -17,6 +17,7 @@ use tonic_reflection::pb::v1::ServerReflectionRequest;
 use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
+use tonic_reflection::pb::v1alpha;
 
 fn join(group: &str) -> v1::JoinRequest {
     v1::JoinRequest { group: group.to_owned(), ..v1::JoinRequest::default() }
@@ -201,7 +202,7 @@ async fn health_and_reflection_are_served_beside_the_api() {
     };
     let requests = tokio_stream::iter([request]);
     let mut responses =
-        ServerReflectionClient::new(channel).server_reflection_info(requests).await.unwrap().into_inner();
+        ServerReflectionClient::new(channel.clone()).server_reflection_info(requests).await.unwrap().into_inner();
     let Some(MessageResponse::ListServicesResponse(list)) =
         responses.message().await.unwrap().unwrap().message_response
     else {
@@ -210,6 +211,14 @@ async fn health_and_reflection_are_served_beside_the_api() {
     let names: Vec<&str> = list.service.iter().map(|service| service.name.as_str()).collect();
     assert!(names.contains(&"coterie.v1.Groups") && names.contains(&"coterie.v1.ClusterInfo"), "{names:?}");
     assert!(!names.iter().any(|name| name.contains("peer") || name.contains("admin")), "{names:?}");
+
+    // Older tools know only the earlier version of reflection.
+    let query = v1alpha::server_reflection_request::MessageRequest::FileContainingSymbol("coterie.v1.Maps".to_owned());
+    let request = v1alpha::ServerReflectionRequest { host: String::new(), message_request: Some(query) };
+    let mut client = v1alpha::server_reflection_client::ServerReflectionClient::new(channel);
+    let mut responses = client.server_reflection_info(tokio_stream::iter([request])).await.unwrap().into_inner();
+    let response = responses.message().await.unwrap().unwrap().message_response;
+    assert!(matches!(response, Some(v1alpha::server_reflection_response::MessageResponse::FileDescriptorResponse(_))));
     sidecar.node.stop().await;
 }
 

@@ -1,7 +1,5 @@
 //! The gRPC services of the application API. Each method calls one operation of [`Ops`].
 
-use std::collections::BTreeSet;
-
 use coterie_core::limits::{REQUEST_BYTES_MAX, VALUE_BYTES_MAX};
 use coterie_proto::shared::operations_server::{Operations, OperationsServer};
 use coterie_proto::v1;
@@ -24,6 +22,7 @@ use crate::base::limits::BATCH_BYTES_MAX;
 use crate::base::state::SidecarState;
 
 mod first_frame;
+mod reflection;
 
 /// The services that health checks and reflection list.
 const SERVICES: [&str; 7] = [
@@ -53,8 +52,7 @@ pub fn add(router: axum::Router, ops: &Ops) -> axum::Router {
         .max_decoding_message_size(BATCH_BYTES_MAX)
         .max_encoding_message_size(BATCH_BYTES_MAX);
     let cluster = ClusterInfoServer::new(services).max_decoding_message_size(REQUEST_BYTES_MAX);
-    const COMPILED: &str = "the descriptors are compiled in; a test reads them";
-    Routes::from(router)
+    Routes::from(reflection::add(router))
         .add_service(groups)
         .add_service(maps)
         .add_service(locks)
@@ -63,20 +61,8 @@ pub fn add(router: axum::Router, ops: &Ops) -> axum::Router {
         .add_service(operations)
         .add_service(cluster)
         .add_service(health)
-        .add_service(reflection().build_v1().expect(COMPILED))
-        .add_service(reflection().build_v1alpha().expect(COMPILED))
         .into_axum_router()
         .layer(axum::middleware::map_response(first_frame::prepend))
-}
-
-/// Returns the reflection service, which lists the application's services but not the peer and admin services.
-fn reflection<'a>() -> tonic_reflection::server::Builder<'a> {
-    let names: BTreeSet<&str> = SERVICES.into();
-    let builder = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(coterie_proto::DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .with_service_name("grpc.health.v1.Health");
-    names.into_iter().fold(builder, tonic_reflection::server::Builder::with_service_name)
 }
 
 /// Keeps the gRPC health service up to date: it reports `SERVING` only in the state `Running`.
@@ -399,7 +385,7 @@ mod tests {
 
     #[test]
     fn the_reflection_services_accept_the_compiled_descriptors() {
-        assert!(reflection().build_v1().is_ok());
-        assert!(reflection().build_v1alpha().is_ok());
+        assert!(reflection::builder().build_v1().is_ok());
+        assert!(reflection::builder().build_v1alpha().is_ok());
     }
 }
