@@ -33,7 +33,7 @@ pub fn routes() -> impl Iterator<Item = &'static Route> {
 
 /// Returns the router, with the status page and error responses for unknown paths and methods.
 pub fn router(ops: Ops) -> Router {
-    let router = routes().fold(Router::new(), |router, route| router.route(route.path, handler::serve(route)));
+    let router = routes().fold(Router::new(), |router, route| router.route(route.path, (route.handler)(route)));
     let router = router.route(page::PATH, get(async || page::response()).fallback(unknown_path));
     router.method_not_allowed_fallback(wrong_method).fallback(unknown_path).with_state(ops)
 }

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use coterie_core::Rejection;
 use coterie_proto::reflect::Reflect;
+use futures_util::future::BoxFuture;
 
 use super::request::HttpRequest;
 use super::route::Route;
@@ -20,13 +21,11 @@ macro_rules! unary {
         unary!($operation, $crate::services::api::http::request::HttpRequest::decode)
     };
     ($operation:ident, $decode:expr) => {
-        |ops, request| {
-            Box::pin(async move {
-                let (route, message) = (request.route, $decode(&request)?);
-                let (ops, call, _) = $crate::services::api::http::handler::prepare(&ops, request);
-                Ok($crate::services::api::http::handler::respond(route, ops.$operation(call, message).await))
-            })
-        }
+        custom!(|ops, request: $crate::services::api::http::request::HttpRequest| async move {
+            let (route, message) = (request.route, $decode(&request)?);
+            let (ops, call, _) = $crate::services::api::http::handler::prepare(&ops, request);
+            Ok($crate::services::api::http::handler::respond(route, ops.$operation(call, message).await))
+        })
     };
 }
 
@@ -37,32 +36,37 @@ macro_rules! streaming {
         streaming!($operation, $crate::services::api::http::request::HttpRequest::decode)
     };
     ($operation:ident, $decode:expr) => {
-        |ops, request| {
-            Box::pin(async move {
-                let message = $decode(&request)?;
-                let (ops, call, headers) = $crate::services::api::http::handler::prepare(&ops, request);
-                Ok($crate::services::api::sse::respond_to_get(&headers, ops.$operation(call, message).await))
-            })
-        }
+        custom!(|ops, request| async move {
+            let message = $decode(&request)?;
+            let (ops, call, headers) = $crate::services::api::http::handler::prepare(&ops, request);
+            Ok($crate::services::api::sse::respond_to_get(&headers, ops.$operation(call, message).await))
+        })
     };
 }
 
-/// A handler that is written out as an `async` function with the arguments of a [`Handler`](super::route::Handler).
+/// A handler that is written out as a function for [`serve`].
 macro_rules! custom {
     ($function:expr) => {
-        |ops, request| Box::pin($function(ops, request))
+        |route| $crate::services::api::http::handler::serve(route, |ops, request| Box::pin($function(ops, request)))
     };
 }
 
 pub(super) use {custom, streaming, unary};
 
-/// Returns an axum handler that reads the request and passes it to the route's handler.
-pub(super) fn serve(route: &'static Route) -> MethodRouter<Ops> {
+/// Returns an axum handler that reads the request and passes it to `function`.
+///
+/// `function` returns `Err` only for a request that it cannot decode, and that error is counted here. An operation counts
+/// its own errors, so `function` turns those into responses. Its future is boxed so that all routes share one copy of
+/// axum's generic code, which an idle sidecar holds in memory.
+pub(super) fn serve(
+    route: &'static Route,
+    function: fn(Ops, HttpRequest) -> BoxFuture<'static, Result<Response, Rejection>>,
+) -> MethodRouter<Ops> {
     let method =
         Method::from_bytes(route.method.as_bytes()).ok().and_then(|method| MethodFilter::try_from(method).ok());
     on(method.expect("routes use standard methods"), move |State(ops): State<Ops>, request: Request| async move {
         let handled = match HttpRequest::read(route, request, |timeout_ms| ops.admit_request(timeout_ms)).await {
-            Ok(request) => (route.handler)(ops.clone(), request).await,
+            Ok(request) => function(ops.clone(), request).await,
             Err(rejection) => Err(rejection),
         };
         handled.unwrap_or_else(|rejection| {

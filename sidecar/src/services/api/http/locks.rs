@@ -1,6 +1,6 @@
 //! The routes of locks.
 
-use super::handler::unary;
+use super::handler::{custom, unary};
 use super::route::Route;
 
 #[rustfmt::skip]

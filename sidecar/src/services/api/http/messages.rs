@@ -3,7 +3,7 @@
 use coterie_core::Rejection;
 use coterie_proto::v1;
 
-use super::handler::{streaming, unary};
+use super::handler::{custom, streaming, unary};
 use super::request::{HttpRequest, parse_id};
 use super::route::Route;
 use crate::base::rejections::invalid;

@@ -231,6 +231,7 @@ async fn discard(body: Body) {
 #[cfg(test)]
 mod tests {
     use axum::http::{HeaderValue, Uri};
+    use axum::routing::MethodRouter;
     use coterie_proto::v1;
     use futures_util::FutureExt as _;
     use proptest::prelude::*;
@@ -238,7 +239,7 @@ mod tests {
     use super::*;
 
     static ROUTE: Route =
-        Route::new("DELETE", "/v1/groups/{group}", "deleteGroup", "Groups.Delete", |_, _| unreachable!("only decodes"));
+        Route::new("DELETE", "/v1/groups/{group}", "deleteGroup", "Groups.Delete", |_| MethodRouter::new());
 
     fn read(uri: Uri) -> Result<HttpRequest, Rejection> {
         let request = Request::builder().uri(uri).body(Body::empty()).unwrap();

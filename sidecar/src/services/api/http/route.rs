@@ -9,19 +9,12 @@
 //! The response is the response message as JSON. The other settings of a [`Route`] declare the exceptions.
 
 use axum::http::StatusCode;
-use axum::response::Response;
-use coterie_core::Rejection;
-use futures_util::future::BoxFuture;
+use axum::routing::MethodRouter;
 
-use super::request::HttpRequest;
 use crate::services::api::ops::Ops;
 
-/// Serves one request. The macros in `handler.rs` produce these functions. The future is boxed so that all routes share
-/// one copy of axum's generic code, which an idle sidecar holds in memory.
-///
-/// It returns `Err` only for a request that it cannot decode, and the caller counts that error. An operation counts its
-/// own errors, so a handler turns those into responses.
-pub(super) type Handler = fn(Ops, HttpRequest) -> BoxFuture<'static, Result<Response, Rejection>>;
+/// Builds the axum handler of a route. The macros in `handler.rs` produce these functions.
+pub type Handler = fn(&'static Route) -> MethodRouter<Ops>;
 
 /// One HTTP method on one path.
 #[derive(Debug)]
@@ -34,8 +27,8 @@ pub struct Route {
     pub operation_id: &'static str,
     /// The gRPC method that the route mirrors, as `Service.Method`. Empty if there is none.
     pub rpc: &'static str,
-    /// Serves the route's requests.
-    pub(super) handler: Handler,
+    /// Builds the handler.
+    pub handler: Handler,
     /// The format of the request body.
     pub body: BodyFormat,
     /// Fields that the JSON body must have.

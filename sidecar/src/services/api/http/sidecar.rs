@@ -1,7 +1,8 @@
 //! The routes that concern the sidecar as a whole.
 
 use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
+use axum::routing::get;
 use coterie_core::Rejection;
 use coterie_proto::v1;
 
@@ -17,12 +18,10 @@ const OPENAPI: &str = include_str!("../../../../openapi.json");
 pub(super) static ROUTES: &[Route] = &[
     Route::new("GET", "/v1/status", "getStatus", "ClusterInfo.Status", custom!(status)),
     Route::new("POST", "/v1/sidecar/drain", "drainSidecar", "", custom!(drain)),
-    Route::new("GET", "/openapi.json", "getOpenApi", "", custom!(openapi)),
+    Route::new("GET", "/openapi.json", "getOpenApi", "", |_| {
+        get(async || ([(header::CONTENT_TYPE, "application/json")], OPENAPI))
+    }),
 ];
-
-async fn openapi(_: Ops, _: HttpRequest) -> Result<Response, Rejection> {
-    Ok(([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response())
-}
 
 async fn status(ops: Ops, request: HttpRequest) -> Result<Response, Rejection> {
     let v1::StatusRequest {} = request.decode()?;

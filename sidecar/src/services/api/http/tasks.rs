@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 
-use super::handler::{streaming, unary};
+use super::handler::{custom, streaming, unary};
 use super::route::Route;
 
 /// A 0 that comes from an unset variable must not redrive or purge every dead letter.
