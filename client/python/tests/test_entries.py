@@ -44,7 +44,7 @@ async def test_a_wrong_duration_or_type_is_named_as_the_caller_wrote_it(clients:
     with pytest.raises(TypeError, match="key: must be str, not timedelta"):
         entries.rate_limiter(wrong, 1, 1)
     with pytest.raises(TypeError, match="key: must be str, not int"):
-        await entries.put(5, "x")
+        await entries.put(5, "x")  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="time_zone: must be str"):
         await queue.set_schedule("s", cron="@daily", time_zone=wrong)
     with pytest.raises(ValueError, match=r'missed: .* give the text "one" or "none"'):
