@@ -213,11 +213,10 @@ async fn touch(
     Touch { entry: EntryName { key, .. }, ttl, if_revision }: Touch,
     format: Format,
 ) -> anyhow::Result<()> {
+    let ttl = check_ttl(ttl)?;
     let touched = match if_revision {
-        Some(revision) => {
-            map.touch_if(&key, check_ttl(ttl)?, Revision(revision)).await?.ok_or_else(|| mismatch(&key, revision))?
-        }
-        None => map.touch(&key, check_ttl(ttl)?).await?,
+        Some(revision) => map.touch_if(&key, ttl, Revision(revision)).await?.ok_or_else(|| mismatch(&key, revision))?,
+        None => map.touch(&key, ttl).await?,
     };
     let json = json!({"revision": touched.revision.to_string(), "ttl_ms": value::ms(Some(touched.ttl))});
     Ok(format.result(format_args!("expires in {}", value::duration(touched.ttl)), &json)?)
