@@ -378,14 +378,3 @@ impl ClusterInfo for Services {
         Ok(Response::new(self.ops.status()))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_reflection_services_accept_the_compiled_descriptors() {
-        assert!(reflection::builder().build_v1().is_ok());
-        assert!(reflection::builder().build_v1alpha().is_ok());
-    }
-}

@@ -28,10 +28,21 @@ pub(super) fn add(router: Router) -> Router {
         .fold(router, |router, name| router.route_service(&format!("/{name}/{{*method}}"), service))
 }
 
-pub(super) fn builder<'a>() -> Builder<'a> {
+fn builder<'a>() -> Builder<'a> {
     let builder = Builder::configure()
         .register_encoded_file_descriptor_set(coterie_proto::DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .with_service_name("grpc.health.v1.Health");
     BTreeSet::from(SERVICES).into_iter().fold(builder, Builder::with_service_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reflection_services_accept_the_compiled_descriptors() {
+        assert!(builder().build_v1().is_ok());
+        assert!(builder().build_v1alpha().is_ok());
+    }
 }
