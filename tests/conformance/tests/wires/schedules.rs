@@ -128,7 +128,8 @@ all_wires! {
         let in_zone = |zone: &str, request: &SetScheduleRequest| SetScheduleRequest { time_zone: zone.to_owned(), ..request.clone() };
         let cases = [
             (queue.cron("s", ""), "cron", ["is missing", "or give interval_ms"]),
-            (queue.cron("s", "61 * * * *"), "cron", ["is `61 * * * *`", "ranges are 0-59, 0-23"]),
+            (queue.cron("s", "61 * * * *"), "cron", ["is `61 * * * *`", "give minute, hour, day, month and weekday"]),
+            (queue.cron("s", "0 25 * * *"), "cron", ["is `0 25 * * *`", "ranges are 0-59, 0-23"]),
             (queue.cron("s", "@every 5m"), "cron", ["is an interval", "give interval_ms"]),
             (queue.cron("s", "every day"), "cron", ["is `every day`", "give minute, hour, day, month and weekday"]),
             (queue.cron("s", "0 0 30 2 *"), "cron", ["matches no date", "correct its day or month"]),
