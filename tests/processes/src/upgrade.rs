@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan};
+use coterie_client::{Client, ClientOptions};
 use coterie_core::config::builder::{Group, Profile};
 use coterie_workloads::real::Clients;
 use serde_json::Value;
@@ -190,10 +191,8 @@ impl Upgrade<'_> {
 
     /// Counts the partitions of all groups, including the management group. The default differs between releases.
     async fn count_partitions(&self) -> Result<usize> {
-        let url = format!("{}/v1/status", self.cluster.endpoint(0));
-        let status: Value = self.http.get(url).send().await?.error_for_status()?.json().await?;
-        let groups = status["partition_groups"].as_array().context("the status has no partition groups")?;
-        groups.iter().map(|group| Ok(group["partitions"].as_array().context("a group has no partitions")?.len())).sum()
+        let client = Client::connect_with(&self.cluster.endpoint(0), ClientOptions::default())?;
+        Ok(client.status().await?.partition_groups.iter().map(|group| group.partitions.len()).sum())
     }
 
     fn count_in_logs(&self, text: &str) -> usize {
