@@ -47,3 +47,15 @@ func TestAScheduleIsListedWithItsOptions(t *testing.T) {
 	}
 	mustFail(t, errorOf(queue.SetSchedule(within(t), "never", nil, ScheduleOptions{})), ErrInvalidArgument)
 }
+
+func TestATypedQueueEncodesTheValueOfASchedule(t *testing.T) {
+	producer, consumer := queues(t)
+	typed, options := NewTypedQueue[any, any](producer, nil), ScheduleOptions{Interval: 100 * time.Millisecond}
+	mustFail(t, errorOf(typed.SetSchedule(within(t), "tick", func() {}, options)), ErrInvalidArgument)
+	must(t, errorOf(typed.SetSchedule(within(t), "tick", "all", options)))
+	next, _ := consume(t, consumer, 1)
+	if value := string(next().Value()); value != `"all"` {
+		t.Errorf("the schedule submitted %s", value)
+	}
+	must(t, errorOf(producer.DeleteSchedule(within(t), "tick")))
+}

@@ -92,6 +92,15 @@ func (q *TypedQueue[T, R]) SubmitOnce(ctx context.Context, key string, value T) 
 	return &TypedSubmitted[R]{submitted: submitted, codec: q.codec}, nil
 }
 
+// SetSchedule is like [Queue.SetSchedule]. It fails with [ErrInvalidArgument] if the value cannot be encoded.
+func (q *TypedQueue[T, R]) SetSchedule(ctx context.Context, name string, value T, options ScheduleOptions) (Schedule, error) {
+	data, err := q.codec.Marshal(value)
+	if err != nil {
+		return Schedule{}, codecError("the value cannot be encoded", err)
+	}
+	return q.queue.SetSchedule(ctx, name, data, options)
+}
+
 // Call submits a task, and waits for its reply until the context ends. The end of the context does not cancel the task.
 func (q *TypedQueue[T, R]) Call(ctx context.Context, value T) (R, error) {
 	submitted, err := q.Submit(ctx, value)

@@ -182,6 +182,14 @@ async def test_a_schedule_submits_a_task_for_each_due_time(group: Group) -> None
         await queue.set_schedule("never")
 
 
+async def test_a_typed_queue_encodes_the_value_of_a_schedule(group: Group) -> None:
+    queue = group.queue("ticks")
+    await queue.typed().set_schedule("tick", "all", interval=0.1)
+    async with queue.consume() as tasks:
+        assert (await anext(tasks)).value == b'"all"'
+    await queue.delete_schedule("tick")
+
+
 async def test_an_error_of_several_lines_becomes_the_reason_of_a_dead_letter(group: Group) -> None:
     async def handle(_job: Job[None]) -> None:
         raise PermanentError("2 errors:\n\tto\x7f\x85is missing")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Generic, TypedDict, TypeVar, Unpack
 
 from coterie._codec import Codec
+from coterie._schedule import Missed, Schedule
 from coterie._types import MemberId
 
 if TYPE_CHECKING:
@@ -29,6 +30,20 @@ class SubmitOptions(TypedDict, total=False):
     everyone: bool
 
 
+class ScheduleOptions(TypedDict, total=False):
+    """The keyword parameters of `Queue.set_schedule`."""
+
+    cron: str
+    time_zone: str
+    interval: float | None
+    missed: Missed
+    grace: float | None
+    max_attempts: int | None
+    priority: int
+    retention: float | None
+    hold: float | None
+
+
 @dataclass(frozen=True)
 class TypedQueue(Generic[T, R]):
     """A handle that submits values of type `T` and reads replies of type `R`, returned by `Queue.typed`."""
@@ -48,6 +63,10 @@ class TypedQueue(Generic[T, R]):
     async def call(self, value: T, **options: Unpack[SubmitOptions]) -> R:
         """Submits a task, and waits for its reply. Cancelling the wait does not cancel the task."""
         return await (await self.submit(value, **options)).end()
+
+    async def set_schedule(self, name: str, value: T, **options: Unpack[ScheduleOptions]) -> Schedule:
+        """Creates or replaces a schedule that submits `value`, like `Queue.set_schedule`."""
+        return await self._queue.set_schedule(name, self._codec.encode(value), **options)
 
 
 @dataclass(frozen=True)

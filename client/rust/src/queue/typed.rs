@@ -2,6 +2,9 @@
 
 use std::marker::PhantomData;
 
+use bytes::Bytes;
+
+use super::schedule::{Schedule, ScheduleOptions};
 use super::{Queue, Submitted};
 use crate::codec::{Decode, Encode, Json};
 use crate::error::Error;
@@ -47,9 +50,12 @@ impl<T, R, C: Encode<T> + Decode<R>> TypedQueue<T, R, C> {
 
     /// Submits a task unless one with this `key` exists, like [`Queue::submit_once`].
     pub async fn submit_once(&self, key: &str, value: &T) -> Result<Submitted, Error> {
-        let encoded = self.codec.encode(value);
-        let bytes = encoded.map_err(|cause| Error::invalid("value", format_args!("cannot be encoded: {cause}")))?;
-        self.queue.submit_once(key, bytes).await
+        self.queue.submit_once(key, self.encode(value)?).await
+    }
+
+    /// Creates or replaces a schedule that submits `value`, like [`Queue::set_schedule`].
+    pub async fn set_schedule(&self, name: &str, options: ScheduleOptions, value: &T) -> Result<Schedule, Error> {
+        self.queue.set_schedule(name, options, self.encode(value)?).await
     }
 
     /// Waits until the task is done, like [`Submitted::end`], and decodes its reply.
@@ -68,6 +74,10 @@ impl<T, R, C: Encode<T> + Decode<R>> TypedQueue<T, R, C> {
     /// Submits a task, and waits for its reply without a time limit.
     pub async fn call(&self, value: &T) -> Result<R, Error> {
         self.reply(&self.submit(value).await?).await
+    }
+
+    fn encode(&self, value: &T) -> Result<Bytes, Error> {
+        self.codec.encode(value).map_err(|cause| Error::invalid("value", format_args!("cannot be encoded: {cause}")))
     }
 }
 

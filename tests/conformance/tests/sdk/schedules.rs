@@ -55,3 +55,16 @@ fn schedules_are_listed_with_their_options_beyond_one_page() {
         assert_eq!(code(delayed.set_schedule("a", options, "").await), "invalid_argument");
     });
 }
+
+#[test]
+fn a_typed_queue_encodes_the_value_of_a_schedule() {
+    run(async {
+        let group = client(2).await.group(unique_name("sdk-typed-schedule"));
+        group.create(None).await.expect("create");
+        let (queue, options) = (group.queue("ticks"), ScheduleOptions::every(Duration::from_millis(100)));
+        queue.typed::<_, ()>().set_schedule("tick", options, &"all").await.expect("set");
+        let task = in_time("a task", queue.consume(1).next()).await.expect("a task").expect("no error");
+        assert_eq!(&task.value()[..], br#""all""#);
+        queue.delete_schedule("tick").await.expect("delete");
+    });
+}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Generic, Unpack
 
 import coterie as aio
-from coterie._typed_queue import SubmitOptions
+from coterie._typed_queue import ScheduleOptions, SubmitOptions
 from coterie.sync._call import run
 from coterie.sync._wrap import (
     Field,
@@ -92,6 +92,10 @@ class TypedQueue(Wrapper[aio.TypedQueue[T, R]], Generic[T, R]):
     def call(self, value: T, **options: Unpack[SubmitOptions]) -> R:
         """Submits a task, and waits for its reply. Interrupting the wait does not cancel the task."""
         return run(lambda: self._inner.call(value, **options))
+
+    def set_schedule(self, name: str, value: T, **options: Unpack[ScheduleOptions]) -> aio.Schedule:
+        """Creates or replaces a schedule that submits `value`, like `Queue.set_schedule`."""
+        return run(lambda: self._inner.set_schedule(name, value, **options))
 
 
 class Queue(Handle[aio.Queue]):
