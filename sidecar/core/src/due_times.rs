@@ -39,7 +39,12 @@ impl DueTimes {
         match cron::Schedule::parse_with_seconds(expression, Some(time_zone)) {
             Ok(schedule) => Ok(Self::Cron(Box::new(schedule))),
             Err(cron::Error::Expression { expression, .. }) if expression.to_lowercase().starts_with("@every") => {
-                Err(invalid("cron", format_args!("is `{expression}`, which is an interval; give interval_ms instead")))
+                Err(invalid(
+                    "cron",
+                    format_args!(
+                        "is `{expression}`, which is an interval; give the schedule an interval instead of cron"
+                    ),
+                ))
             }
             Err(cron::Error::Expression { expression, cause }) => Err(invalid(
                 "cron",

@@ -65,11 +65,12 @@ fn path_advice(path: &str) -> String {
         && normalized == path
         && !map.contains('/')
     {
-        return format!(
-            "write each `/` of a key as `%2F` (`{}`); nearest: {}",
-            key.replace('/', "%2F"),
-            nearest(path).join(", ")
-        );
+        let is_action = |last: &str| !methods_of(&format!("/v1/maps/{map}/entries/key/{last}")).is_empty();
+        let escaped = match key.rsplit_once('/') {
+            Some((key, last)) if is_action(last) => format!("{}/{last}", key.replace('/', "%2F")),
+            _ => key.replace('/', "%2F"),
+        };
+        return format!("write each `/` of a key as `%2F` (`{escaped}`); nearest: {}", nearest(path).join(", "));
     }
     if normalized == path || methods_of(&normalized).is_empty() {
         return format!("nearest: {}", nearest(path).join(", "));

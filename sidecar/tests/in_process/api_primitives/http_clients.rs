@@ -37,6 +37,7 @@ async fn a_mistyped_url_gets_an_error_with_the_fix() {
     assert!(rejection(&sidecar, "GET", "/v1/groups/g/").await.contains("remove the trailing slash (`/v1/groups/g`)"));
     assert!(rejection(&sidecar, "GET", "//v1/status").await.contains("remove the doubled slash (`/v1/status`)"));
     assert!(rejection(&sidecar, "GET", "/v1/maps/m/entries/a/b").await.contains("as `%2F` (`a%2Fb`)"));
+    assert!(rejection(&sidecar, "POST", "/v1/maps/m/entries/a/b/add").await.contains("as `%2F` (`a%2Fb/add`)"));
     let detail = rejection(&sidecar, "POST", "/v1/groups/g/queues/q/tasks?delay-ms=5s").await;
     assert_eq!(detail, "delay-ms: is `5s`; give milliseconds without a unit: 5000");
 }
@@ -47,6 +48,7 @@ async fn a_value_in_the_wrong_place_gets_an_error_with_the_right_one() {
     for (path, body, fix) in [
         ("entries/k/add", r#"{"by": 5}"#, "send none, and use the query: "),
         ("transaction", r#"{"changes": [{"key": "k", "value": "a b"}]}"#, "or use `text`"),
+        ("transaction", r#"{"changes": [{"key": "k", "value": 1000}]}"#, "is 1000; give base64, or use `text`"),
         ("transaction", r#"{"conditions": [{"key": "k", "if_value": "a b"}]}"#, "or use `if_text`"),
     ] {
         let (head, problem) = http(&sidecar, "POST", &format!("/v1/maps/m/{path}"), body.as_bytes()).await;

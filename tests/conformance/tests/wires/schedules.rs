@@ -130,7 +130,7 @@ all_wires! {
             (queue.cron("s", ""), "cron", ["is missing", "or give interval_ms"]),
             (queue.cron("s", "61 * * * *"), "cron", ["is `61 * * * *`", "give minute, hour, day, month and weekday"]),
             (queue.cron("s", "0 25 * * *"), "cron", ["is `0 25 * * *`", "ranges are 0-59, 0-23"]),
-            (queue.cron("s", "@every 5m"), "cron", ["is an interval", "give interval_ms"]),
+            (queue.cron("s", "@every 5m"), "cron", ["is an interval", "give the schedule an interval"]),
             (queue.cron("s", "every day"), "cron", ["is `every day`", "give minute, hour, day, month and weekday"]),
             (queue.cron("s", "0 0 30 2 *"), "cron", ["matches no date", "correct its day or month"]),
             (in_zone("Mars/Olympus", &daily), "time_zone", ["not an IANA time zone", "such as `Europe/Berlin`"]),

@@ -111,6 +111,21 @@ fn explain_value(document: &Value, path: &Path, error: &serde_json::Error) -> St
     format!("{path}: is {shown}; {fix}")
 }
 
+/// Reads bytes. Its errors do not ask for a string, because digits in quotes can be valid base64 of other bytes.
+struct Base64Reader;
+
+impl Visitor<'_> for Base64Reader {
+    type Value = Vec<u8>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("base64")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
+        BASE64.decode(text).map_err(|_| E::invalid_value(de::Unexpected::Other("text"), &self))
+    }
+}
+
 /// Reads an object into a message.
 struct ObjectReader<'a> {
     message: &'a mut dyn Reflect,
@@ -261,10 +276,7 @@ impl<'de> DeserializeSeed<'de> for SlotReader<'_> {
             Slot::I64(field) => *field = signed_number(deserializer)?,
             Slot::List(list) => deserializer.deserialize_seq(ListReader(list))?,
             Slot::String(field) => *field = String::deserialize(deserializer)?,
-            Slot::Bytes(field) => {
-                let decoded = BASE64.decode(String::deserialize(deserializer)?);
-                *field = decoded.map_err(|_| de::Error::custom("invalid value, expected base64"))?.into();
-            }
+            Slot::Bytes(field) => *field = deserializer.deserialize_str(Base64Reader)?.into(),
             Slot::Enum(field, words) => *field = deserializer.deserialize_enum("", words, EnumReader(words))?,
             Slot::Map(field) => *field = deserializer.deserialize_map(StringMapReader)?,
             Slot::Message(message) => {
