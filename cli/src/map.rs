@@ -76,10 +76,8 @@ impl Lifetime {
     }
 }
 
-/// Rejects `--ttl 0`. The SDK would send it as 1 ms, and the sidecar's error would then name a value that nobody gave.
 fn check_ttl(ttl: Option<Duration>) -> anyhow::Result<Option<Duration>> {
-    anyhow::ensure!(ttl != Some(Duration::ZERO), "--ttl is 0; give at least {ENTRY_TTL_MS_MIN}ms, or leave it out");
-    Ok(ttl)
+    value::at_least("--ttl", ttl, ENTRY_TTL_MS_MIN)
 }
 
 /// The sums that an add may give.

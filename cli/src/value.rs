@@ -67,6 +67,15 @@ pub(crate) fn ms(duration: Option<Duration>) -> String {
     duration.unwrap_or_default().as_millis().to_string()
 }
 
+/// Rejects a duration that is too short. The sidecar's error would name a field and a value that the user did not give.
+pub(crate) fn at_least(flag: &str, given: Option<Duration>, min_ms: u64) -> anyhow::Result<Option<Duration>> {
+    // The SDK rounds up to whole milliseconds.
+    match given.filter(|given| given.as_nanos().div_ceil(1_000_000) < min_ms.into()) {
+        Some(short) => anyhow::bail!("{flag} is {}; give at least {min_ms}ms", duration(short)),
+        None => Ok(given),
+    }
+}
+
 /// Formats a time for JSON; 0 if there is none.
 pub(crate) fn unix_ms(time: Option<SystemTime>) -> String {
     ms(time.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok()))

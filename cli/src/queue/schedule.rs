@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use coterie_client::{Missed, Queue, Schedule, ScheduleOptions};
+use coterie_core::limits::INTERVAL_MS_MIN;
 use serde_json::{Value, json};
 
 use super::{QueueName, TaskOptions};
@@ -65,6 +66,7 @@ pub(super) async fn run(open: impl Fn(&QueueName) -> Queue, command: Command, fo
     match command {
         Command::Set(args) => {
             let Set { name, schedule, value, cron, time_zone, every, missed, grace, options: task } = *args;
+            let every = value::at_least("--every", every, INTERVAL_MS_MIN)?;
             let mut options =
                 every.map_or_else(|| ScheduleOptions::cron(cron.unwrap_or_default()), ScheduleOptions::every);
             (options.time_zone, options.grace) = (time_zone, grace);

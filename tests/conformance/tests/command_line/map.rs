@@ -48,8 +48,10 @@ fn the_exit_status_tells_a_missing_entry_and_a_failed_condition_from_an_error() 
             shell.exits(status, &format!("coterie map {line}")).await;
         }
         for line in ["put m key 1", "touch m key", "add m key"] {
-            let error = shell.exits(1, &format!("coterie map {line} --ttl 0 2>&1")).await;
-            assert!(error.contains("--ttl is 0; give at least 100ms"), "{error}");
+            for ttl in ["0s", "50ms"] {
+                let error = shell.exits(1, &format!("coterie map {line} --ttl {ttl} 2>&1")).await;
+                assert!(error.contains(&format!("--ttl is {ttl}; give at least 100ms")), "{error}");
+            }
         }
         let line =
             format!("coterie map transact m --if-revision key {revision} --if-value key -5 --put a 1 --add key 7");

@@ -79,6 +79,8 @@ fn a_consumer_that_cannot_finish_leaves_no_process_and_returns_its_task() {
 fn a_schedule_is_set_consumed_listed_and_deleted() {
     run(async {
         let shell = shell_with_group().await;
+        let error = shell.exits(1, "coterie queue schedule set g q tick now --every 0 2>&1").await;
+        assert!(error.contains("--every is 0s; give at least 100ms"), "{error}");
         shell.exits(0, "coterie queue schedule set g q tick now --every 100ms --grace 1m --missed None").await;
         let task = shell.json("coterie queue consume g q --count 1 --json").await;
         assert!(task["schedule"] == "tick" && task["text"] == "now" && task["due_ms"] != "0", "{task}");
