@@ -70,6 +70,14 @@ async def test_a_holder_learns_of_its_loss_before_the_next_grant(
                 proxy.restore()
 
 
+async def test_a_lost_lock_is_reported_while_the_sidecar_is_unreachable(proxy: FaultProxy, name: str) -> None:
+    async with Client(proxy.endpoint, timeout=1) as client:
+        with pytest.raises(Error, match="token_unknown"):
+            async with client.lock(name).acquire(ttl=1) as guard:
+                proxy.cut()
+                await guard.lost()
+
+
 async def test_a_cancelled_waiter_leaves_the_queue(clients: list[Client], name: str) -> None:
     async with clients[0].lock(name).acquire():
         waits = asyncio.create_task(first_token(clients[1], name))

@@ -69,12 +69,18 @@ class Lease:
     async def release(self) -> None:
         """Releases the lock before its block ends. Fails with `token_unknown` if the lock was already lost."""
         _fork.check()
+        has_run_out = 0 < self._until <= now()
         self._until = 0
         lock = self._lock
         message = v1.ReleaseLockRequest(
             lock=lock.name, partition_group=lock.partition_group, token=self._token, share=self._share
         )
-        await lock.connection.shield(lock.connection.write("Locks/Release", message, v1.ReleaseLockResponse))
+        try:
+            await lock.connection.shield(lock.connection.write("Locks/Release", message, v1.ReleaseLockResponse))
+        except Error as error:
+            if not has_run_out or error.code == "token_unknown":
+                raise
+            raise Error("token_unknown", f"the lease of lock {lock.name!r} ran out before its release") from error
         self._is_released = True
 
 
