@@ -45,6 +45,10 @@ async def test_a_wrong_duration_or_type_is_named_as_the_caller_wrote_it(clients:
         entries.rate_limiter(wrong, 1, 1)
     with pytest.raises(TypeError, match="key: must be str, not int"):
         await entries.put(5, "x")  # type: ignore[arg-type]
+    with pytest.raises(TypeError, match="key: must be str, not timedelta"):
+        Change.put(wrong, "x")
+    with pytest.raises(TypeError, match="period: must be a number of seconds, not None"):
+        await entries.rate_limiter("k", 1, None).try_acquire()  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="time_zone: must be str"):
         await queue.set_schedule("s", cron="@daily", time_zone=wrong)
     with pytest.raises(ValueError, match=r'missed: .* give the text "one" or "none"'):

@@ -62,7 +62,9 @@ class RateLimiter:
         """Takes the permits if the current window has them, and returns whether it did."""
         if not 1 <= permits <= self.limit:
             raise Error("invalid_argument", f"permits: must be 1 to the limit of {self.limit}, not {permits}")
-        period_to_wire("period", self.period)  # The addition would call it `ttl`.
+        # The addition would call it `ttl`, and would take `None` for a window that never ends.
+        if not period_to_wire("period", self.period):
+            raise TypeError("period: must be a number of seconds, not None")
         return await _add_up_to(self._map, self.key, permits, self.limit, self.period) is not None
 
     async def acquire(self, permits: int = 1) -> None:

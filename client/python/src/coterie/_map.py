@@ -22,7 +22,7 @@ from coterie._types import (
     replication_from_wire,
     session_state,
 )
-from coterie._value import Value, check_text, to_bytes
+from coterie._value import Value, check_text, key_to_wire, to_bytes
 from coterie.map_event import Connection as ConnectionEvent
 from coterie.map_event import Deleted, Dropped, Entry, Event, Kind, Part, Put, Resync, Snapshot
 from coterie.v1 import coterie_pb2 as v1
@@ -119,7 +119,7 @@ class Map(Handle):
     ) -> tuple[Entry, Expiry] | None:
         """Reads the entry for `key` like `get`, and when it ends."""
         message = v1.GetEntryRequest(
-            map=self.name, partition_group=self.partition_group, key=_wire_key(key), consistency=consistency.value
+            map=self.name, partition_group=self.partition_group, key=key_to_wire(key), consistency=consistency.value
         )
         found = await self.connection.read("Maps/Get", message, v1.GetEntryResponse)
         if not found.HasField("entry"):
@@ -164,7 +164,7 @@ class Map(Handle):
         message = v1.TouchRequest(
             map=self.name,
             partition_group=self.partition_group,
-            key=_wire_key(key),
+            key=key_to_wire(key),
             ttl_ms=period_to_wire("ttl", ttl),
             if_revision=if_revision,
             fence=self._fence(),
@@ -182,7 +182,7 @@ class Map(Handle):
         message = v1.AddRequest(
             map=self.name,
             partition_group=self.partition_group,
-            key=_wire_key(key),
+            key=key_to_wire(key),
             by=by,
             min=min,
             max=max,
@@ -289,7 +289,7 @@ class Map(Handle):
         message = v1.PutRequest(
             map=self.name,
             partition_group=self.partition_group,
-            key=_wire_key(key),
+            key=key_to_wire(key),
             value=to_bytes(value),
             if_revision=revision,
             if_absent=revision == 0,
@@ -302,7 +302,7 @@ class Map(Handle):
         message = v1.DeleteEntryRequest(
             map=self.name,
             partition_group=self.partition_group,
-            key=_wire_key(key),
+            key=key_to_wire(key),
             if_revision=if_revision,
             fence=self._fence(),
         )
@@ -391,10 +391,3 @@ async def _none_on_mismatch(written: Awaitable[T]) -> T | None:
         if error.code == "revision_mismatch":
             return None
         raise
-
-
-def _wire_key(key: str) -> str:
-    """Rejects by name what protobuf would reject without one. It accepts UTF-8 in `bytes`, and `None` as no key."""
-    if not isinstance(key, bytes | None):
-        check_text("key", key)
-    return key

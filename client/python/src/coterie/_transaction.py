@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from coterie._types import Revision, period_to_wire
-from coterie._value import Value, to_bytes
+from coterie._value import Value, key_to_wire, to_bytes
 from coterie.v1 import coterie_pb2 as v1
 
 
@@ -19,22 +19,22 @@ class Condition:
     def revision(cls, key: str, revision: Revision) -> Condition:
         """The entry was last changed at this revision. Revision 0 requires that the key does not exist."""
         check_revision(revision)
-        return cls(v1.EntryCondition(key=key, if_revision=revision, if_absent=revision == 0))
+        return cls(v1.EntryCondition(key=key_to_wire(key), if_revision=revision, if_absent=revision == 0))
 
     @classmethod
     def absent(cls, key: str) -> Condition:
         """The key does not exist."""
-        return cls(v1.EntryCondition(key=key, if_absent=True))
+        return cls(v1.EntryCondition(key=key_to_wire(key), if_absent=True))
 
     @classmethod
     def present(cls, key: str) -> Condition:
         """The key exists."""
-        return cls(v1.EntryCondition(key=key, if_present=True))
+        return cls(v1.EntryCondition(key=key_to_wire(key), if_present=True))
 
     @classmethod
     def value(cls, key: str, value: Value) -> Condition:
         """The entry has this value."""
-        return cls(v1.EntryCondition(key=key, if_value=to_bytes(value)))
+        return cls(v1.EntryCondition(key=key_to_wire(key), if_value=to_bytes(value)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,19 +47,19 @@ class Change:
     def put(cls, key: str, value: Value, *, ttl: float | None = None, ephemeral: bool = False) -> Change:
         """Sets a key, like `Map.put`."""
         ttl_ms = period_to_wire("ttl", ttl)
-        return cls(v1.EntryChange(key=key, value=to_bytes(value), ttl_ms=ttl_ms, ephemeral=ephemeral))
+        return cls(v1.EntryChange(key=key_to_wire(key), value=to_bytes(value), ttl_ms=ttl_ms, ephemeral=ephemeral))
 
     @classmethod
     def add(
         cls, key: str, by: int = 1, *, min: int | None = None, max: int | None = None, ttl: float | None = None
     ) -> Change:
         """Adds to the number in an entry, like `Map.add`."""
-        return cls(v1.EntryChange(key=key, add=by, min=min, max=max, ttl_ms=period_to_wire("ttl", ttl)))
+        return cls(v1.EntryChange(key=key_to_wire(key), add=by, min=min, max=max, ttl_ms=period_to_wire("ttl", ttl)))
 
     @classmethod
     def delete(cls, key: str) -> Change:
         """Deletes a key, if it exists."""
-        return cls(v1.EntryChange(key=key, delete=True))
+        return cls(v1.EntryChange(key=key_to_wire(key), delete=True))
 
 
 @dataclass(frozen=True, slots=True)

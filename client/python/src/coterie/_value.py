@@ -18,3 +18,10 @@ def check_text(field: str, text: object) -> None:
     """Rejects anything but text, for which protobuf's error would name no field."""
     if not isinstance(text, str):
         raise TypeError(f"{field}: must be str, not {type(text).__name__}; convert it with str()")
+
+
+def key_to_wire(key: str) -> str:
+    """Rejects by name what protobuf would reject without one. It accepts UTF-8 in `bytes`, and `None` as no key."""
+    if not isinstance(key, bytes | None):
+        check_text("key", key)
+    return key
