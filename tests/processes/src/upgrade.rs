@@ -20,7 +20,9 @@ use anyhow::{Context as _, Result, ensure};
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan};
 use coterie_client::{Client, ClientOptions};
 use coterie_core::config::builder::{Group, Profile};
+use coterie_core::version::V7;
 use coterie_workloads::real::Clients;
+use reqwest::Method;
 use serde_json::Value;
 
 const MEMBERS: usize = 3;
@@ -100,6 +102,9 @@ impl Upgrade<'_> {
             self.replace(member, current, "this build").await?;
         }
         let version = self.machine_version(0).await?;
+        if version < V7 {
+            self.expect_refused_features(0).await?;
+        }
         let capped = self.write_capped_program(version)?;
         self.replace(last, &capped, &format!("this build, capped at machine version {version}")).await?;
         for member in 0..MEMBERS {
@@ -158,6 +163,24 @@ impl Upgrade<'_> {
         ensure!(!is_ready, "the earlier release is ready on newer data");
         self.report(&format!("the earlier release is refused: {}", refusal().unwrap_or_default()));
         Ok(self.cluster.kill(member)?)
+    }
+
+    /// Checks that a member of this build refuses what a member of the earlier release could not apply.
+    async fn expect_refused_features(&self, member: usize) -> Result<()> {
+        for (feature, method, path, body) in [
+            ("permits", Method::POST, "locks/early/acquire", r#"{"permits": 1}"#),
+            ("ttl", Method::PUT, "maps/early/entries/key?ttl-ms=1000", ""),
+            ("add", Method::POST, "maps/early/entries/key/add", ""),
+            ("a transaction", Method::POST, "maps/early/transaction", r#"{"changes": [{"key": "key", "text": "x"}]}"#),
+            ("a schedule", Method::PUT, "groups/team/queues/jobs/schedules/early?cron=@yearly", ""),
+        ] {
+            let url = format!("{}/v1/{path}", self.cluster.endpoint(member));
+            let problem: Value = self.http.request(method, url).body(body).send().await?.json().await?;
+            let detail = problem["detail"].as_str().unwrap_or_default();
+            ensure!(problem["code"] == "not_in_this_version" && detail.starts_with(feature), "{path}: {problem}");
+            self.report(&format!("refused beside the earlier release: {detail}"));
+        }
+        Ok(())
     }
 
     async fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Result<()> {
