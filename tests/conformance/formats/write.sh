@@ -1,9 +1,16 @@
 #!/usr/bin/env bash
 # write.sh SIDECAR NAME: runs a released sidecar, and stores its data directory as NAME.tar.gz and its responses as NAME.answers.
 # 1.* and 1-registry.* come from commit c794394: make target/released/c794394/coterie-sidecar. Only the second has a snapshot of
-# the management group. The files of a released format never change.
+# the management group. 7.* comes from commit aa7f871, and holds what machine version 7 adds. The files of a released format
+# never change.
 set -euo pipefail
 sidecar=$1 name=$2 port=${PORT:-21700} home=$(mktemp -d)
+case $name in
+1 | 1-registry) version=1 session_timeout_ms=5000 ;;
+# Shares and ephemeral entries last as long as this sidecar's session, also after the directory is opened again.
+7) version=7 session_timeout_ms=3600000 ;;
+*) echo "NAME is $name; choose 1, 1-registry or 7, or add its contents to this script" >&2; exit 2 ;;
+esac
 cat >"$home/config.yaml" <<END
 cluster:
   name: local
@@ -13,6 +20,7 @@ data-directory: $home/data
 api: {port: $port, socket: $home/socket}
 health: {port: $((port + 2))}
 security: {plaintext: true}
+session-timeout-ms: $session_timeout_ms
 management-group: {type: raft, members: [member-1]}
 partition-groups: {data: {type: raft, partitions: 1, members: [member-1]}}
 END
@@ -25,7 +33,7 @@ api() { curl -sS --fail-with-body -X "$1" "127.0.0.1:$port/v1/$2" "${@:3}"; }
 field() { sed -E "s/.*\"$1\":\"([0-9]+)\".*/\1/"; }
 reads=()
 
-fill() { # fill NAME: one of each primitive
+fill_1() { # fill_1 NAME: one of each primitive
   local queue=groups/$1/queues/mail token acked dead
   api PUT "groups/$1" --json '{"config": {"release_timeout_ms": "1234", "max_members": 7}}'
   api POST "groups/$1-led/members" --json '{"ttl_ms": "600000"}'
@@ -46,7 +54,29 @@ fill() { # fill NAME: one of each primitive
   reads+=("groups/$1" "maps/$1/entries" "$queue/tasks/$acked" "$queue/dead" "groups/$1/queues/waiting")
 }
 
-fill snapshot >/dev/null
+fill_7() { # fill_7 NAME: shares, entries that end, additions, a transaction and schedules
+  local map=maps/$1 queues=groups/$1/queues year_ms=31622400000
+  api POST "locks/$1/acquire" --json '{"permits": 2, "of": 5, "ttl_ms": "3600000"}'
+  api POST "locks/$1/acquire" --json '{"permits": 1, "ttl_ms": "3600000"}'
+  api PUT "$map/entries/ended?ttl-ms=100" --data-binary x
+  while api GET "$map/entries/ended" 2>&1; do sleep 0.1; done # waits for a condition
+  api PUT "$map/entries/touched?ttl-ms=60000" --data-binary touched
+  api POST "$map/entries/touched/touch?ttl-ms=$year_ms"
+  api PUT "$map/entries/ephemeral?ephemeral=true" --data-binary ephemeral
+  api POST "$map/entries/stock/add?by=7&min=0&max=9&ttl-ms=$year_ms"
+  api PUT "$map/entries/deleted" --data-binary x
+  api POST "$map/transaction" --json '{
+    "conditions": [{"key": "order", "if_absent": true}, {"key": "stock", "if_text": "7"}, {"key": "deleted", "if_present": true}],
+    "changes": [{"key": "order", "text": "placed"}, {"key": "stock", "add": -2}, {"key": "deleted", "delete": true}]}'
+  api PUT "groups/$1"
+  api PUT "$queues/cron/schedules/leap?cron=30+2+29+2+*&time-zone=Europe/Berlin&missed=none&grace-ms=1234&priority=7" --data-binary leap
+  api PUT "$queues/interval/schedules/often?interval-ms=1000" --data-binary often
+  until [ "$(api GET "$queues/interval" | field ready)" != 0 ]; do sleep 0.1; done # waits for a condition
+  api DELETE "$queues/interval/schedules/often"
+  reads+=("locks/$1" "$map/entries" "$queues/cron/schedules" "$queues/interval/schedules" "$queues/interval")
+}
+
+"fill_$version" snapshot >/dev/null
 # The management group records every primitive, and takes a snapshot after 100,000 entries.
 until [ "$(compgen -G "$home/data/snap/*.snap" | wc -l)" -ge 2 ]; do
   api PUT 'groups/g[1-1000]' --json '{}' --parallel --no-progress-meter
@@ -57,8 +87,9 @@ newest=$(find "$home/data/wal" -name '*.seg' | sort | tail -n 1)
 while [ -e "$newest" ]; do
   head -c 1000000 /dev/zero | api PUT maps/filler/entries/zeros --data-binary @-
 done >/dev/null
-fill log >/dev/null
-for path in "${reads[@]}"; do printf '%s %s\n' "$path" "$(api GET "$path")"; done >"$name.answers"
+"fill_$version" log >/dev/null
+# A schedule's next due time depends on the day of the test.
+for path in "${reads[@]}"; do printf '%s %s\n' "$path" "$(api GET "$path" | sed -E 's/"next_due_ms":"[0-9]+",//')"; done >"$name.answers"
 # As after a crash: sessions, locks and held tasks stay in the state.
 kill -9 $pid
 wait

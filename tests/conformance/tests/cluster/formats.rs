@@ -1,9 +1,10 @@
 //! Data directories written by earlier releases open without loss. `formats/write.sh` shows what they contain.
 
 use std::process::Command;
+use std::time::Duration;
 
 use coterie_cli::local::{LocalCluster, Plan};
-use coterie_client::Client;
+use coterie_client::{Client, Consistency};
 use coterie_conformance::harness::start;
 use coterie_conformance::{eventually, run};
 use coterie_core::config::builder::Group;
@@ -55,20 +56,46 @@ fn a_snapshot_of_the_management_group_of_format_1_opens_without_loss() {
     assert_opens("1-registry");
 }
 
-fn assert_opens(name: &str) {
+#[test]
+fn shares_lifetimes_and_schedules_of_machine_version_7_open_without_loss() {
+    const YEAR: Duration = Duration::from_secs(366 * 24 * 3_600);
+    run(async {
+        let (cluster, _) = open("7").await;
+        let client = Client::connect(&cluster.endpoint(0)).expect("connect");
+        for name in ["snapshot", "log"] {
+            let map = client.map(name);
+            for key in ["touched", "stock"] {
+                assert_eq!(map.touch(key, None).await.expect("touch").ttl, YEAR, "{name}/{key}");
+            }
+            let (_, expiry) = map.read_with_expiry("ephemeral", Consistency::Linearizable).await.expect("read");
+            assert!(expiry.ephemeral, "{name}");
+            let mut tasks = client.group(name).queue("interval").consume(1);
+            let task = tasks.next().await.expect("the group exists").expect("a task");
+            assert_eq!((task.schedule(), task.due().is_some()), (Some("often"), true), "{name}");
+        }
+    });
+}
+
+/// Starts a member on a stored data directory, and compares its responses with the recorded ones, which it returns.
+async fn open(name: &str) -> (LocalCluster, String) {
     let stored = format!("{}/formats/{name}", env!("CARGO_MANIFEST_DIR"));
     let answers = std::fs::read_to_string(format!("{stored}.answers")).expect("read the recorded responses");
+    let plan = Plan::new(1).configure(|local, builder| {
+        let group = || Group::raft([&local.name]);
+        builder.management_group(group()).partition_group("data", group().partitions(1))
+    });
+    let cluster = LocalCluster::prepare(&plan).expect("prepare");
+    let archive = format!("{stored}.tar.gz");
+    let tar = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(&cluster.member(0).directory).status();
+    assert!(tar.expect("run tar").success());
+    start(&cluster, [0]).await;
+    assert_recorded_responses(&cluster, &answers).await;
+    (cluster, answers)
+}
+
+fn assert_opens(name: &str) {
     run(async {
-        let plan = Plan::new(1).configure(|local, builder| {
-            let group = || Group::raft([&local.name]);
-            builder.management_group(group()).partition_group("data", group().partitions(1))
-        });
-        let cluster = LocalCluster::prepare(&plan).expect("prepare");
-        let archive = format!("{stored}.tar.gz");
-        let tar = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(&cluster.member(0).directory).status();
-        assert!(tar.expect("run tar").success());
-        start(&cluster, [0]).await;
-        assert_recorded_responses(&cluster, &answers).await;
+        let (cluster, answers) = open(name).await;
 
         // The session of the earlier release expires, which frees its lock and its task.
         let client = Client::connect(&cluster.endpoint(0)).expect("connect");
