@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"time"
 
 	"coterie.dev/client/go/internal/wire"
@@ -85,11 +86,13 @@ func (c *Counter) Get(ctx context.Context) (int64, error) {
 // Reset deletes the entry, so that the counter is 0.
 func (c *Counter) Reset(ctx context.Context) error { return c.entries.Delete(ctx, c.key) }
 
+// parse reads a number. As the sidecar does, it accepts what shells and editors add.
 func (c *Counter) parse(value []byte) (int64, error) {
-	if len(value) == 0 {
+	text := strings.Trim(strings.TrimLeft(string(value), "\ufeff"), " \t\n\f\r")
+	if text == "" {
 		return 0, nil
 	}
-	number, err := strconv.ParseInt(string(value), 10, 64)
+	number, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
 		return 0, invalidArgument("key: the entry %q of the map %q is not a decimal number; use another key", c.key, c.entries.name)
 	}

@@ -37,6 +37,12 @@ func TestACounterAddsReservesAndResets(t *testing.T) {
 	mustCount(t, counter, 14)
 	must(t, counter.Reset(ctx))
 	mustCount(t, counter, 0)
+	for written, want := range map[string]int64{"2\n": 2, "\ufeff +1\r\n": 1, "\n": 0} {
+		must(t, errorOf(entries.Put(ctx, "key", []byte(written))))
+		if number, err := counter.Get(ctx); number != want || err != nil {
+			t.Errorf("Get of %q returned %v, %v", written, number, err)
+		}
+	}
 	must(t, errorOf(entries.Put(ctx, "key", []byte("many"))))
 	mustFail(t, errorOf(counter.Get(ctx)), ErrInvalidArgument)
 	mustFail(t, errorOf(counter.Add(ctx, 1)), ErrInvalidArgument)

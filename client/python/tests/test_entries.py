@@ -116,6 +116,9 @@ async def test_a_counter_gives_out_each_number_once(clients: list[Client], name:
     assert (await counter.add(0), await counter.add(-30, min=0)) == (30, 0)
     with pytest.raises(Error, match="out_of_range"):
         await counter.add(-1, min=0)
+    for written, number in (("2\n", 2), ("\ufeff +1\r\n", 1), ("\n", 0)):
+        await clients[0].map(name).put("ids", written)
+        assert (await counter.get(), await counter.add(0)) == (number, number)
     await clients[0].map(name).put("ids", "1_0")
     for call in (counter.get(), counter.add(), counter.reserve(0)):
         with pytest.raises(Error, match="invalid_argument"):

@@ -113,9 +113,8 @@ impl Counter {
 }
 
 fn number(entry: &Entry) -> Result<i64, Error> {
-    if entry.value.is_empty() {
-        return Ok(0);
-    }
-    let parsed = str::from_utf8(&entry.value).ok().and_then(|text| text.parse().ok());
+    // As the sidecar does, it accepts what shells and editors add.
+    let text = str::from_utf8(&entry.value).map(|text| text.trim_start_matches('\u{feff}').trim_ascii());
+    let parsed = text.ok().and_then(|text| if text.is_empty() { Some(0) } else { text.parse().ok() });
     parsed.ok_or_else(|| Error::invalid("key", format_args!("the value of `{}` is not a decimal number", entry.key)))
 }

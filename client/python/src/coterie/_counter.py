@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -143,8 +144,9 @@ async def _until(map: Map, key: str, is_reached: Callable[[int], bool]) -> None:
 
 
 def _number(entry: Entry | None) -> int:
-    if entry is None or not entry.value:
+    """Reads a number. As the sidecar does, it accepts what shells and editors add."""
+    if entry is None or not (text := entry.value.removeprefix(codecs.BOM_UTF8).strip()):
         return 0
-    if not re.fullmatch(rb"[+-]?[0-9]{1,19}", entry.value):
+    if not re.fullmatch(rb"[+-]?[0-9]{1,19}", text):
         raise Error("invalid_argument", f"the value of {entry.key!r} is not a decimal number")
-    return int(entry.value)
+    return int(text)

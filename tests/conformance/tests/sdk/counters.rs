@@ -21,6 +21,10 @@ fn a_counter_stays_within_its_range_and_counts_a_retried_add_once() {
         seats.reset().await.expect("reset");
         assert_eq!(map.get("seats").await.expect("get"), None);
 
+        for (written, number) in [("2\n", 2), ("\u{feff} +1\r\n", 1), ("\n", 0)] {
+            map.put("seats", written).await.expect("put");
+            assert_eq!([seats.get().await.expect("get"), seats.add(0).await.expect("add")], [number; 2]);
+        }
         map.put("seats", "many").await.expect("put");
         assert_eq!([code(seats.get().await), code(seats.add(1).await)], ["invalid_argument"; 2]);
     });
