@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
 import pytest
 from support import FaultProxy, until_waiting
 
 from coterie import Client, Error, Fence, Token
+from coterie._connection import Connection
 
 
 async def test_tokens_increase_from_holder_to_holder(clients: list[Client], name: str) -> None:
@@ -131,6 +133,23 @@ async def test_a_waiter_keeps_its_position_beyond_the_longest_call_timeout(
 async def first_token(client: Client, name: str) -> Token:
     async with client.lock(name).acquire() as held:
         return held.token
+
+
+async def test_a_renewal_that_a_release_overtakes_does_not_bring_the_lock_back(
+    clients: list[Client], name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with clients[0].lock(name) as held:
+        read = Connection.read
+
+        async def release_before_the_response(*arguments: Any, **options: Any) -> Any:
+            monkeypatch.undo()
+            response = await read(*arguments, **options)
+            await held.release()
+            return response
+
+        monkeypatch.setattr(Connection, "read", release_before_the_response)
+        await held.renew()
+        assert not held.is_held()
 
 
 async def test_a_lock_that_is_released_early_is_not_reported_lost(clients: list[Client], name: str) -> None:

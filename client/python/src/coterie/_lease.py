@@ -27,6 +27,7 @@ class Lease:
         self._share = share
         self._until = until
         self._lost = asyncio.Event()
+        self._is_releasing = False
         self._is_released = False
 
     def is_held(self) -> bool:
@@ -50,7 +51,8 @@ class Lease:
             lock=lock.name, partition_group=lock.partition_group, token=self._token, share=self._share
         )
         renewed = await lock.connection.read("Locks/Renew", message, v1.RenewLockResponse, within=within)
-        self._until = sent_at + renewed.ttl_ms / 1_000
+        if not self._is_releasing:
+            self._until = sent_at + renewed.ttl_ms / 1_000
 
     async def keep(self) -> None:
         """Renews the lease until the lock is lost. Its block runs this for you."""
@@ -70,7 +72,7 @@ class Lease:
         """Releases the lock before its block ends. Fails with `token_unknown` if the lock was already lost."""
         _fork.check()
         has_run_out = 0 < self._until <= now()
-        self._until = 0
+        self._until, self._is_releasing = 0, True
         lock = self._lock
         message = v1.ReleaseLockRequest(
             lock=lock.name, partition_group=lock.partition_group, token=self._token, share=self._share
