@@ -36,6 +36,11 @@ impl GroupStates {
                 Some(Err(error)) if error.code() != "group_unknown" => return Err(error),
                 // A missing group cannot be watched.
                 Some(Err(_)) | None => {
+                    if let Some(mut info) = self.info.take().filter(|info| !info.members.is_empty()) {
+                        // It was deleted while the watch was disconnected. The ended watch leads here again.
+                        mark_deleted(&mut info);
+                        return Ok(self.info.insert(info));
+                    }
                     self.backoff.wait().await;
                     self.watch = self.group.watch();
                 }
@@ -74,10 +79,12 @@ pub(crate) fn apply(info: &mut GroupInfo, event: Event) {
             info.config = config;
             info.config_revision = revision;
         }
-        EventKind::Deleted => {
-            info.members.clear();
-            info.leader = None;
-        }
+        EventKind::Deleted => mark_deleted(info),
         EventKind::Promoted { .. } | EventKind::Connection(_) => {}
     }
+}
+
+fn mark_deleted(info: &mut GroupInfo) {
+    info.members.clear();
+    info.leader = None;
 }

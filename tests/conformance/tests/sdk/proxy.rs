@@ -10,6 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) struct Proxy {
     address: SocketAddr,
     cut: watch::Sender<u64>,
+    is_open: watch::Sender<bool>,
     _accepts: AbortOnDropHandle<()>,
 }
 
@@ -21,14 +22,16 @@ impl Proxy {
         let target = endpoint.trim_start_matches("http://").to_owned();
         let cut = watch::Sender::new(0);
         let cuts = cut.clone();
+        let (is_open, mut opened) = watch::channel(true);
         let accepts = tokio::spawn(async move {
             loop {
                 let (inner, _) = listener.accept().await.expect("accept");
+                opened.wait_for(|is_open| *is_open).await.expect("the proxy outlives this task");
                 let (target, mut cut) = (target.clone(), cuts.subscribe());
                 tokio::spawn(async move { pass(inner, &target, &mut cut).await });
             }
         });
-        Self { address, cut, _accepts: AbortOnDropHandle::new(accepts) }
+        Self { address, cut, is_open, _accepts: AbortOnDropHandle::new(accepts) }
     }
 
     pub(crate) fn endpoint(&self) -> String {
@@ -38,6 +41,15 @@ impl Proxy {
     /// Closes all open connections. New connections are forwarded.
     pub(crate) fn cut(&self) {
         self.cut.send_modify(|cuts| *cuts += 1);
+    }
+
+    /// Closes all open connections, and holds new ones back until `outage` completes.
+    pub(crate) async fn cut_during<T>(&self, outage: impl Future<Output = T>) -> T {
+        self.is_open.send_replace(false);
+        self.cut();
+        let result = outage.await;
+        self.is_open.send_replace(true);
+        result
     }
 }
 
