@@ -16,12 +16,16 @@ fn occurrences_follow_the_local_clock_in_both_directions() {
         ("0 0 * * SUN#1", "UTC", "2026-01-04T00:00Z", "2026-02-01T00:00Z"),
         // A day and a weekday are alternatives.
         ("0 0 1 * 0", "UTC", "2026-01-01T00:00Z", "2026-01-04T00:00Z"),
+        ("0 0 */10 * FRI", "UTC", "2026-01-01T00:00Z", "2026-01-02T00:00Z"),
         ("0 9 1-7 * +MON", "UTC", "2026-01-05T09:00Z", "2026-02-02T09:00Z"),
         ("0 0 L * *", "UTC", "2026-01-31T00:00Z", "2026-02-28T00:00Z"),
         // 02:30 is skipped in March, and repeated in October.
         ("30 2 * * *", "Europe/Berlin", "2026-03-28T01:30Z", "2026-03-29T01:00Z"),
         ("30 2 * * *", "Europe/Berlin", "2026-03-29T01:00Z", "2026-03-30T00:30Z"),
         ("30 2 * * *", "Europe/Berlin", "2026-10-25T00:30Z", "2026-10-26T01:30Z"),
+        // With a wildcard, the skipped hour has no occurrence, and the repeated one has them twice.
+        ("*/30 2 * * *", "Europe/Berlin", "2026-03-28T01:30Z", "2026-03-30T00:00Z"),
+        ("*/30 2 * * *", "Europe/Berlin", "2026-10-25T00:30Z", "2026-10-25T01:00Z"),
     ];
     for (expression, zone, first, second) in cases {
         let schedule = Schedule::parse(expression, Some(zone)).unwrap();

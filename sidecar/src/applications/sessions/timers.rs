@@ -28,6 +28,10 @@ fn advance((queue, name): &ScheduleId, schedule: &Schedule, wall_ms: u64) -> Com
         tracing::error!(%queue, schedule = %name, %rejection, "schedule cannot be evaluated, pausing it");
         ScheduleStep { handled_ms: 0, submits: false, wake_ms: wall_ms + UNREADABLE_SCHEDULE_PAUSE_MS }
     });
+    if !step.submits && step.handled_ms > schedule.handled_ms {
+        let until_ms = step.handled_ms;
+        tracing::warn!(%queue, schedule = %name, until_ms, "due times missed beyond the grace, skipping them");
+    }
     let op = ScheduleOp::Advance { if_revision: schedule.revision, step };
     Command::Schedule { queue: queue.clone(), name: name.clone(), op }
 }
