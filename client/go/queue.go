@@ -249,6 +249,11 @@ func (q *Queue) Consume(ctx context.Context, credit int) iter.Seq2[*Task, error]
 // ConsumeAs is like [Queue.Consume] for a group member. It also yields the tasks for that member and for everyone. If
 // it has to reconnect after the member has left, it ends with [ErrMemberUnknown].
 func (q *Queue) ConsumeAs(ctx context.Context, member MemberID, credit int) iter.Seq2[*Task, error] {
+	return q.consumeTagged(ctx, member, credit, "")
+}
+
+// consumeTagged consumes with the tag by which a worker drains the consumer.
+func (q *Queue) consumeTagged(ctx context.Context, member MemberID, credit int, tag string) iter.Seq2[*Task, error] {
 	if credit < 1 || credit > creditMax {
 		err := invalidArgument("credit: is %d; choose 1 to %d", credit, creditMax)
 		return func(yield func(*Task, error) bool) { yield(nil, err) }
@@ -257,7 +262,7 @@ func (q *Queue) ConsumeAs(ctx context.Context, member MemberID, credit int) iter
 		func(ctx context.Context) (grpc.ServerStreamingClient[wire.ConsumeResponse], error) {
 			return q.group.client.tasks.Consume(ctx, &wire.ConsumeRequest{
 				Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, Credit: uint32(credit),
-				Member: uint64(member),
+				Member: uint64(member), Tag: tag,
 			})
 		},
 		func(response *wire.ConsumeResponse) (*Task, error) {

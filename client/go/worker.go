@@ -8,10 +8,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"coterie.dev/client/go/internal/wire"
 )
 
 // defaultGrace leaves a worker time to exit within the 30 s that Kubernetes gives a pod by default.
 const defaultGrace = 25 * time.Second
+
+// drainTimeout is how long a stop waits for the sidecar to confirm the drain. The sidecar completes it in any case.
+const drainTimeout = time.Second
 
 // WorkerOptions holds the options of [Group.Worker].
 type WorkerOptions struct {
@@ -34,9 +39,9 @@ func (g *Group) Worker(options WorkerOptions) *Worker { return &Worker{group: g,
 
 // Run consumes the queues until the context ends, and then stops gracefully and returns nil.
 //
-// A stopping worker begins no new task. When the running handlers of a queue have finished, the tasks that were
-// delivered meanwhile go back to it. After [WorkerOptions.Grace], the contexts of the remaining handlers are cancelled
-// and their tasks go to other consumers. Run returns once every handler has.
+// A stopping worker begins no new task. After [WorkerOptions.Grace], the contexts of the remaining handlers are
+// cancelled. Their tasks go to other consumers, and so do those that were delivered but not begun. None of them uses an
+// attempt. Run returns once every handler has.
 //
 // If a queue fails permanently, Run stops in the same way and returns the error. That is [ErrGroupUnknown] if the group
 // does not exist or is deleted.
@@ -92,23 +97,32 @@ func (w *Worker) validate() error {
 func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) error {
 	var goroutines sync.WaitGroup
 	defer goroutines.Wait()
-	ctx, closeStream := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// The stream outlasts the handlers' context, because it must not end before the drain.
+	streaming, closeStream := context.WithCancel(context.WithoutCancel(ctx))
 	defer closeStream()
+	tag := new(uuidClock).next(time.Now()).String()
 	// The credit alone is no limit: a stream that reconnects has all of it, while the earlier tasks still run.
 	slots := make(chan struct{}, h.concurrency)
 	goroutines.Go(func() {
+		defer closeStream()
 		select {
 		case <-stopping:
-		case <-ctx.Done():
+		case <-streaming.Done():
 			return
 		}
+		h.drain(streaming, tag)
 		for range h.concurrency {
-			slots <- struct{}{}
+			select {
+			case slots <- struct{}{}:
+			case <-ctx.Done():
+				return
+			}
 		}
-		closeStream()
 	})
-	for task, err := range h.queue.Consume(ctx, h.concurrency) {
-		if ctx.Err() != nil {
+	for task, err := range h.queue.consumeTagged(streaming, 0, h.concurrency, tag) {
+		if streaming.Err() != nil {
 			return nil
 		}
 		if err != nil {
@@ -122,6 +136,11 @@ func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) er
 		}
 	}
 	return &Error{Code: ErrGroupUnknown, Message: fmt.Sprintf("the group %q was deleted", h.queue.group.name), Retry: RetryNever}
+}
+
+// drain tells the sidecar that a consumer stops. If that fails, as with an older sidecar, the stop counts like a crash.
+func (h *queueHandler) drain(ctx context.Context, tag string) {
+	_, _, _ = callOnce(ctx, h.queue.group.client.tasks.Drain, &wire.DrainRequest{Tag: tag}, nil, drainTimeout)
 }
 
 // takeSlot waits for a free slot. It takes none once stopping is closed.

@@ -109,6 +109,21 @@ async def test_a_handler_whose_task_is_lost_is_cancelled_and_the_worker_continue
             assert await submitted.end() > 1
 
 
+async def test_a_reply_outlasts_an_outage(group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def reject_once(*_: object) -> None:
+        monkeypatch.undo()
+        raise Error("no_quorum", "played by the test", "later")
+
+    async def handle(job: Job[None]) -> int:
+        return job.attempt
+
+    monkeypatch.setattr("coterie.Task.reply", reject_once)
+    worker = group.worker()
+    worker.handle("mail", handle)
+    async with running(worker):
+        assert await group.queue("mail").typed().call(None) == 1
+
+
 async def test_a_stop_lets_handlers_finish_and_starts_no_other(group: Group) -> None:
     started: asyncio.Queue[int] = asyncio.Queue()
     may_finish = asyncio.Event()
@@ -143,12 +158,20 @@ async def test_after_the_grace_a_handler_is_cancelled_and_its_task_goes_to_anoth
 
     worker = group.worker(grace=0.05)
     worker.handle("mail", hang)
-    submitted = await group.queue("mail").typed().submit(None)
+    submitted = await group.queue("mail").typed().submit(None, max_attempts=1)
     async with running(worker):
         await started.wait()
     assert cancelled.is_set()
     async with group.queue("mail").consume() as tasks:
         assert (await anext(tasks)).id == submitted.id
+
+
+async def test_a_plain_function_runs_once_and_is_warned_of(group: Group, caplog: pytest.LogCaptureFixture) -> None:
+    worker = group.worker()
+    worker.handle("mail", lambda job: job.attempt)  # type: ignore[arg-type, return-value]
+    async with running(worker):
+        assert await group.queue("mail").typed().call(None) == 1
+    assert "handler blocks the event loop" in caplog.text
 
 
 async def test_a_worker_fails_when_its_group_is_deleted(group: Group) -> None:

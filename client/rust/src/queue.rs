@@ -10,6 +10,7 @@ use coterie_proto::v1::consume_response::Kind as ConsumeEvent;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use tonic::Streaming;
+use uuid::Uuid;
 
 use crate::backoff::Backoff;
 use crate::clock::{Deadline, limit_ms, milliseconds, time_from_ms};
@@ -194,7 +195,7 @@ impl Queue {
     /// Returns a consumer that holds at most `credit` unsettled tasks, 1 to 256. The first [`Consumer::next`] registers
     /// it.
     pub fn consume(&self, credit: u32) -> Consumer {
-        Consumer { queue: self.clone(), member: None, credit, tasks: ReconnectingStream::default() }
+        Consumer { queue: self.clone(), member: None, credit, tag: None, tasks: ReconnectingStream::default() }
     }
 
     /// Returns a consumer for a group member, like [`Queue::consume`]. It also receives tasks for [`To::Member`] and
@@ -202,7 +203,7 @@ impl Queue {
     ///
     /// If the consumer has to reconnect after the member has left, it fails with `member_unknown`.
     pub fn consume_as(&self, member: MemberId, credit: u32) -> Consumer {
-        Consumer { queue: self.clone(), member: Some(member), credit, tasks: ReconnectingStream::default() }
+        Consumer { queue: self.clone(), member: Some(member), credit, tag: None, tasks: ReconnectingStream::default() }
     }
 
     /// Reads the queue's task and consumer counts.
@@ -214,14 +215,20 @@ impl Queue {
         Ok(QueueInfo::from(&found))
     }
 
-    async fn open(self, member: Option<MemberId>, credit: u32) -> Result<Streaming<v1::ConsumeResponse>, Error> {
+    async fn open(
+        self,
+        member: Option<MemberId>,
+        credit: u32,
+        tag: Option<Uuid>,
+    ) -> Result<Streaming<v1::ConsumeResponse>, Error> {
         if !(1..=CREDIT_MAX).contains(&credit) {
             let message = format!("credit: is {credit}; choose 1 to {CREDIT_MAX}");
             return Err(Error::rejected("invalid_argument", message));
         }
         let (group, partition_group, queue) = self.address();
         let member = member.map_or(0, |member| member.0);
-        let message = v1::ConsumeRequest { group, partition_group, queue, credit, member };
+        let tag = tag.map(String::from).unwrap_or_default();
+        let message = v1::ConsumeRequest { group, partition_group, queue, credit, member, tag };
         let client = self.group.client();
         client.response(client.tasks_api().consume(message), CallKind::Read).await
     }
@@ -338,10 +345,16 @@ pub struct Consumer {
     queue: Queue,
     member: Option<MemberId>,
     credit: u32,
+    tag: Option<Uuid>,
     tasks: ReconnectingStream<v1::ConsumeResponse>,
 }
 
 impl Consumer {
+    /// Sets the tag by which a worker drains this consumer.
+    pub(crate) fn tagged(self, tag: Uuid) -> Self {
+        Self { tag: Some(tag), ..self }
+    }
+
     /// Returns the next task, or `None` once the group is deleted. Cancel safe.
     ///
     /// The consumer registers again after a broken connection, a sidecar restart or a lost session. The tasks that it
@@ -351,9 +364,9 @@ impl Consumer {
     /// `group_unknown` if the group does not exist when the consumer first registers. Other permanent errors are also
     /// returned.
     pub async fn next(&mut self) -> Option<Result<Task, Error>> {
-        let (queue, member, credit) = (&self.queue, self.member, self.credit);
+        let (queue, member, credit, tag) = (&self.queue, self.member, self.credit, self.tag);
         let task = self.tasks.next(
-            || queue.clone().open(member, credit),
+            || queue.clone().open(member, credit, tag),
             &["group_unknown"],
             |response| match response.kind {
                 Some(ConsumeEvent::Task(task)) => Some(task),

@@ -4,18 +4,20 @@
 //!  consuming ── stop, or a queue fails ──▶ draining ── handlers finish, or the grace ends ──▶ the consumer closes
 //! ```
 //! Closing a consumer returns all its tasks, including those whose handlers run. So it stays open while the worker
-//! drains, and the tasks that are delivered meanwhile go back only when it closes.
+//! drains. The sidecar is told of the drain, so that it stops the deliveries, and the returned tasks use no attempt.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_proto::v1;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use crate::codec::{Decode, Encode, Json};
 use crate::error::Error;
@@ -30,6 +32,8 @@ pub(crate) mod handler;
 
 /// The default grace. It leaves 5 s of the 30 s that Kubernetes gives a pod to stop.
 const GRACE: Duration = Duration::from_secs(25);
+/// How long a stop waits for the sidecar to confirm the drain. The sidecar completes it in any case.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs handlers for the tasks of a group's queues. Returned by [`Group::worker`].
 ///
@@ -130,7 +134,7 @@ impl Worker {
 
     /// Runs until `stop` completes, and then stops gracefully. The worker begins no new task, and running handlers may
     /// finish within the grace. It then cancels the others. Their tasks go to other consumers, and so do those that
-    /// were delivered but not begun.
+    /// were delivered but not begun. None of them uses an attempt.
     ///
     /// # Errors
     /// A permanent error of one queue stops the whole worker in the same way. That is `group_unknown` if the group does
@@ -161,7 +165,8 @@ impl Worker {
         handler: &Handler,
         stopping: &CancellationToken,
     ) -> Result<(), Error> {
-        let mut consumer = self.group.queue(queue).consume(concurrency);
+        let tag = Uuid::now_v7();
+        let mut consumer = self.group.queue(queue).consume(concurrency).tagged(tag);
         let mut running = JoinSet::new();
         let ended = loop {
             // The credit alone is no limit, because a consumer that reconnects starts with all of it.
@@ -178,11 +183,22 @@ impl Worker {
             }
         };
         stopping.cancel();
-        let finished = async { while running.join_next().await.is_some() {} };
-        if tokio::time::timeout(self.grace, finished).await.is_err() {
-            running.shutdown().await;
-        }
+        let finish = async {
+            let finished = async { while running.join_next().await.is_some() {} };
+            if tokio::time::timeout(self.grace, finished).await.is_err() {
+                running.shutdown().await;
+            }
+        };
+        tokio::join!(self.drain(tag), finish);
         ended
+    }
+
+    /// Tells the sidecar that a consumer stops. If that fails, as with an older sidecar, the stop counts like a crash.
+    async fn drain(&self, tag: Uuid) {
+        let client = self.group.client();
+        let mut api = client.tasks_api();
+        let drained = client.read(|request| api.drain(request), v1::DrainRequest { tag: tag.into() });
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, drained).await;
     }
 }
 

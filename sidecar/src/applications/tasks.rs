@@ -25,6 +25,7 @@ use coterie_env::Env;
 use coterie_replication::ReadKind;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 pub use self::feed::DeliveredTask;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
@@ -37,9 +38,11 @@ use crate::base::retry::Backoff;
 use crate::routing::router::Router;
 use crate::routing::watch::{Watch, WatchUpdate};
 
+mod drain;
 mod feed;
 mod reports;
 
+use drain::DrainedTags;
 use feed::{LocalConsumer, QueueFeed};
 use reports::Reports;
 
@@ -57,6 +60,7 @@ struct Inner {
     stopping: CancellationToken,
     feeds: Mutex<BTreeMap<QueueAddress, QueueFeed>>,
     reports: Mutex<Reports>,
+    drained: Mutex<DrainedTags>,
     /// Used while `feeds` is locked.
     promise_limit: PromiseLimit,
 }
@@ -112,6 +116,7 @@ struct ConsumerGuard {
     tasks: Tasks,
     address: QueueAddress,
     consumer: ConsumerId,
+    tag: Option<Uuid>,
 }
 
 impl Drop for ConsumerGuard {
@@ -120,7 +125,8 @@ impl Drop for ConsumerGuard {
             feed.consumers.remove(&self.consumer)?;
             Some(feed.delivered_through)
         });
-        self.tasks.report_departure(&self.address, self.consumer, received.unwrap_or(Revision::MAX));
+        let received = if self.tasks.is_drained(self.tag) { Revision(0) } else { received.unwrap_or(Revision::MAX) };
+        self.tasks.report_departure(&self.address, self.consumer, received);
     }
 }
 
@@ -129,6 +135,7 @@ struct ConsumerClaim {
     tasks: Tasks,
     address: QueueAddress,
     member: Option<MemberId>,
+    tag: Option<Uuid>,
 }
 
 impl Claim for ConsumerClaim {
@@ -147,7 +154,7 @@ impl Claim for ConsumerClaim {
         let Reply::Consumer { consumer, session: _ } = reply else {
             return Err(unexpected_reply("registering a consumer"));
         };
-        let guard = ConsumerGuard { tasks: self.tasks.clone(), address: self.address.clone(), consumer };
+        let guard = ConsumerGuard { tasks: self.tasks.clone(), address: self.address.clone(), consumer, tag: self.tag };
         Ok(Some((attempt.session, guard)))
     }
 
@@ -162,11 +169,12 @@ impl Tasks {
     /// Creates an instance without consumers. `stopping` ends all background tasks.
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
         let (env, stopping, feeds, reports) = (env.clone(), stopping.clone(), Mutex::default(), Mutex::default());
-        let promise_limit = PromiseLimit::new();
-        Self(Arc::new(Inner { env, router, sessions, stopping, feeds, reports, promise_limit }))
+        let (drained, promise_limit) = (Mutex::default(), PromiseLimit::new());
+        Self(Arc::new(Inner { env, router, sessions, stopping, feeds, reports, drained, promise_limit }))
     }
 
     /// Registers a consumer that holds at most `credit` tasks at once. It also gets the tasks addressed to `member`.
+    /// `tag` names it in [`Tasks::drain`].
     ///
     /// # Errors
     /// Any rejection from the partition.
@@ -175,10 +183,11 @@ impl Tasks {
         address: &QueueAddress,
         member: Option<MemberId>,
         credit: u32,
+        tag: Option<Uuid>,
         deadline: Deadline,
     ) -> Result<Consumer, Rejection> {
         loop {
-            let claim = ConsumerClaim { tasks: self.clone(), address: address.clone(), member };
+            let claim = ConsumerClaim { tasks: self.clone(), address: address.clone(), member, tag };
             let (session, guard) = self.0.sessions.claim(claim, None, deadline).await.map_err(|rejection| {
                 let is_closed = rejection.code == ErrorCode::SessionUnknown && self.0.stopping.is_cancelled();
                 if is_closed { shutting_down() } else { rejection }
@@ -186,9 +195,9 @@ impl Tasks {
             let (sender, tasks) = mpsc::unbounded_channel();
             let consumer = guard.consumer;
             self.with_feed(address, Revision(consumer.0), |feed| {
-                feed.consumers.insert(consumer, LocalConsumer::new(sender, session.status()));
+                feed.consumers.insert(consumer, LocalConsumer::new(sender, session.status(), tag));
             });
-            let op = QueueOp::Credit { consumer, credit };
+            let op = QueueOp::Credit { consumer, credit: if self.is_drained(tag) { 0 } else { credit } };
             match self.write(address, self.0.router.mint(), op, deadline).await {
                 Ok(_) => return Ok(Consumer { tasks, session, _guard: guard }),
                 // The session ended between the two writes.

@@ -6960,6 +6960,7 @@ type ConsumeRequest struct {
 	Queue          string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`                                         // The name of the queue.
 	Credit         uint32                 `protobuf:"varint,4,opt,name=credit,proto3" json:"credit,omitempty"`                                      // How many unsettled tasks the consumer may hold, 1 to 256. Default: 1.
 	Member         uint64                 `protobuf:"varint,5,opt,name=member,proto3" json:"member,omitempty"`                                      // Also delivers the tasks that are addressed to this group member.
+	Tag            string                 `protobuf:"bytes,6,opt,name=tag,proto3" json:"tag,omitempty"`                                             // A UUID of the caller's choice, which names the consumer in Drain. Several consumers may share it.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7029,6 +7030,103 @@ func (x *ConsumeRequest) GetMember() uint64 {
 	return 0
 }
 
+func (x *ConsumeRequest) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+// The request of `Tasks.Drain`.
+type DrainRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tag           string                 `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"` // The tag of the consumers. It stays drained, so choose a new one for each start of a worker.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainRequest) Reset() {
+	*x = DrainRequest{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainRequest) ProtoMessage() {}
+
+func (x *DrainRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
+func (*DrainRequest) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *DrainRequest) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+// The response of `Tasks.Drain`.
+type DrainResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Consumers     uint32                 `protobuf:"varint,1,opt,name=consumers,proto3" json:"consumers,omitempty"` // How many consumers had the tag.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainResponse) Reset() {
+	*x = DrainResponse{}
+	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainResponse) ProtoMessage() {}
+
+func (x *DrainResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
+func (*DrainResponse) Descriptor() ([]byte, []int) {
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *DrainResponse) GetConsumers() uint32 {
+	if x != nil {
+		return x.Consumers
+	}
+	return 0
+}
+
 // A message of a consumer's stream.
 type ConsumeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7043,7 +7141,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7055,7 +7153,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[89]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7068,7 +7166,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{89}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ConsumeResponse) GetKind() isConsumeResponse_Kind {
@@ -7127,7 +7225,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7139,7 +7237,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[90]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7152,7 +7250,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{90}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Task) GetTask() uint64 {
@@ -7205,7 +7303,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7217,7 +7315,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[91]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7230,7 +7328,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{91}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *AckRequest) GetGroup() string {
@@ -7290,7 +7388,7 @@ type FailRequest struct {
 
 func (x *FailRequest) Reset() {
 	*x = FailRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7302,7 +7400,7 @@ func (x *FailRequest) String() string {
 func (*FailRequest) ProtoMessage() {}
 
 func (x *FailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[92]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7315,7 +7413,7 @@ func (x *FailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailRequest.ProtoReflect.Descriptor instead.
 func (*FailRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{92}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FailRequest) GetGroup() string {
@@ -7377,7 +7475,7 @@ type RequeueRequest struct {
 
 func (x *RequeueRequest) Reset() {
 	*x = RequeueRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7389,7 +7487,7 @@ func (x *RequeueRequest) String() string {
 func (*RequeueRequest) ProtoMessage() {}
 
 func (x *RequeueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[93]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7402,7 +7500,7 @@ func (x *RequeueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueRequest.ProtoReflect.Descriptor instead.
 func (*RequeueRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{93}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RequeueRequest) GetGroup() string {
@@ -7463,7 +7561,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7475,7 +7573,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[94]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7488,7 +7586,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{94}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ExtendRequest) GetGroup() string {
@@ -7546,7 +7644,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7558,7 +7656,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[95]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7571,7 +7669,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{95}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SettleResponse) GetRevision() uint64 {
@@ -7601,7 +7699,7 @@ type GetQueueRequest struct {
 
 func (x *GetQueueRequest) Reset() {
 	*x = GetQueueRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7613,7 +7711,7 @@ func (x *GetQueueRequest) String() string {
 func (*GetQueueRequest) ProtoMessage() {}
 
 func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[96]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7626,7 +7724,7 @@ func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{96}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetQueueRequest) GetGroup() string {
@@ -7671,7 +7769,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7683,7 +7781,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[97]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7696,7 +7794,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{97}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListQueuesRequest) GetPartitionGroup() string {
@@ -7746,7 +7844,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7758,7 +7856,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[98]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7771,7 +7869,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{98}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -7815,7 +7913,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7827,7 +7925,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[99]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7840,7 +7938,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{99}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Queue) GetName() string {
@@ -7934,7 +8032,7 @@ type ListDeadRequest struct {
 
 func (x *ListDeadRequest) Reset() {
 	*x = ListDeadRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7946,7 +8044,7 @@ func (x *ListDeadRequest) String() string {
 func (*ListDeadRequest) ProtoMessage() {}
 
 func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[100]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7959,7 +8057,7 @@ func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{100}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListDeadRequest) GetGroup() string {
@@ -8008,7 +8106,7 @@ type ListDeadResponse struct {
 
 func (x *ListDeadResponse) Reset() {
 	*x = ListDeadResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8020,7 +8118,7 @@ func (x *ListDeadResponse) String() string {
 func (*ListDeadResponse) ProtoMessage() {}
 
 func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[101]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8033,7 +8131,7 @@ func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{101}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListDeadResponse) GetLetters() []*DeadLetter {
@@ -8064,7 +8162,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8076,7 +8174,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[102]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8089,7 +8187,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{102}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DeadLetter) GetTask() uint64 {
@@ -8140,7 +8238,7 @@ type DeadRequest struct {
 
 func (x *DeadRequest) Reset() {
 	*x = DeadRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8152,7 +8250,7 @@ func (x *DeadRequest) String() string {
 func (*DeadRequest) ProtoMessage() {}
 
 func (x *DeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[103]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8165,7 +8263,7 @@ func (x *DeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRequest.ProtoReflect.Descriptor instead.
 func (*DeadRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{103}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DeadRequest) GetGroup() string {
@@ -8206,7 +8304,7 @@ type DeadResponse struct {
 
 func (x *DeadResponse) Reset() {
 	*x = DeadResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8218,7 +8316,7 @@ func (x *DeadResponse) String() string {
 func (*DeadResponse) ProtoMessage() {}
 
 func (x *DeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[104]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8231,7 +8329,7 @@ func (x *DeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadResponse.ProtoReflect.Descriptor instead.
 func (*DeadResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{104}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DeadResponse) GetCount() uint64 {
@@ -8255,7 +8353,7 @@ type ListWaitingRequest struct {
 
 func (x *ListWaitingRequest) Reset() {
 	*x = ListWaitingRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8267,7 +8365,7 @@ func (x *ListWaitingRequest) String() string {
 func (*ListWaitingRequest) ProtoMessage() {}
 
 func (x *ListWaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[105]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8280,7 +8378,7 @@ func (x *ListWaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWaitingRequest.ProtoReflect.Descriptor instead.
 func (*ListWaitingRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{105}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListWaitingRequest) GetGroup() string {
@@ -8329,7 +8427,7 @@ type ListWaitingResponse struct {
 
 func (x *ListWaitingResponse) Reset() {
 	*x = ListWaitingResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8341,7 +8439,7 @@ func (x *ListWaitingResponse) String() string {
 func (*ListWaitingResponse) ProtoMessage() {}
 
 func (x *ListWaitingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[106]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8354,7 +8452,7 @@ func (x *ListWaitingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWaitingResponse.ProtoReflect.Descriptor instead.
 func (*ListWaitingResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{106}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListWaitingResponse) GetTasks() []*WaitingTask {
@@ -8387,7 +8485,7 @@ type WaitingTask struct {
 
 func (x *WaitingTask) Reset() {
 	*x = WaitingTask{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8399,7 +8497,7 @@ func (x *WaitingTask) String() string {
 func (*WaitingTask) ProtoMessage() {}
 
 func (x *WaitingTask) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[107]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8412,7 +8510,7 @@ func (x *WaitingTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingTask.ProtoReflect.Descriptor instead.
 func (*WaitingTask) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{107}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *WaitingTask) GetTask() uint64 {
@@ -8477,7 +8575,7 @@ type CancelTaskRequest struct {
 
 func (x *CancelTaskRequest) Reset() {
 	*x = CancelTaskRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8489,7 +8587,7 @@ func (x *CancelTaskRequest) String() string {
 func (*CancelTaskRequest) ProtoMessage() {}
 
 func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[108]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8502,7 +8600,7 @@ func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskRequest.ProtoReflect.Descriptor instead.
 func (*CancelTaskRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{108}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CancelTaskRequest) GetGroup() string {
@@ -8545,7 +8643,7 @@ type PurgeWaitingRequest struct {
 
 func (x *PurgeWaitingRequest) Reset() {
 	*x = PurgeWaitingRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8557,7 +8655,7 @@ func (x *PurgeWaitingRequest) String() string {
 func (*PurgeWaitingRequest) ProtoMessage() {}
 
 func (x *PurgeWaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[109]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8570,7 +8668,7 @@ func (x *PurgeWaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeWaitingRequest.ProtoReflect.Descriptor instead.
 func (*PurgeWaitingRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{109}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PurgeWaitingRequest) GetGroup() string {
@@ -8604,7 +8702,7 @@ type CancelTasksResponse struct {
 
 func (x *CancelTasksResponse) Reset() {
 	*x = CancelTasksResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8616,7 +8714,7 @@ func (x *CancelTasksResponse) String() string {
 func (*CancelTasksResponse) ProtoMessage() {}
 
 func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[110]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8629,7 +8727,7 @@ func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
 func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{110}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CancelTasksResponse) GetCount() uint64 {
@@ -8666,7 +8764,7 @@ type SetScheduleRequest struct {
 
 func (x *SetScheduleRequest) Reset() {
 	*x = SetScheduleRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8678,7 +8776,7 @@ func (x *SetScheduleRequest) String() string {
 func (*SetScheduleRequest) ProtoMessage() {}
 
 func (x *SetScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[111]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8691,7 +8789,7 @@ func (x *SetScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetScheduleRequest.ProtoReflect.Descriptor instead.
 func (*SetScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{111}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SetScheduleRequest) GetGroup() string {
@@ -8815,7 +8913,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8827,7 +8925,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[112]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8840,7 +8938,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{112}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Schedule) GetName() string {
@@ -8954,7 +9052,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8966,7 +9064,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[113]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8979,7 +9077,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{113}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *DeleteScheduleRequest) GetGroup() string {
@@ -9020,7 +9118,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9032,7 +9130,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[114]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9045,7 +9143,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{114}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *DeleteScheduleResponse) GetDeleted() bool {
@@ -9069,7 +9167,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9081,7 +9179,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[115]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9094,7 +9192,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{115}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListSchedulesRequest) GetGroup() string {
@@ -9143,7 +9241,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9155,7 +9253,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[116]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9168,7 +9266,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{116}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*Schedule {
@@ -9195,7 +9293,7 @@ type OperationBatch struct {
 
 func (x *OperationBatch) Reset() {
 	*x = OperationBatch{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[117]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9207,7 +9305,7 @@ func (x *OperationBatch) String() string {
 func (*OperationBatch) ProtoMessage() {}
 
 func (x *OperationBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[117]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9220,7 +9318,7 @@ func (x *OperationBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationBatch.ProtoReflect.Descriptor instead.
 func (*OperationBatch) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{117}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *OperationBatch) GetOperations() []*Operation {
@@ -9294,6 +9392,7 @@ type Operation struct {
 	//	*Operation_SetSchedule
 	//	*Operation_DeleteSchedule
 	//	*Operation_ListSchedules
+	//	*Operation_Drain
 	Request       isOperation_Request `protobuf_oneof:"request"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9301,7 +9400,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[118]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9313,7 +9412,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[118]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9326,7 +9425,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{118}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -9857,6 +9956,15 @@ func (x *Operation) GetListSchedules() *ListSchedulesRequest {
 	return nil
 }
 
+func (x *Operation) GetDrain() *DrainRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Operation_Drain); ok {
+			return x.Drain
+		}
+	}
+	return nil
+}
+
 type isOperation_Request interface {
 	isOperation_Request()
 }
@@ -10079,6 +10187,10 @@ type Operation_ListSchedules struct {
 	ListSchedules *ListSchedulesRequest `protobuf:"bytes,62,opt,name=list_schedules,json=listSchedules,proto3,oneof"` // Calls `Tasks.ListSchedules`.
 }
 
+type Operation_Drain struct {
+	Drain *DrainRequest `protobuf:"bytes,63,opt,name=drain,proto3,oneof"` // Calls `Tasks.Drain`.
+}
+
 func (*Operation_Put) isOperation_Request() {}
 
 func (*Operation_Get) isOperation_Request() {}
@@ -10187,6 +10299,8 @@ func (*Operation_DeleteSchedule) isOperation_Request() {}
 
 func (*Operation_ListSchedules) isOperation_Request() {}
 
+func (*Operation_Drain) isOperation_Request() {}
+
 // Cancels an open operation.
 type Cancel struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -10196,7 +10310,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[119]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10208,7 +10322,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[119]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10221,7 +10335,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{119}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{121}
 }
 
 // The results that a sidecar has ready to send.
@@ -10234,7 +10348,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[120]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10246,7 +10360,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[120]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10259,7 +10373,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{120}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ResultBatch) GetResults() []*Result {
@@ -10331,6 +10445,7 @@ type Result struct {
 	//	*Result_SetSchedule
 	//	*Result_DeleteSchedule
 	//	*Result_ListSchedules
+	//	*Result_Drain
 	Response      isResult_Response `protobuf_oneof:"response"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10338,7 +10453,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[121]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10350,7 +10465,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[121]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10363,7 +10478,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{121}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Result) GetId() uint64 {
@@ -10884,6 +10999,15 @@ func (x *Result) GetListSchedules() *ListSchedulesResponse {
 	return nil
 }
 
+func (x *Result) GetDrain() *DrainResponse {
+	if x != nil {
+		if x, ok := x.Response.(*Result_Drain); ok {
+			return x.Drain
+		}
+	}
+	return nil
+}
+
 type isResult_Response interface {
 	isResult_Response()
 }
@@ -11112,6 +11236,10 @@ type Result_ListSchedules struct {
 	ListSchedules *ListSchedulesResponse `protobuf:"bytes,62,opt,name=list_schedules,json=listSchedules,proto3,oneof"` // The result of `Tasks.ListSchedules`.
 }
 
+type Result_Drain struct {
+	Drain *DrainResponse `protobuf:"bytes,63,opt,name=drain,proto3,oneof"` // The result of `Tasks.Drain`.
+}
+
 func (*Result_Failure) isResult_Response() {}
 
 func (*Result_Put) isResult_Response() {}
@@ -11224,6 +11352,8 @@ func (*Result_DeleteSchedule) isResult_Response() {}
 
 func (*Result_ListSchedules) isResult_Response() {}
 
+func (*Result_Drain) isResult_Response() {}
+
 // The start of a streaming operation.
 type Begun struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -11233,7 +11363,7 @@ type Begun struct {
 
 func (x *Begun) Reset() {
 	*x = Begun{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[122]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11245,7 +11375,7 @@ func (x *Begun) String() string {
 func (*Begun) ProtoMessage() {}
 
 func (x *Begun) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[122]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11258,7 +11388,7 @@ func (x *Begun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Begun.ProtoReflect.Descriptor instead.
 func (*Begun) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{122}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{124}
 }
 
 // The end of a streaming or cancelled operation.
@@ -11270,7 +11400,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[123]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11282,7 +11412,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[123]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11295,7 +11425,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{123}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{125}
 }
 
 // The error of an operation.
@@ -11310,7 +11440,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[124]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11322,7 +11452,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[124]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11335,7 +11465,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{124}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Failure) GetCode() string {
@@ -11373,7 +11503,7 @@ type SendRequest struct {
 
 func (x *SendRequest) Reset() {
 	*x = SendRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[125]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11385,7 +11515,7 @@ func (x *SendRequest) String() string {
 func (*SendRequest) ProtoMessage() {}
 
 func (x *SendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[125]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11398,7 +11528,7 @@ func (x *SendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendRequest.ProtoReflect.Descriptor instead.
 func (*SendRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{125}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SendRequest) GetGroup() string {
@@ -11447,7 +11577,7 @@ type SendResponse struct {
 
 func (x *SendResponse) Reset() {
 	*x = SendResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[126]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11459,7 +11589,7 @@ func (x *SendResponse) String() string {
 func (*SendResponse) ProtoMessage() {}
 
 func (x *SendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[126]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11472,7 +11602,7 @@ func (x *SendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendResponse.ProtoReflect.Descriptor instead.
 func (*SendResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{126}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SendResponse) GetMember() uint64 {
@@ -11502,7 +11632,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[127]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11514,7 +11644,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[127]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11527,7 +11657,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{127}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ReceiveRequest) GetGroup() string {
@@ -11572,7 +11702,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[128]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11584,7 +11714,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[128]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11597,7 +11727,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{128}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ReceiveResponse) GetKind() isReceiveResponse_Kind {
@@ -11652,7 +11782,7 @@ type DirectMessage struct {
 
 func (x *DirectMessage) Reset() {
 	*x = DirectMessage{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[129]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11664,7 +11794,7 @@ func (x *DirectMessage) String() string {
 func (*DirectMessage) ProtoMessage() {}
 
 func (x *DirectMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[129]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11677,7 +11807,7 @@ func (x *DirectMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectMessage.ProtoReflect.Descriptor instead.
 func (*DirectMessage) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{129}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *DirectMessage) GetMessage() uint64 {
@@ -11705,7 +11835,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[130]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11717,7 +11847,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[130]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11730,7 +11860,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{130}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ReplyRequest) GetMessage() uint64 {
@@ -11756,7 +11886,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_coterie_v1_coterie_proto_msgTypes[131]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11768,7 +11898,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coterie_v1_coterie_proto_msgTypes[131]
+	mi := &file_coterie_v1_coterie_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11781,7 +11911,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{131}
+	return file_coterie_v1_coterie_proto_rawDescGZIP(), []int{133}
 }
 
 var File_coterie_v1_coterie_proto protoreflect.FileDescriptor
@@ -12319,13 +12449,18 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x12\n" +
-	"\x04task\x18\x04 \x01(\x04R\x04task\"\x95\x01\n" +
+	"\x04task\x18\x04 \x01(\x04R\x04task\"\xa7\x01\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06credit\x18\x04 \x01(\rR\x06credit\x12\x16\n" +
-	"\x06member\x18\x05 \x01(\x04R\x06member\"w\n" +
+	"\x06member\x18\x05 \x01(\x04R\x06member\x12\x10\n" +
+	"\x03tag\x18\x06 \x01(\tR\x03tag\" \n" +
+	"\fDrainRequest\x12\x10\n" +
+	"\x03tag\x18\x01 \x01(\tR\x03tag\"-\n" +
+	"\rDrainResponse\x12\x1c\n" +
+	"\tconsumers\x18\x01 \x01(\rR\tconsumers\"w\n" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x04task\x18\x01 \x01(\v2\x10.coterie.v1.TaskH\x00R\x04task\x124\n" +
 	"\asession\x18\x02 \x01(\x0e2\x18.coterie.v1.SessionStateH\x00R\asessionB\x06\n" +
@@ -12503,7 +12638,7 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x0eOperationBatch\x125\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x15.coterie.v1.OperationR\n" +
-	"operations\"\xf1\x19\n" +
+	"operations\"\xa3\x1a\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -12574,11 +12709,12 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\btransact\x18; \x01(\v2\x1b.coterie.v1.TransactRequestH\x00R\btransact\x12C\n" +
 	"\fset_schedule\x18< \x01(\v2\x1e.coterie.v1.SetScheduleRequestH\x00R\vsetSchedule\x12L\n" +
 	"\x0fdelete_schedule\x18= \x01(\v2!.coterie.v1.DeleteScheduleRequestH\x00R\x0edeleteSchedule\x12I\n" +
-	"\x0elist_schedules\x18> \x01(\v2 .coterie.v1.ListSchedulesRequestH\x00R\rlistSchedulesB\t\n" +
+	"\x0elist_schedules\x18> \x01(\v2 .coterie.v1.ListSchedulesRequestH\x00R\rlistSchedules\x120\n" +
+	"\x05drain\x18? \x01(\v2\x18.coterie.v1.DrainRequestH\x00R\x05drainB\t\n" +
 	"\arequest\"\b\n" +
 	"\x06Cancel\";\n" +
 	"\vResultBatch\x12,\n" +
-	"\aresults\x18\x01 \x03(\v2\x12.coterie.v1.ResultR\aresults\"\xe6\x18\n" +
+	"\aresults\x18\x01 \x03(\v2\x12.coterie.v1.ResultR\aresults\"\x99\x19\n" +
 	"\x06Result\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\afailure\x18\a \x01(\v2\x13.coterie.v1.FailureH\x00R\afailure\x12+\n" +
@@ -12645,7 +12781,8 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\btransact\x18; \x01(\v2\x1c.coterie.v1.TransactResponseH\x00R\btransact\x129\n" +
 	"\fset_schedule\x18< \x01(\v2\x14.coterie.v1.ScheduleH\x00R\vsetSchedule\x12M\n" +
 	"\x0fdelete_schedule\x18= \x01(\v2\".coterie.v1.DeleteScheduleResponseH\x00R\x0edeleteSchedule\x12J\n" +
-	"\x0elist_schedules\x18> \x01(\v2!.coterie.v1.ListSchedulesResponseH\x00R\rlistSchedulesB\n" +
+	"\x0elist_schedules\x18> \x01(\v2!.coterie.v1.ListSchedulesResponseH\x00R\rlistSchedules\x121\n" +
+	"\x05drain\x18? \x01(\v2\x19.coterie.v1.DrainResponseH\x00R\x05drainB\n" +
 	"\n" +
 	"\bresponse\"\a\n" +
 	"\x05Begun\"\a\n" +
@@ -12760,11 +12897,13 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05Renew\x12\x1c.coterie.v1.RenewLockRequest\x1a\x1d.coterie.v1.RenewLockResponse\x12J\n" +
 	"\aRelease\x12\x1e.coterie.v1.ReleaseLockRequest\x1a\x1f.coterie.v1.ReleaseLockResponse\x123\n" +
 	"\x03Get\x12\x1a.coterie.v1.GetLockRequest\x1a\x10.coterie.v1.Lock\x12H\n" +
-	"\tListLocks\x12\x1c.coterie.v1.ListLocksRequest\x1a\x1d.coterie.v1.ListLocksResponse2\xea\t\n" +
+	"\tListLocks\x12\x1c.coterie.v1.ListLocksRequest\x1a\x1d.coterie.v1.ListLocksResponse2\xa8\n" +
+	"\n" +
 	"\x05Tasks\x12:\n" +
 	"\x06Submit\x12\x19.coterie.v1.SubmitRequest\x1a\x15.coterie.v1.TaskState\x12:\n" +
 	"\x04Wait\x12\x1b.coterie.v1.WaitTaskRequest\x1a\x15.coterie.v1.TaskState\x12D\n" +
-	"\aConsume\x12\x1a.coterie.v1.ConsumeRequest\x1a\x1b.coterie.v1.ConsumeResponse0\x01\x129\n" +
+	"\aConsume\x12\x1a.coterie.v1.ConsumeRequest\x1a\x1b.coterie.v1.ConsumeResponse0\x01\x12<\n" +
+	"\x05Drain\x12\x18.coterie.v1.DrainRequest\x1a\x19.coterie.v1.DrainResponse\x129\n" +
 	"\x03Ack\x12\x16.coterie.v1.AckRequest\x1a\x1a.coterie.v1.SettleResponse\x12;\n" +
 	"\x04Fail\x12\x17.coterie.v1.FailRequest\x1a\x1a.coterie.v1.SettleResponse\x12A\n" +
 	"\aRequeue\x12\x1a.coterie.v1.RequeueRequest\x1a\x1a.coterie.v1.SettleResponse\x12?\n" +
@@ -12805,7 +12944,7 @@ func file_coterie_v1_coterie_proto_rawDescGZIP() []byte {
 }
 
 var file_coterie_v1_coterie_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_coterie_v1_coterie_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
+var file_coterie_v1_coterie_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_coterie_v1_coterie_proto_goTypes = []any{
 	(Consistency)(0),               // 0: coterie.v1.Consistency
 	(Presence)(0),                  // 1: coterie.v1.Presence
@@ -12903,65 +13042,67 @@ var file_coterie_v1_coterie_proto_goTypes = []any{
 	(*MemberState)(nil),            // 93: coterie.v1.MemberState
 	(*WaitTaskRequest)(nil),        // 94: coterie.v1.WaitTaskRequest
 	(*ConsumeRequest)(nil),         // 95: coterie.v1.ConsumeRequest
-	(*ConsumeResponse)(nil),        // 96: coterie.v1.ConsumeResponse
-	(*Task)(nil),                   // 97: coterie.v1.Task
-	(*AckRequest)(nil),             // 98: coterie.v1.AckRequest
-	(*FailRequest)(nil),            // 99: coterie.v1.FailRequest
-	(*RequeueRequest)(nil),         // 100: coterie.v1.RequeueRequest
-	(*ExtendRequest)(nil),          // 101: coterie.v1.ExtendRequest
-	(*SettleResponse)(nil),         // 102: coterie.v1.SettleResponse
-	(*GetQueueRequest)(nil),        // 103: coterie.v1.GetQueueRequest
-	(*ListQueuesRequest)(nil),      // 104: coterie.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),     // 105: coterie.v1.ListQueuesResponse
-	(*Queue)(nil),                  // 106: coterie.v1.Queue
-	(*ListDeadRequest)(nil),        // 107: coterie.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),       // 108: coterie.v1.ListDeadResponse
-	(*DeadLetter)(nil),             // 109: coterie.v1.DeadLetter
-	(*DeadRequest)(nil),            // 110: coterie.v1.DeadRequest
-	(*DeadResponse)(nil),           // 111: coterie.v1.DeadResponse
-	(*ListWaitingRequest)(nil),     // 112: coterie.v1.ListWaitingRequest
-	(*ListWaitingResponse)(nil),    // 113: coterie.v1.ListWaitingResponse
-	(*WaitingTask)(nil),            // 114: coterie.v1.WaitingTask
-	(*CancelTaskRequest)(nil),      // 115: coterie.v1.CancelTaskRequest
-	(*PurgeWaitingRequest)(nil),    // 116: coterie.v1.PurgeWaitingRequest
-	(*CancelTasksResponse)(nil),    // 117: coterie.v1.CancelTasksResponse
-	(*SetScheduleRequest)(nil),     // 118: coterie.v1.SetScheduleRequest
-	(*Schedule)(nil),               // 119: coterie.v1.Schedule
-	(*DeleteScheduleRequest)(nil),  // 120: coterie.v1.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil), // 121: coterie.v1.DeleteScheduleResponse
-	(*ListSchedulesRequest)(nil),   // 122: coterie.v1.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),  // 123: coterie.v1.ListSchedulesResponse
-	(*OperationBatch)(nil),         // 124: coterie.v1.OperationBatch
-	(*Operation)(nil),              // 125: coterie.v1.Operation
-	(*Cancel)(nil),                 // 126: coterie.v1.Cancel
-	(*ResultBatch)(nil),            // 127: coterie.v1.ResultBatch
-	(*Result)(nil),                 // 128: coterie.v1.Result
-	(*Begun)(nil),                  // 129: coterie.v1.Begun
-	(*Ended)(nil),                  // 130: coterie.v1.Ended
-	(*Failure)(nil),                // 131: coterie.v1.Failure
-	(*SendRequest)(nil),            // 132: coterie.v1.SendRequest
-	(*SendResponse)(nil),           // 133: coterie.v1.SendResponse
-	(*ReceiveRequest)(nil),         // 134: coterie.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),        // 135: coterie.v1.ReceiveResponse
-	(*DirectMessage)(nil),          // 136: coterie.v1.DirectMessage
-	(*ReplyRequest)(nil),           // 137: coterie.v1.ReplyRequest
-	(*ReplyResponse)(nil),          // 138: coterie.v1.ReplyResponse
-	nil,                            // 139: coterie.v1.Member.MetadataEntry
-	nil,                            // 140: coterie.v1.JoinRequest.MetadataEntry
-	nil,                            // 141: coterie.v1.SetMetadataRequest.MetadataEntry
+	(*DrainRequest)(nil),           // 96: coterie.v1.DrainRequest
+	(*DrainResponse)(nil),          // 97: coterie.v1.DrainResponse
+	(*ConsumeResponse)(nil),        // 98: coterie.v1.ConsumeResponse
+	(*Task)(nil),                   // 99: coterie.v1.Task
+	(*AckRequest)(nil),             // 100: coterie.v1.AckRequest
+	(*FailRequest)(nil),            // 101: coterie.v1.FailRequest
+	(*RequeueRequest)(nil),         // 102: coterie.v1.RequeueRequest
+	(*ExtendRequest)(nil),          // 103: coterie.v1.ExtendRequest
+	(*SettleResponse)(nil),         // 104: coterie.v1.SettleResponse
+	(*GetQueueRequest)(nil),        // 105: coterie.v1.GetQueueRequest
+	(*ListQueuesRequest)(nil),      // 106: coterie.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),     // 107: coterie.v1.ListQueuesResponse
+	(*Queue)(nil),                  // 108: coterie.v1.Queue
+	(*ListDeadRequest)(nil),        // 109: coterie.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),       // 110: coterie.v1.ListDeadResponse
+	(*DeadLetter)(nil),             // 111: coterie.v1.DeadLetter
+	(*DeadRequest)(nil),            // 112: coterie.v1.DeadRequest
+	(*DeadResponse)(nil),           // 113: coterie.v1.DeadResponse
+	(*ListWaitingRequest)(nil),     // 114: coterie.v1.ListWaitingRequest
+	(*ListWaitingResponse)(nil),    // 115: coterie.v1.ListWaitingResponse
+	(*WaitingTask)(nil),            // 116: coterie.v1.WaitingTask
+	(*CancelTaskRequest)(nil),      // 117: coterie.v1.CancelTaskRequest
+	(*PurgeWaitingRequest)(nil),    // 118: coterie.v1.PurgeWaitingRequest
+	(*CancelTasksResponse)(nil),    // 119: coterie.v1.CancelTasksResponse
+	(*SetScheduleRequest)(nil),     // 120: coterie.v1.SetScheduleRequest
+	(*Schedule)(nil),               // 121: coterie.v1.Schedule
+	(*DeleteScheduleRequest)(nil),  // 122: coterie.v1.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil), // 123: coterie.v1.DeleteScheduleResponse
+	(*ListSchedulesRequest)(nil),   // 124: coterie.v1.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),  // 125: coterie.v1.ListSchedulesResponse
+	(*OperationBatch)(nil),         // 126: coterie.v1.OperationBatch
+	(*Operation)(nil),              // 127: coterie.v1.Operation
+	(*Cancel)(nil),                 // 128: coterie.v1.Cancel
+	(*ResultBatch)(nil),            // 129: coterie.v1.ResultBatch
+	(*Result)(nil),                 // 130: coterie.v1.Result
+	(*Begun)(nil),                  // 131: coterie.v1.Begun
+	(*Ended)(nil),                  // 132: coterie.v1.Ended
+	(*Failure)(nil),                // 133: coterie.v1.Failure
+	(*SendRequest)(nil),            // 134: coterie.v1.SendRequest
+	(*SendResponse)(nil),           // 135: coterie.v1.SendResponse
+	(*ReceiveRequest)(nil),         // 136: coterie.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),        // 137: coterie.v1.ReceiveResponse
+	(*DirectMessage)(nil),          // 138: coterie.v1.DirectMessage
+	(*ReplyRequest)(nil),           // 139: coterie.v1.ReplyRequest
+	(*ReplyResponse)(nil),          // 140: coterie.v1.ReplyResponse
+	nil,                            // 141: coterie.v1.Member.MetadataEntry
+	nil,                            // 142: coterie.v1.JoinRequest.MetadataEntry
+	nil,                            // 143: coterie.v1.SetMetadataRequest.MetadataEntry
 }
 var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	9,   // 0: coterie.v1.Group.members:type_name -> coterie.v1.Member
 	8,   // 1: coterie.v1.Group.config:type_name -> coterie.v1.GroupConfig
 	0,   // 2: coterie.v1.Group.consistency:type_name -> coterie.v1.Consistency
-	139, // 3: coterie.v1.Member.metadata:type_name -> coterie.v1.Member.MetadataEntry
+	141, // 3: coterie.v1.Member.metadata:type_name -> coterie.v1.Member.MetadataEntry
 	1,   // 4: coterie.v1.Member.presence:type_name -> coterie.v1.Presence
 	8,   // 5: coterie.v1.CreateGroupRequest.config:type_name -> coterie.v1.GroupConfig
 	51,  // 6: coterie.v1.CreateGroupRequest.replication:type_name -> coterie.v1.Replication
 	0,   // 7: coterie.v1.GetGroupRequest.consistency:type_name -> coterie.v1.Consistency
 	7,   // 8: coterie.v1.ListGroupsResponse.groups:type_name -> coterie.v1.Group
 	8,   // 9: coterie.v1.ConfigureGroupRequest.config:type_name -> coterie.v1.GroupConfig
-	140, // 10: coterie.v1.JoinRequest.metadata:type_name -> coterie.v1.JoinRequest.MetadataEntry
+	142, // 10: coterie.v1.JoinRequest.metadata:type_name -> coterie.v1.JoinRequest.MetadataEntry
 	9,   // 11: coterie.v1.JoinResponse.member:type_name -> coterie.v1.Member
 	7,   // 12: coterie.v1.JoinResponse.group:type_name -> coterie.v1.Group
 	18,  // 13: coterie.v1.JoinStreamResponse.joined:type_name -> coterie.v1.JoinResponse
@@ -12969,7 +13110,7 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	2,   // 15: coterie.v1.JoinStreamResponse.session:type_name -> coterie.v1.SessionState
 	42,  // 16: coterie.v1.JoinStreamResponse.self:type_name -> coterie.v1.SelfState
 	2,   // 17: coterie.v1.RenewResponse.session:type_name -> coterie.v1.SessionState
-	141, // 18: coterie.v1.SetMetadataRequest.metadata:type_name -> coterie.v1.SetMetadataRequest.MetadataEntry
+	143, // 18: coterie.v1.SetMetadataRequest.metadata:type_name -> coterie.v1.SetMetadataRequest.MetadataEntry
 	7,   // 19: coterie.v1.GroupEvent.snapshot:type_name -> coterie.v1.Group
 	7,   // 20: coterie.v1.GroupEvent.resync:type_name -> coterie.v1.Group
 	9,   // 21: coterie.v1.GroupEvent.joined:type_name -> coterie.v1.Member
@@ -13022,17 +13163,17 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	5,   // 68: coterie.v1.TaskState.status:type_name -> coterie.v1.TaskStatus
 	93,  // 69: coterie.v1.TaskState.members:type_name -> coterie.v1.MemberState
 	5,   // 70: coterie.v1.MemberState.status:type_name -> coterie.v1.TaskStatus
-	97,  // 71: coterie.v1.ConsumeResponse.task:type_name -> coterie.v1.Task
+	99,  // 71: coterie.v1.ConsumeResponse.task:type_name -> coterie.v1.Task
 	2,   // 72: coterie.v1.ConsumeResponse.session:type_name -> coterie.v1.SessionState
 	0,   // 73: coterie.v1.GetQueueRequest.consistency:type_name -> coterie.v1.Consistency
-	106, // 74: coterie.v1.ListQueuesResponse.queues:type_name -> coterie.v1.Queue
-	109, // 75: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
-	114, // 76: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
+	108, // 74: coterie.v1.ListQueuesResponse.queues:type_name -> coterie.v1.Queue
+	111, // 75: coterie.v1.ListDeadResponse.letters:type_name -> coterie.v1.DeadLetter
+	116, // 76: coterie.v1.ListWaitingResponse.tasks:type_name -> coterie.v1.WaitingTask
 	5,   // 77: coterie.v1.WaitingTask.status:type_name -> coterie.v1.TaskStatus
 	6,   // 78: coterie.v1.SetScheduleRequest.missed:type_name -> coterie.v1.Missed
 	6,   // 79: coterie.v1.Schedule.missed:type_name -> coterie.v1.Missed
-	119, // 80: coterie.v1.ListSchedulesResponse.schedules:type_name -> coterie.v1.Schedule
-	125, // 81: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
+	121, // 80: coterie.v1.ListSchedulesResponse.schedules:type_name -> coterie.v1.Schedule
+	127, // 81: coterie.v1.OperationBatch.operations:type_name -> coterie.v1.Operation
 	54,  // 82: coterie.v1.Operation.put:type_name -> coterie.v1.PutRequest
 	56,  // 83: coterie.v1.Operation.get:type_name -> coterie.v1.GetEntryRequest
 	58,  // 84: coterie.v1.Operation.delete:type_name -> coterie.v1.DeleteEntryRequest
@@ -13043,22 +13184,22 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	85,  // 89: coterie.v1.Operation.release_lock:type_name -> coterie.v1.ReleaseLockRequest
 	87,  // 90: coterie.v1.Operation.get_lock:type_name -> coterie.v1.GetLockRequest
 	11,  // 91: coterie.v1.Operation.get_group:type_name -> coterie.v1.GetGroupRequest
-	126, // 92: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
+	128, // 92: coterie.v1.Operation.cancel:type_name -> coterie.v1.Cancel
 	74,  // 93: coterie.v1.Operation.drop_map:type_name -> coterie.v1.DropMapRequest
 	91,  // 94: coterie.v1.Operation.submit:type_name -> coterie.v1.SubmitRequest
 	94,  // 95: coterie.v1.Operation.wait_task:type_name -> coterie.v1.WaitTaskRequest
 	95,  // 96: coterie.v1.Operation.consume:type_name -> coterie.v1.ConsumeRequest
-	98,  // 97: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
-	99,  // 98: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
-	100, // 99: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
-	101, // 100: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
-	103, // 101: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
-	107, // 102: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
-	110, // 103: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
-	110, // 104: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
-	132, // 105: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
-	134, // 106: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
-	137, // 107: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
+	100, // 97: coterie.v1.Operation.ack:type_name -> coterie.v1.AckRequest
+	101, // 98: coterie.v1.Operation.fail:type_name -> coterie.v1.FailRequest
+	102, // 99: coterie.v1.Operation.requeue:type_name -> coterie.v1.RequeueRequest
+	103, // 100: coterie.v1.Operation.extend:type_name -> coterie.v1.ExtendRequest
+	105, // 101: coterie.v1.Operation.get_queue:type_name -> coterie.v1.GetQueueRequest
+	109, // 102: coterie.v1.Operation.list_dead:type_name -> coterie.v1.ListDeadRequest
+	112, // 103: coterie.v1.Operation.redrive:type_name -> coterie.v1.DeadRequest
+	112, // 104: coterie.v1.Operation.purge:type_name -> coterie.v1.DeadRequest
+	134, // 105: coterie.v1.Operation.send:type_name -> coterie.v1.SendRequest
+	136, // 106: coterie.v1.Operation.receive:type_name -> coterie.v1.ReceiveRequest
+	139, // 107: coterie.v1.Operation.reply:type_name -> coterie.v1.ReplyRequest
 	10,  // 108: coterie.v1.Operation.create_group:type_name -> coterie.v1.CreateGroupRequest
 	12,  // 109: coterie.v1.Operation.list_groups:type_name -> coterie.v1.ListGroupsRequest
 	14,  // 110: coterie.v1.Operation.configure_group:type_name -> coterie.v1.ConfigureGroupRequest
@@ -13075,196 +13216,200 @@ var file_coterie_v1_coterie_proto_depIdxs = []int32{
 	29,  // 121: coterie.v1.Operation.set_candidate:type_name -> coterie.v1.SetCandidateRequest
 	30,  // 122: coterie.v1.Operation.watch_group:type_name -> coterie.v1.WatchRequest
 	40,  // 123: coterie.v1.Operation.self_state:type_name -> coterie.v1.SelfRequest
-	112, // 124: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
-	115, // 125: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
-	116, // 126: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
+	114, // 124: coterie.v1.Operation.list_waiting:type_name -> coterie.v1.ListWaitingRequest
+	117, // 125: coterie.v1.Operation.cancel_task:type_name -> coterie.v1.CancelTaskRequest
+	118, // 126: coterie.v1.Operation.purge_waiting:type_name -> coterie.v1.PurgeWaitingRequest
 	76,  // 127: coterie.v1.Operation.list_maps:type_name -> coterie.v1.ListMapsRequest
 	88,  // 128: coterie.v1.Operation.list_locks:type_name -> coterie.v1.ListLocksRequest
-	104, // 129: coterie.v1.Operation.list_queues:type_name -> coterie.v1.ListQueuesRequest
+	106, // 129: coterie.v1.Operation.list_queues:type_name -> coterie.v1.ListQueuesRequest
 	60,  // 130: coterie.v1.Operation.touch:type_name -> coterie.v1.TouchRequest
 	62,  // 131: coterie.v1.Operation.add:type_name -> coterie.v1.AddRequest
 	64,  // 132: coterie.v1.Operation.transact:type_name -> coterie.v1.TransactRequest
-	118, // 133: coterie.v1.Operation.set_schedule:type_name -> coterie.v1.SetScheduleRequest
-	120, // 134: coterie.v1.Operation.delete_schedule:type_name -> coterie.v1.DeleteScheduleRequest
-	122, // 135: coterie.v1.Operation.list_schedules:type_name -> coterie.v1.ListSchedulesRequest
-	128, // 136: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
-	131, // 137: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
-	55,  // 138: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
-	57,  // 139: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
-	59,  // 140: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
-	70,  // 141: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
-	72,  // 142: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
-	82,  // 143: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
-	84,  // 144: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
-	86,  // 145: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
-	90,  // 146: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
-	7,   // 147: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
-	130, // 148: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
-	75,  // 149: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
-	92,  // 150: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
-	92,  // 151: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
-	96,  // 152: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
-	102, // 153: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
-	102, // 154: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
-	102, // 155: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
-	102, // 156: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
-	106, // 157: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
-	108, // 158: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
-	111, // 159: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
-	111, // 160: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
-	133, // 161: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
-	135, // 162: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
-	138, // 163: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
-	7,   // 164: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
-	13,  // 165: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
-	7,   // 166: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
-	16,  // 167: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
-	18,  // 168: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
-	19,  // 169: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
-	21,  // 170: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
-	23,  // 171: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
-	9,   // 172: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
-	7,   // 173: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
-	7,   // 174: coterie.v1.Result.release:type_name -> coterie.v1.Group
-	7,   // 175: coterie.v1.Result.promote:type_name -> coterie.v1.Group
-	7,   // 176: coterie.v1.Result.evict:type_name -> coterie.v1.Group
-	9,   // 177: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
-	31,  // 178: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
-	41,  // 179: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
-	129, // 180: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
-	113, // 181: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
-	117, // 182: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
-	117, // 183: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
-	77,  // 184: coterie.v1.Result.list_maps:type_name -> coterie.v1.ListMapsResponse
-	89,  // 185: coterie.v1.Result.list_locks:type_name -> coterie.v1.ListLocksResponse
-	105, // 186: coterie.v1.Result.list_queues:type_name -> coterie.v1.ListQueuesResponse
-	61,  // 187: coterie.v1.Result.touch:type_name -> coterie.v1.TouchResponse
-	63,  // 188: coterie.v1.Result.add:type_name -> coterie.v1.AddResponse
-	67,  // 189: coterie.v1.Result.transact:type_name -> coterie.v1.TransactResponse
-	119, // 190: coterie.v1.Result.set_schedule:type_name -> coterie.v1.Schedule
-	121, // 191: coterie.v1.Result.delete_schedule:type_name -> coterie.v1.DeleteScheduleResponse
-	123, // 192: coterie.v1.Result.list_schedules:type_name -> coterie.v1.ListSchedulesResponse
-	136, // 193: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
-	2,   // 194: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
-	10,  // 195: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
-	11,  // 196: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
-	12,  // 197: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
-	14,  // 198: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
-	15,  // 199: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
-	17,  // 200: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
-	17,  // 201: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
-	20,  // 202: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
-	22,  // 203: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
-	24,  // 204: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
-	25,  // 205: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
-	26,  // 206: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
-	27,  // 207: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
-	28,  // 208: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
-	29,  // 209: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
-	30,  // 210: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
-	40,  // 211: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
-	52,  // 212: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
-	54,  // 213: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
-	56,  // 214: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
-	58,  // 215: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
-	69,  // 216: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
-	71,  // 217: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
-	74,  // 218: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
-	76,  // 219: coterie.v1.Maps.ListMaps:input_type -> coterie.v1.ListMapsRequest
-	60,  // 220: coterie.v1.Maps.Touch:input_type -> coterie.v1.TouchRequest
-	62,  // 221: coterie.v1.Maps.Add:input_type -> coterie.v1.AddRequest
-	64,  // 222: coterie.v1.Maps.Transact:input_type -> coterie.v1.TransactRequest
-	79,  // 223: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
-	81,  // 224: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
-	83,  // 225: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
-	85,  // 226: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
-	87,  // 227: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
-	88,  // 228: coterie.v1.Locks.ListLocks:input_type -> coterie.v1.ListLocksRequest
-	91,  // 229: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
-	94,  // 230: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
-	95,  // 231: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
-	98,  // 232: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
-	99,  // 233: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
-	100, // 234: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
-	101, // 235: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
-	103, // 236: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
-	104, // 237: coterie.v1.Tasks.ListQueues:input_type -> coterie.v1.ListQueuesRequest
-	107, // 238: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
-	110, // 239: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
-	110, // 240: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
-	112, // 241: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
-	115, // 242: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
-	116, // 243: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
-	118, // 244: coterie.v1.Tasks.SetSchedule:input_type -> coterie.v1.SetScheduleRequest
-	120, // 245: coterie.v1.Tasks.DeleteSchedule:input_type -> coterie.v1.DeleteScheduleRequest
-	122, // 246: coterie.v1.Tasks.ListSchedules:input_type -> coterie.v1.ListSchedulesRequest
-	132, // 247: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
-	134, // 248: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
-	137, // 249: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
-	124, // 250: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
-	43,  // 251: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
-	7,   // 252: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
-	7,   // 253: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
-	13,  // 254: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
-	7,   // 255: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
-	16,  // 256: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
-	18,  // 257: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
-	19,  // 258: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
-	21,  // 259: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
-	23,  // 260: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
-	9,   // 261: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
-	7,   // 262: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
-	7,   // 263: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
-	7,   // 264: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
-	7,   // 265: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
-	9,   // 266: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
-	31,  // 267: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
-	41,  // 268: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
-	53,  // 269: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
-	55,  // 270: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
-	57,  // 271: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
-	59,  // 272: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
-	70,  // 273: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
-	72,  // 274: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
-	75,  // 275: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
-	77,  // 276: coterie.v1.Maps.ListMaps:output_type -> coterie.v1.ListMapsResponse
-	61,  // 277: coterie.v1.Maps.Touch:output_type -> coterie.v1.TouchResponse
-	63,  // 278: coterie.v1.Maps.Add:output_type -> coterie.v1.AddResponse
-	67,  // 279: coterie.v1.Maps.Transact:output_type -> coterie.v1.TransactResponse
-	80,  // 280: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
-	82,  // 281: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
-	84,  // 282: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
-	86,  // 283: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
-	90,  // 284: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
-	89,  // 285: coterie.v1.Locks.ListLocks:output_type -> coterie.v1.ListLocksResponse
-	92,  // 286: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
-	92,  // 287: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
-	96,  // 288: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
-	102, // 289: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
-	102, // 290: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
-	102, // 291: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
-	102, // 292: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
-	106, // 293: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
-	105, // 294: coterie.v1.Tasks.ListQueues:output_type -> coterie.v1.ListQueuesResponse
-	108, // 295: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
-	111, // 296: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
-	111, // 297: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
-	113, // 298: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
-	117, // 299: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
-	117, // 300: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
-	119, // 301: coterie.v1.Tasks.SetSchedule:output_type -> coterie.v1.Schedule
-	121, // 302: coterie.v1.Tasks.DeleteSchedule:output_type -> coterie.v1.DeleteScheduleResponse
-	123, // 303: coterie.v1.Tasks.ListSchedules:output_type -> coterie.v1.ListSchedulesResponse
-	133, // 304: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
-	135, // 305: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
-	138, // 306: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
-	127, // 307: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
-	44,  // 308: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
-	252, // [252:309] is the sub-list for method output_type
-	195, // [195:252] is the sub-list for method input_type
-	195, // [195:195] is the sub-list for extension type_name
-	195, // [195:195] is the sub-list for extension extendee
-	0,   // [0:195] is the sub-list for field type_name
+	120, // 133: coterie.v1.Operation.set_schedule:type_name -> coterie.v1.SetScheduleRequest
+	122, // 134: coterie.v1.Operation.delete_schedule:type_name -> coterie.v1.DeleteScheduleRequest
+	124, // 135: coterie.v1.Operation.list_schedules:type_name -> coterie.v1.ListSchedulesRequest
+	96,  // 136: coterie.v1.Operation.drain:type_name -> coterie.v1.DrainRequest
+	130, // 137: coterie.v1.ResultBatch.results:type_name -> coterie.v1.Result
+	133, // 138: coterie.v1.Result.failure:type_name -> coterie.v1.Failure
+	55,  // 139: coterie.v1.Result.put:type_name -> coterie.v1.PutResponse
+	57,  // 140: coterie.v1.Result.get:type_name -> coterie.v1.GetEntryResponse
+	59,  // 141: coterie.v1.Result.delete:type_name -> coterie.v1.DeleteEntryResponse
+	70,  // 142: coterie.v1.Result.list:type_name -> coterie.v1.ListEntriesResponse
+	72,  // 143: coterie.v1.Result.event:type_name -> coterie.v1.MapEvent
+	82,  // 144: coterie.v1.Result.acquire:type_name -> coterie.v1.AcquireResponse
+	84,  // 145: coterie.v1.Result.renew_lock:type_name -> coterie.v1.RenewLockResponse
+	86,  // 146: coterie.v1.Result.release_lock:type_name -> coterie.v1.ReleaseLockResponse
+	90,  // 147: coterie.v1.Result.get_lock:type_name -> coterie.v1.Lock
+	7,   // 148: coterie.v1.Result.get_group:type_name -> coterie.v1.Group
+	132, // 149: coterie.v1.Result.ended:type_name -> coterie.v1.Ended
+	75,  // 150: coterie.v1.Result.drop_map:type_name -> coterie.v1.DropMapResponse
+	92,  // 151: coterie.v1.Result.submit:type_name -> coterie.v1.TaskState
+	92,  // 152: coterie.v1.Result.wait_task:type_name -> coterie.v1.TaskState
+	98,  // 153: coterie.v1.Result.consume:type_name -> coterie.v1.ConsumeResponse
+	104, // 154: coterie.v1.Result.ack:type_name -> coterie.v1.SettleResponse
+	104, // 155: coterie.v1.Result.fail:type_name -> coterie.v1.SettleResponse
+	104, // 156: coterie.v1.Result.requeue:type_name -> coterie.v1.SettleResponse
+	104, // 157: coterie.v1.Result.extend:type_name -> coterie.v1.SettleResponse
+	108, // 158: coterie.v1.Result.get_queue:type_name -> coterie.v1.Queue
+	110, // 159: coterie.v1.Result.list_dead:type_name -> coterie.v1.ListDeadResponse
+	113, // 160: coterie.v1.Result.redrive:type_name -> coterie.v1.DeadResponse
+	113, // 161: coterie.v1.Result.purge:type_name -> coterie.v1.DeadResponse
+	135, // 162: coterie.v1.Result.send:type_name -> coterie.v1.SendResponse
+	137, // 163: coterie.v1.Result.receive:type_name -> coterie.v1.ReceiveResponse
+	140, // 164: coterie.v1.Result.reply:type_name -> coterie.v1.ReplyResponse
+	7,   // 165: coterie.v1.Result.create_group:type_name -> coterie.v1.Group
+	13,  // 166: coterie.v1.Result.list_groups:type_name -> coterie.v1.ListGroupsResponse
+	7,   // 167: coterie.v1.Result.configure_group:type_name -> coterie.v1.Group
+	16,  // 168: coterie.v1.Result.delete_group:type_name -> coterie.v1.DeleteGroupResponse
+	18,  // 169: coterie.v1.Result.join_lease:type_name -> coterie.v1.JoinResponse
+	19,  // 170: coterie.v1.Result.join:type_name -> coterie.v1.JoinStreamResponse
+	21,  // 171: coterie.v1.Result.renew:type_name -> coterie.v1.RenewResponse
+	23,  // 172: coterie.v1.Result.leave:type_name -> coterie.v1.LeaveResponse
+	9,   // 173: coterie.v1.Result.set_metadata:type_name -> coterie.v1.Member
+	7,   // 174: coterie.v1.Result.step_down:type_name -> coterie.v1.Group
+	7,   // 175: coterie.v1.Result.release:type_name -> coterie.v1.Group
+	7,   // 176: coterie.v1.Result.promote:type_name -> coterie.v1.Group
+	7,   // 177: coterie.v1.Result.evict:type_name -> coterie.v1.Group
+	9,   // 178: coterie.v1.Result.set_candidate:type_name -> coterie.v1.Member
+	31,  // 179: coterie.v1.Result.watch_group:type_name -> coterie.v1.GroupEvent
+	41,  // 180: coterie.v1.Result.self_state:type_name -> coterie.v1.SelfResponse
+	131, // 181: coterie.v1.Result.begun:type_name -> coterie.v1.Begun
+	115, // 182: coterie.v1.Result.list_waiting:type_name -> coterie.v1.ListWaitingResponse
+	119, // 183: coterie.v1.Result.cancel_task:type_name -> coterie.v1.CancelTasksResponse
+	119, // 184: coterie.v1.Result.purge_waiting:type_name -> coterie.v1.CancelTasksResponse
+	77,  // 185: coterie.v1.Result.list_maps:type_name -> coterie.v1.ListMapsResponse
+	89,  // 186: coterie.v1.Result.list_locks:type_name -> coterie.v1.ListLocksResponse
+	107, // 187: coterie.v1.Result.list_queues:type_name -> coterie.v1.ListQueuesResponse
+	61,  // 188: coterie.v1.Result.touch:type_name -> coterie.v1.TouchResponse
+	63,  // 189: coterie.v1.Result.add:type_name -> coterie.v1.AddResponse
+	67,  // 190: coterie.v1.Result.transact:type_name -> coterie.v1.TransactResponse
+	121, // 191: coterie.v1.Result.set_schedule:type_name -> coterie.v1.Schedule
+	123, // 192: coterie.v1.Result.delete_schedule:type_name -> coterie.v1.DeleteScheduleResponse
+	125, // 193: coterie.v1.Result.list_schedules:type_name -> coterie.v1.ListSchedulesResponse
+	97,  // 194: coterie.v1.Result.drain:type_name -> coterie.v1.DrainResponse
+	138, // 195: coterie.v1.ReceiveResponse.message:type_name -> coterie.v1.DirectMessage
+	2,   // 196: coterie.v1.ReceiveResponse.session:type_name -> coterie.v1.SessionState
+	10,  // 197: coterie.v1.Groups.Create:input_type -> coterie.v1.CreateGroupRequest
+	11,  // 198: coterie.v1.Groups.Get:input_type -> coterie.v1.GetGroupRequest
+	12,  // 199: coterie.v1.Groups.List:input_type -> coterie.v1.ListGroupsRequest
+	14,  // 200: coterie.v1.Groups.Configure:input_type -> coterie.v1.ConfigureGroupRequest
+	15,  // 201: coterie.v1.Groups.Delete:input_type -> coterie.v1.DeleteGroupRequest
+	17,  // 202: coterie.v1.Groups.Join:input_type -> coterie.v1.JoinRequest
+	17,  // 203: coterie.v1.Groups.JoinStream:input_type -> coterie.v1.JoinRequest
+	20,  // 204: coterie.v1.Groups.Renew:input_type -> coterie.v1.RenewRequest
+	22,  // 205: coterie.v1.Groups.Leave:input_type -> coterie.v1.LeaveRequest
+	24,  // 206: coterie.v1.Groups.SetMetadata:input_type -> coterie.v1.SetMetadataRequest
+	25,  // 207: coterie.v1.Groups.StepDown:input_type -> coterie.v1.StepDownRequest
+	26,  // 208: coterie.v1.Groups.Release:input_type -> coterie.v1.ReleaseRequest
+	27,  // 209: coterie.v1.Groups.Promote:input_type -> coterie.v1.PromoteRequest
+	28,  // 210: coterie.v1.Groups.Evict:input_type -> coterie.v1.EvictRequest
+	29,  // 211: coterie.v1.Groups.SetCandidate:input_type -> coterie.v1.SetCandidateRequest
+	30,  // 212: coterie.v1.Groups.Watch:input_type -> coterie.v1.WatchRequest
+	40,  // 213: coterie.v1.Groups.Self:input_type -> coterie.v1.SelfRequest
+	52,  // 214: coterie.v1.Maps.Create:input_type -> coterie.v1.CreateMapRequest
+	54,  // 215: coterie.v1.Maps.Put:input_type -> coterie.v1.PutRequest
+	56,  // 216: coterie.v1.Maps.Get:input_type -> coterie.v1.GetEntryRequest
+	58,  // 217: coterie.v1.Maps.Delete:input_type -> coterie.v1.DeleteEntryRequest
+	69,  // 218: coterie.v1.Maps.List:input_type -> coterie.v1.ListEntriesRequest
+	71,  // 219: coterie.v1.Maps.Watch:input_type -> coterie.v1.WatchMapRequest
+	74,  // 220: coterie.v1.Maps.Drop:input_type -> coterie.v1.DropMapRequest
+	76,  // 221: coterie.v1.Maps.ListMaps:input_type -> coterie.v1.ListMapsRequest
+	60,  // 222: coterie.v1.Maps.Touch:input_type -> coterie.v1.TouchRequest
+	62,  // 223: coterie.v1.Maps.Add:input_type -> coterie.v1.AddRequest
+	64,  // 224: coterie.v1.Maps.Transact:input_type -> coterie.v1.TransactRequest
+	79,  // 225: coterie.v1.Locks.Create:input_type -> coterie.v1.CreateLockRequest
+	81,  // 226: coterie.v1.Locks.Acquire:input_type -> coterie.v1.AcquireRequest
+	83,  // 227: coterie.v1.Locks.Renew:input_type -> coterie.v1.RenewLockRequest
+	85,  // 228: coterie.v1.Locks.Release:input_type -> coterie.v1.ReleaseLockRequest
+	87,  // 229: coterie.v1.Locks.Get:input_type -> coterie.v1.GetLockRequest
+	88,  // 230: coterie.v1.Locks.ListLocks:input_type -> coterie.v1.ListLocksRequest
+	91,  // 231: coterie.v1.Tasks.Submit:input_type -> coterie.v1.SubmitRequest
+	94,  // 232: coterie.v1.Tasks.Wait:input_type -> coterie.v1.WaitTaskRequest
+	95,  // 233: coterie.v1.Tasks.Consume:input_type -> coterie.v1.ConsumeRequest
+	96,  // 234: coterie.v1.Tasks.Drain:input_type -> coterie.v1.DrainRequest
+	100, // 235: coterie.v1.Tasks.Ack:input_type -> coterie.v1.AckRequest
+	101, // 236: coterie.v1.Tasks.Fail:input_type -> coterie.v1.FailRequest
+	102, // 237: coterie.v1.Tasks.Requeue:input_type -> coterie.v1.RequeueRequest
+	103, // 238: coterie.v1.Tasks.Extend:input_type -> coterie.v1.ExtendRequest
+	105, // 239: coterie.v1.Tasks.Get:input_type -> coterie.v1.GetQueueRequest
+	106, // 240: coterie.v1.Tasks.ListQueues:input_type -> coterie.v1.ListQueuesRequest
+	109, // 241: coterie.v1.Tasks.ListDead:input_type -> coterie.v1.ListDeadRequest
+	112, // 242: coterie.v1.Tasks.Redrive:input_type -> coterie.v1.DeadRequest
+	112, // 243: coterie.v1.Tasks.Purge:input_type -> coterie.v1.DeadRequest
+	114, // 244: coterie.v1.Tasks.ListWaiting:input_type -> coterie.v1.ListWaitingRequest
+	117, // 245: coterie.v1.Tasks.CancelTask:input_type -> coterie.v1.CancelTaskRequest
+	118, // 246: coterie.v1.Tasks.PurgeWaiting:input_type -> coterie.v1.PurgeWaitingRequest
+	120, // 247: coterie.v1.Tasks.SetSchedule:input_type -> coterie.v1.SetScheduleRequest
+	122, // 248: coterie.v1.Tasks.DeleteSchedule:input_type -> coterie.v1.DeleteScheduleRequest
+	124, // 249: coterie.v1.Tasks.ListSchedules:input_type -> coterie.v1.ListSchedulesRequest
+	134, // 250: coterie.v1.Messages.Send:input_type -> coterie.v1.SendRequest
+	136, // 251: coterie.v1.Messages.Receive:input_type -> coterie.v1.ReceiveRequest
+	139, // 252: coterie.v1.Messages.Reply:input_type -> coterie.v1.ReplyRequest
+	126, // 253: coterie.v1.Operations.Stream:input_type -> coterie.v1.OperationBatch
+	43,  // 254: coterie.v1.ClusterInfo.Status:input_type -> coterie.v1.StatusRequest
+	7,   // 255: coterie.v1.Groups.Create:output_type -> coterie.v1.Group
+	7,   // 256: coterie.v1.Groups.Get:output_type -> coterie.v1.Group
+	13,  // 257: coterie.v1.Groups.List:output_type -> coterie.v1.ListGroupsResponse
+	7,   // 258: coterie.v1.Groups.Configure:output_type -> coterie.v1.Group
+	16,  // 259: coterie.v1.Groups.Delete:output_type -> coterie.v1.DeleteGroupResponse
+	18,  // 260: coterie.v1.Groups.Join:output_type -> coterie.v1.JoinResponse
+	19,  // 261: coterie.v1.Groups.JoinStream:output_type -> coterie.v1.JoinStreamResponse
+	21,  // 262: coterie.v1.Groups.Renew:output_type -> coterie.v1.RenewResponse
+	23,  // 263: coterie.v1.Groups.Leave:output_type -> coterie.v1.LeaveResponse
+	9,   // 264: coterie.v1.Groups.SetMetadata:output_type -> coterie.v1.Member
+	7,   // 265: coterie.v1.Groups.StepDown:output_type -> coterie.v1.Group
+	7,   // 266: coterie.v1.Groups.Release:output_type -> coterie.v1.Group
+	7,   // 267: coterie.v1.Groups.Promote:output_type -> coterie.v1.Group
+	7,   // 268: coterie.v1.Groups.Evict:output_type -> coterie.v1.Group
+	9,   // 269: coterie.v1.Groups.SetCandidate:output_type -> coterie.v1.Member
+	31,  // 270: coterie.v1.Groups.Watch:output_type -> coterie.v1.GroupEvent
+	41,  // 271: coterie.v1.Groups.Self:output_type -> coterie.v1.SelfResponse
+	53,  // 272: coterie.v1.Maps.Create:output_type -> coterie.v1.CreateMapResponse
+	55,  // 273: coterie.v1.Maps.Put:output_type -> coterie.v1.PutResponse
+	57,  // 274: coterie.v1.Maps.Get:output_type -> coterie.v1.GetEntryResponse
+	59,  // 275: coterie.v1.Maps.Delete:output_type -> coterie.v1.DeleteEntryResponse
+	70,  // 276: coterie.v1.Maps.List:output_type -> coterie.v1.ListEntriesResponse
+	72,  // 277: coterie.v1.Maps.Watch:output_type -> coterie.v1.MapEvent
+	75,  // 278: coterie.v1.Maps.Drop:output_type -> coterie.v1.DropMapResponse
+	77,  // 279: coterie.v1.Maps.ListMaps:output_type -> coterie.v1.ListMapsResponse
+	61,  // 280: coterie.v1.Maps.Touch:output_type -> coterie.v1.TouchResponse
+	63,  // 281: coterie.v1.Maps.Add:output_type -> coterie.v1.AddResponse
+	67,  // 282: coterie.v1.Maps.Transact:output_type -> coterie.v1.TransactResponse
+	80,  // 283: coterie.v1.Locks.Create:output_type -> coterie.v1.CreateLockResponse
+	82,  // 284: coterie.v1.Locks.Acquire:output_type -> coterie.v1.AcquireResponse
+	84,  // 285: coterie.v1.Locks.Renew:output_type -> coterie.v1.RenewLockResponse
+	86,  // 286: coterie.v1.Locks.Release:output_type -> coterie.v1.ReleaseLockResponse
+	90,  // 287: coterie.v1.Locks.Get:output_type -> coterie.v1.Lock
+	89,  // 288: coterie.v1.Locks.ListLocks:output_type -> coterie.v1.ListLocksResponse
+	92,  // 289: coterie.v1.Tasks.Submit:output_type -> coterie.v1.TaskState
+	92,  // 290: coterie.v1.Tasks.Wait:output_type -> coterie.v1.TaskState
+	98,  // 291: coterie.v1.Tasks.Consume:output_type -> coterie.v1.ConsumeResponse
+	97,  // 292: coterie.v1.Tasks.Drain:output_type -> coterie.v1.DrainResponse
+	104, // 293: coterie.v1.Tasks.Ack:output_type -> coterie.v1.SettleResponse
+	104, // 294: coterie.v1.Tasks.Fail:output_type -> coterie.v1.SettleResponse
+	104, // 295: coterie.v1.Tasks.Requeue:output_type -> coterie.v1.SettleResponse
+	104, // 296: coterie.v1.Tasks.Extend:output_type -> coterie.v1.SettleResponse
+	108, // 297: coterie.v1.Tasks.Get:output_type -> coterie.v1.Queue
+	107, // 298: coterie.v1.Tasks.ListQueues:output_type -> coterie.v1.ListQueuesResponse
+	110, // 299: coterie.v1.Tasks.ListDead:output_type -> coterie.v1.ListDeadResponse
+	113, // 300: coterie.v1.Tasks.Redrive:output_type -> coterie.v1.DeadResponse
+	113, // 301: coterie.v1.Tasks.Purge:output_type -> coterie.v1.DeadResponse
+	115, // 302: coterie.v1.Tasks.ListWaiting:output_type -> coterie.v1.ListWaitingResponse
+	119, // 303: coterie.v1.Tasks.CancelTask:output_type -> coterie.v1.CancelTasksResponse
+	119, // 304: coterie.v1.Tasks.PurgeWaiting:output_type -> coterie.v1.CancelTasksResponse
+	121, // 305: coterie.v1.Tasks.SetSchedule:output_type -> coterie.v1.Schedule
+	123, // 306: coterie.v1.Tasks.DeleteSchedule:output_type -> coterie.v1.DeleteScheduleResponse
+	125, // 307: coterie.v1.Tasks.ListSchedules:output_type -> coterie.v1.ListSchedulesResponse
+	135, // 308: coterie.v1.Messages.Send:output_type -> coterie.v1.SendResponse
+	137, // 309: coterie.v1.Messages.Receive:output_type -> coterie.v1.ReceiveResponse
+	140, // 310: coterie.v1.Messages.Reply:output_type -> coterie.v1.ReplyResponse
+	129, // 311: coterie.v1.Operations.Stream:output_type -> coterie.v1.ResultBatch
+	44,  // 312: coterie.v1.ClusterInfo.Status:output_type -> coterie.v1.StatusResponse
+	255, // [255:313] is the sub-list for method output_type
+	197, // [197:255] is the sub-list for method input_type
+	197, // [197:197] is the sub-list for extension type_name
+	197, // [197:197] is the sub-list for extension extendee
+	0,   // [0:197] is the sub-list for field type_name
 }
 
 func init() { file_coterie_v1_coterie_proto_init() }
@@ -13310,13 +13455,13 @@ func file_coterie_v1_coterie_proto_init() {
 	}
 	file_coterie_v1_coterie_proto_msgTypes[85].OneofWrappers = []any{}
 	file_coterie_v1_coterie_proto_msgTypes[86].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[89].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[91].OneofWrappers = []any{
 		(*ConsumeResponse_Task)(nil),
 		(*ConsumeResponse_Session)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[91].OneofWrappers = []any{}
 	file_coterie_v1_coterie_proto_msgTypes[93].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[118].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[95].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[120].OneofWrappers = []any{
 		(*Operation_Put)(nil),
 		(*Operation_Get)(nil),
 		(*Operation_Delete)(nil),
@@ -13371,8 +13516,9 @@ func file_coterie_v1_coterie_proto_init() {
 		(*Operation_SetSchedule)(nil),
 		(*Operation_DeleteSchedule)(nil),
 		(*Operation_ListSchedules)(nil),
+		(*Operation_Drain)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[121].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[123].OneofWrappers = []any{
 		(*Result_Failure)(nil),
 		(*Result_Put)(nil),
 		(*Result_Get)(nil),
@@ -13429,20 +13575,21 @@ func file_coterie_v1_coterie_proto_init() {
 		(*Result_SetSchedule)(nil),
 		(*Result_DeleteSchedule)(nil),
 		(*Result_ListSchedules)(nil),
+		(*Result_Drain)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[126].OneofWrappers = []any{}
-	file_coterie_v1_coterie_proto_msgTypes[128].OneofWrappers = []any{
+	file_coterie_v1_coterie_proto_msgTypes[128].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[130].OneofWrappers = []any{
 		(*ReceiveResponse_Message)(nil),
 		(*ReceiveResponse_Session)(nil),
 	}
-	file_coterie_v1_coterie_proto_msgTypes[130].OneofWrappers = []any{}
+	file_coterie_v1_coterie_proto_msgTypes[132].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coterie_v1_coterie_proto_rawDesc), len(file_coterie_v1_coterie_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   135,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

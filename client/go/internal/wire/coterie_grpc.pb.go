@@ -1634,6 +1634,7 @@ const (
 	Tasks_Submit_FullMethodName         = "/coterie.v1.Tasks/Submit"
 	Tasks_Wait_FullMethodName           = "/coterie.v1.Tasks/Wait"
 	Tasks_Consume_FullMethodName        = "/coterie.v1.Tasks/Consume"
+	Tasks_Drain_FullMethodName          = "/coterie.v1.Tasks/Drain"
 	Tasks_Ack_FullMethodName            = "/coterie.v1.Tasks/Ack"
 	Tasks_Fail_FullMethodName           = "/coterie.v1.Tasks/Fail"
 	Tasks_Requeue_FullMethodName        = "/coterie.v1.Tasks/Requeue"
@@ -1666,6 +1667,9 @@ type TasksClient interface {
 	// Delivers tasks for as long as the stream is open. At most `credit` tasks are unsettled at once. When the stream
 	// ends, for any reason, its unsettled tasks go to other consumers.
 	Consume(ctx context.Context, in *ConsumeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ConsumeResponse], error)
+	// Begins the graceful stop of this sidecar's consumers with a tag, also of those that register later. They get no
+	// further task, and can still settle those that they hold. When their streams end, the unsettled tasks use no attempt.
+	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
 	// Settles a held task as done, optionally with a reply for its producer.
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// Settles a held task as failed. The task becomes a dead letter, and its producer receives the reason.
@@ -1747,6 +1751,16 @@ func (c *tasksClient) Consume(ctx context.Context, in *ConsumeRequest, opts ...g
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Tasks_ConsumeClient = grpc.ServerStreamingClient[ConsumeResponse]
+
+func (c *tasksClient) Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DrainResponse)
+	err := c.cc.Invoke(ctx, Tasks_Drain_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *tasksClient) Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*SettleResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -1913,6 +1927,9 @@ type TasksServer interface {
 	// Delivers tasks for as long as the stream is open. At most `credit` tasks are unsettled at once. When the stream
 	// ends, for any reason, its unsettled tasks go to other consumers.
 	Consume(*ConsumeRequest, grpc.ServerStreamingServer[ConsumeResponse]) error
+	// Begins the graceful stop of this sidecar's consumers with a tag, also of those that register later. They get no
+	// further task, and can still settle those that they hold. When their streams end, the unsettled tasks use no attempt.
+	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
 	// Settles a held task as done, optionally with a reply for its producer.
 	Ack(context.Context, *AckRequest) (*SettleResponse, error)
 	// Settles a held task as failed. The task becomes a dead letter, and its producer receives the reason.
@@ -1964,6 +1981,9 @@ func (UnimplementedTasksServer) Wait(context.Context, *WaitTaskRequest) (*TaskSt
 }
 func (UnimplementedTasksServer) Consume(*ConsumeRequest, grpc.ServerStreamingServer[ConsumeResponse]) error {
 	return status.Error(codes.Unimplemented, "method Consume not implemented")
+}
+func (UnimplementedTasksServer) Drain(context.Context, *DrainRequest) (*DrainResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Drain not implemented")
 }
 func (UnimplementedTasksServer) Ack(context.Context, *AckRequest) (*SettleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ack not implemented")
@@ -2077,6 +2097,24 @@ func _Tasks_Consume_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Tasks_ConsumeServer = grpc.ServerStreamingServer[ConsumeResponse]
+
+func _Tasks_Drain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DrainRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).Drain(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_Drain_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).Drain(ctx, req.(*DrainRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _Tasks_Ack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AckRequest)
@@ -2362,6 +2400,10 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Wait",
 			Handler:    _Tasks_Wait_Handler,
+		},
+		{
+			MethodName: "Drain",
+			Handler:    _Tasks_Drain_Handler,
 		},
 		{
 			MethodName: "Ack",

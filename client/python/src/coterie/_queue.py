@@ -496,11 +496,12 @@ class Consumer(ReconnectingIterator[v1.ConsumeResponse, Task]):
 
     ends = frozenset({"group_unknown"})
 
-    def __init__(self, queue: Queue, credit: int, member: int) -> None:
+    def __init__(self, queue: Queue, credit: int, member: int, tag: str = "") -> None:
         super().__init__(queue.connection)
         self._queue = queue
         self._credit = credit
         self._member = member
+        self._tag = tag
 
     def _open(self) -> Stream[v1.ConsumeResponse]:
         queue = self._queue
@@ -510,6 +511,7 @@ class Consumer(ReconnectingIterator[v1.ConsumeResponse, Task]):
             queue=queue.name,
             credit=self._credit,
             member=self._member,
+            tag=self._tag,
         )
         return self._connection.open("Tasks/Consume", message, v1.ConsumeResponse)
 

@@ -3,16 +3,19 @@
     running ── stop(), or a queue fails ──▶ draining ── handlers done, or grace over ──▶ consumers closed
        └──────────────────────── run() is cancelled: no grace ──────────────────────────────────┘
 
-A consumer stays open while its handlers drain, because closing it gives their tasks to others. Tasks that arrive in
-the meantime stay unread, and return to the queue when it closes. A requeue would use one of their attempts.
+A consumer stays open while its handlers drain, because closing it gives their tasks to others. The sidecar is told of
+the drain, so that it stops the deliveries, and the tasks that return when the consumer closes use no attempt.
 """
 
 from __future__ import annotations
 
 import asyncio
+import inspect
 import logging
 import re
+import uuid
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -25,6 +28,7 @@ from coterie._retry import RetryPolicy
 from coterie._stream import detach
 from coterie._traces import create_untraced_task
 from coterie._value import to_bytes
+from coterie.v1 import coterie_pb2 as v1
 
 if TYPE_CHECKING:
     from coterie._group import Group
@@ -36,6 +40,10 @@ GRACE_DEFAULT = 25.0
 """Seconds that handlers get to finish. Kubernetes kills a pod 30 s after SIGTERM by default."""
 CANCEL_WAIT = 1.0
 """Seconds that cancelled handlers get to stop, before their tasks go to others regardless."""
+DRAIN_TIMEOUT = 1.0
+"""Seconds that a stop waits for the sidecar to confirm the drain. The sidecar completes it in any case."""
+SETTLE_PAUSE = 0.25
+"""Seconds between two attempts to settle a task during an outage."""
 EXTEND_INTERVAL_MIN = 0.25
 """Seconds until a hold is first extended, and the least between two extensions. The shortest hold is 1 s."""
 REASON_BYTES_MAX = 253
@@ -143,7 +151,7 @@ class Worker:
         """Starts a graceful stop, which is final, and returns at once. Call it on SIGTERM.
 
         The worker starts no new task. Running handlers get the grace time to finish, and are then cancelled. Unfinished
-        tasks go to other consumers, and `run` returns.
+        tasks go to other consumers without using an attempt, and `run` returns.
         """
         self._stopping.set()
 
@@ -161,21 +169,34 @@ class _QueueRunner(Generic[T, R]):
 
     async def run(self, stopping: asyncio.Event, grace: float) -> None:
         running: set[asyncio.Task[None]] = set()
-        async with self.queue.consume(self.concurrency) as consumer:
+        tag = str(uuid.uuid4())
+        async with Consumer(self.queue, self.concurrency, 0, tag) as consumer:
             taking, stopped = detach(self._take(consumer, running, stopping)), detach(stopping.wait())
+            draining = detach(self._drain(tag, stopping))
             try:
                 await asyncio.wait((taking, stopped), return_when=asyncio.FIRST_COMPLETED)
                 stopping.set()
                 taking.cancel()
                 if running:
                     await asyncio.wait(running, timeout=grace)
+            except BaseException:
+                draining.cancel()
+                raise
             finally:
                 stopped.cancel()
                 for pending in (taking, *running):
                     pending.cancel()
                 await asyncio.wait((taking, *running), timeout=CANCEL_WAIT)
+            await draining
         if taking.done() and not taking.cancelled():
             taking.result()
+
+    async def _drain(self, tag: str, stopping: asyncio.Event) -> None:
+        """Tells the sidecar when the consumer stops. If that fails, as with an older one, it counts like a crash."""
+        await stopping.wait()
+        with suppress(Error):
+            message = v1.DrainRequest(tag=tag)
+            await self.queue.connection.read("Tasks/Drain", message, v1.DrainResponse, within=DRAIN_TIMEOUT)
 
     async def _take(self, consumer: Consumer, running: set[asyncio.Task[None]], stopping: asyncio.Event) -> None:
         while True:
@@ -194,7 +215,7 @@ class _QueueRunner(Generic[T, R]):
     async def _process(self, task: Task, consumer: Consumer) -> None:
         settle = await self._handle(task)
         try:
-            await settle()
+            await _through_outage(settle)
         except Error as error:
             log.warning("settlement failed queue=%s task=%d error=%s", self.queue.name, task.id, error)
             if error.code not in TASK_LOST:
@@ -211,7 +232,7 @@ class _QueueRunner(Generic[T, R]):
         assert processing is not None
         extending = detach(self._extend(task, processing))
         try:
-            result = await self.handler(job)
+            result = await self._call(job)
         except PermanentError as error:
             return partial(self._fail, task, str(error) or type(error).__name__)
         except (Exception, asyncio.CancelledError) as error:
@@ -229,6 +250,14 @@ class _QueueRunner(Generic[T, R]):
         finally:
             extending.cancel()
         return partial(self._reply, task, result)
+
+    async def _call(self, job: Job[T]) -> R:
+        called: Awaitable[R] | R = self.handler(job)
+        if inspect.isawaitable(called):
+            return await called
+        # It has done its work, which a failure would repeat.
+        log.warning("handler blocks the event loop, use `async def` or coterie.sync queue=%s", self.queue.name)
+        return called
 
     async def _extend(self, task: Task, processing: asyncio.Task[None]) -> None:
         """Extends the hold until this is cancelled. A task does not say how long its hold is; an extension does."""
@@ -260,6 +289,17 @@ class _QueueRunner(Generic[T, R]):
     async def _fail(self, task: Task, reason: str) -> None:
         log.warning("task failed, making it a dead letter queue=%s task=%d reason=%r", self.queue.name, task.id, reason)
         await task.fail(_dead_letter_reason(reason))
+
+
+async def _through_outage(settle: Callable[[], Awaitable[None]]) -> None:
+    """Repeats a settlement until it has a final result. A second one cannot apply, because each names its attempt."""
+    while True:
+        try:
+            return await settle()
+        except Error as error:
+            if error.retry == "never" and error.code not in ("unknown", "expired"):
+                raise
+        await asyncio.sleep(SETTLE_PAUSE)
 
 
 def _dead_letter_reason(text: str) -> str:

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use coterie_core::command::{Delivery, DueTime, TaskResult};
 use coterie_core::{ConsumerId, Revision, TaskId};
 use tokio::sync::{mpsc, oneshot, watch};
+use uuid::Uuid;
 
 use crate::applications::sessions::SessionStatus;
 use crate::base::limits::{DELIVERIES_KEPT, FEED_OUTCOMES_BYTES_MAX, FEED_OUTCOMES_KEPT};
@@ -35,6 +36,7 @@ pub(super) struct QueueFeed {
 pub(super) struct LocalConsumer {
     sender: mpsc::UnboundedSender<DeliveredTask>,
     pub(super) session: watch::Receiver<SessionStatus>,
+    pub(super) tag: Option<Uuid>,
     /// The tasks that it holds or settled recently, so that none is delivered twice after a gap.
     pub(super) delivered: BTreeMap<TaskId, DeliveredAttempt>,
     /// The settled ones among them.
@@ -50,8 +52,12 @@ pub(super) struct DeliveredAttempt {
 }
 
 impl LocalConsumer {
-    pub(super) fn new(sender: mpsc::UnboundedSender<DeliveredTask>, session: watch::Receiver<SessionStatus>) -> Self {
-        Self { sender, session, delivered: BTreeMap::new(), settled: BTreeSet::new() }
+    pub(super) fn new(
+        sender: mpsc::UnboundedSender<DeliveredTask>,
+        session: watch::Receiver<SessionStatus>,
+        tag: Option<Uuid>,
+    ) -> Self {
+        Self { sender, session, tag, delivered: BTreeMap::new(), settled: BTreeSet::new() }
     }
 
     pub(super) fn deliver(&mut self, delivery: Delivery, due: Option<DueTime>) {
@@ -154,7 +160,7 @@ mod tests {
         let ((notify, mut waiting), (sender, mut tasks)) = (oneshot::channel(), mpsc::unbounded_channel());
         feed.waiting.insert(task(9_999), vec![notify]);
         let live = SessionStatus { state: SessionState::Live, valid_until_ms: 9 };
-        feed.consumers.insert(ConsumerId(7), LocalConsumer::new(sender, watch::channel(live).1));
+        feed.consumers.insert(ConsumerId(7), LocalConsumer::new(sender, watch::channel(live).1, None));
         feed.record_gap(Revision(20_000));
         assert!(waiting.try_recv() == Err(oneshot::error::TryRecvError::Closed) && feed.complete_after == task(20_000));
         let delivery = |attempt| Delivery { consumer: ConsumerId(7), task: task(5), attempt, value: "a".into() };
@@ -173,7 +179,7 @@ mod tests {
     fn a_task_that_is_held_is_known_however_many_others_were_done_meanwhile() {
         let ((sender, mut tasks), live) =
             (mpsc::unbounded_channel(), SessionStatus { state: SessionState::Live, valid_until_ms: 9 });
-        let mut consumer = LocalConsumer::new(sender, watch::channel(live).1);
+        let mut consumer = LocalConsumer::new(sender, watch::channel(live).1, None);
         let delivery = |task| Delivery { consumer: ConsumerId(7), task: TaskId(task), attempt: 1, value: "a".into() };
         consumer.deliver(delivery(1), None);
         for task in 2..DELIVERIES_KEPT as u64 * 2 {

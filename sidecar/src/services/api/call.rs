@@ -97,8 +97,12 @@ fn validate_ids([client_id, request_id]: [&str; 2], client: Uuid, request: Uuid)
 }
 
 fn uuid_header(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Uuid>, Rejection> {
-    let Some(text) = text_header(headers, name)? else { return Ok(None) };
-    Uuid::try_parse(text).map(Some).map_err(|_| invalid(name.as_str(), format_args!("`{text}` is not a UUID")))
+    text_header(headers, name)?.map(|text| parse_uuid(name.as_str(), text)).transpose()
+}
+
+/// Parses the UUID in a field or header.
+pub(super) fn parse_uuid(field: &str, text: &str) -> Result<Uuid, Rejection> {
+    Uuid::try_parse(text).map_err(|_| invalid(field, format_args!("`{text}` is not a UUID")))
 }
 
 /// Returns the shorter of the two timeout headers, capped at [`DEADLINE_MS_MAX`]: an earlier response is always allowed.

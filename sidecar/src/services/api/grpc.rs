@@ -329,6 +329,10 @@ impl Tasks for Services {
         unary!(self.ops, request, purge_waiting)
     }
 
+    async fn drain(&self, request: Request<v1::DrainRequest>) -> RpcResult<v1::DrainResponse> {
+        unary!(self.ops, request, drain_consumers)
+    }
+
     async fn set_schedule(&self, request: Request<v1::SetScheduleRequest>) -> RpcResult<v1::Schedule> {
         unary!(self.ops, request, set_schedule)
     }

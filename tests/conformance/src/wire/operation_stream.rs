@@ -67,6 +67,7 @@ fn field(path: &str) -> Option<u32> {
         ("Tasks", "SetSchedule") => 60,
         ("Tasks", "DeleteSchedule") => 61,
         ("Tasks", "ListSchedules") => 62,
+        ("Tasks", "Drain") => 63,
         ("Messages", "Send") => 31,
         ("Messages", "Receive") => 32,
         ("Messages", "Reply") => 33,

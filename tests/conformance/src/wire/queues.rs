@@ -20,7 +20,19 @@ pub trait Queues {
         self.consume_as(target, 0, credit).await
     }
     /// Opens a consumer for a group member.
-    async fn consume_as(&self, target: &Queue, member: u64, credit: u32) -> CallResult<Events<ConsumeEvent>>;
+    async fn consume_as(&self, target: &Queue, member: u64, credit: u32) -> CallResult<Events<ConsumeEvent>> {
+        self.consume_tagged(target, member, credit, "").await
+    }
+    /// Opens a consumer with a tag, unless that is empty.
+    async fn consume_tagged(
+        &self,
+        target: &Queue,
+        member: u64,
+        credit: u32,
+        tag: &str,
+    ) -> CallResult<Events<ConsumeEvent>>;
+    /// Drains the consumers with a tag. Returns their number.
+    async fn drain(&self, tag: &str) -> CallResult<u32>;
     /// Acks a task, with an optional reply.
     async fn ack(&self, target: &Queue, task: &v1::Task, reply: Option<&'static str>) -> CallResult<()>;
     /// Fails a task.

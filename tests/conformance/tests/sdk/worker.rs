@@ -121,7 +121,8 @@ fn a_stopping_worker_finishes_its_running_tasks_and_begins_no_other() {
 fn a_handler_that_outlasts_the_grace_is_cancelled_and_its_task_goes_to_another_worker() {
     run(async {
         let group = group().await;
-        let submitted = group.queue("work").submit("").await.expect("submit");
+        let last_attempt = SubmitOptions { max_attempts: Some(1), ..SubmitOptions::default() };
+        let submitted = group.queue("work").with_options(last_attempt).submit("").await.expect("submit");
         let (worker, mut running) = held_worker(&group, 1);
         let mut first = None;
         let stop = async { first = running.recv().await };

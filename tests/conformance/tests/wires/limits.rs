@@ -204,12 +204,13 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
 }
 
 /// Every path of the HTTP API.
-const PATHS: [&str; 48] = [
+const PATHS: [&str; 49] = [
     "/v1/maps",
     "/v1/locks",
     "/v1/queues",
     "/v1/groups/{group}/queues",
     "/openapi.json",
+    "/v1/consumers/{tag}/drain",
     "/v1/groups",
     "/v1/groups/{group}",
     "/v1/groups/{group}/members",

@@ -4,6 +4,7 @@
 
 mod additions;
 mod decisions;
+mod drain;
 mod election;
 mod groups;
 mod lifetimes;

@@ -29,7 +29,7 @@ fn status(state: &v1::TaskState) -> TaskStatus {
 }
 
 /// Waits until the counters of a queue meet a condition.
-async fn wait_for_queue<W: Wire>(wire: &W, queue: &Queue, what: &str, is: impl Fn(&v1::Queue) -> bool) {
+pub(crate) async fn wait_for_queue<W: Wire>(wire: &W, queue: &Queue, what: &str, is: impl Fn(&v1::Queue) -> bool) {
     eventually(what, || async {
         let seen = wire.queue(queue).await.map_err(|failure| failure.to_string())?;
         if is(&seen) { Ok(()) } else { Err(format!("{seen:?}")) }

@@ -22,6 +22,7 @@ pub(super) static ROUTES: &[Route] = &[
         .status(StatusCode::CREATED),
     Route::new("GET", "/v1/groups/{group}/queues/{queue}/tasks", "consumeTasks", "Tasks.Consume", streaming!(consume))
         .nonzero(&["credit", "member"]),
+    Route::new("POST", "/v1/consumers/{tag}/drain", "drainConsumers", "Tasks.Drain", unary!(drain_consumers)),
     Route::new("GET", "/v1/groups/{group}/queues/{queue}/tasks/{task}", "waitTask", "Tasks.Wait", unary!(wait_task)),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/ack", "ackTask", "Tasks.Ack", unary!(ack))
         .raw_body("reply")

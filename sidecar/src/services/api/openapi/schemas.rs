@@ -29,6 +29,7 @@ fn schema_name(message: &str, direction: Direction) -> &str {
         "AcquireResponse" => "Acquired",
         "AddResponse" => "Sum",
         "DeleteScheduleResponse" => "DeletedSchedule",
+        "DrainResponse" => "Drained",
         "ListSchedulesResponse" => "Schedules",
         "TouchResponse" => "Touched",
         "TransactResponse" => "Transacted",

@@ -9,13 +9,14 @@ use coterie_proto::v1;
 use coterie_proto::v1::consume_response::Kind;
 use coterie_replication::ReadKind;
 use futures_util::stream::BoxStream;
+use uuid::Uuid;
 
 use super::{Caller, OperationClass, Ops, Result, page_limit, read_kind, unexpected_reply};
 use crate::applications::tasks::{Consumer, QueueAddress};
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::backend::Backend;
-use crate::services::api::call::ParsedMetadata;
+use crate::services::api::call::{ParsedMetadata, parse_uuid};
 use crate::services::api::convert;
 
 mod schedules;
@@ -56,7 +57,8 @@ impl Ops {
                 credit => return Err(invalid("credit", format_args!("is {credit}; choose 1 to {CREDIT_MAX}"))),
             };
             let member = Some(MemberId(request.member)).filter(|member| member.0 != 0);
-            Ok((self.backend().tasks.consume(&address, member, credit, caller.deadline).await?, permit))
+            let tag = (!request.tag.is_empty()).then(|| tag(&request.tag)).transpose()?;
+            Ok((self.backend().tasks.consume(&address, member, credit, tag, caller.deadline).await?, permit))
         });
         let (consumer, permit) = consumer.await?;
         let wrap = |kind| v1::ConsumeResponse { kind: Some(kind) };
@@ -67,6 +69,15 @@ impl Ops {
         });
         let lost = wrap(Kind::Session(v1::SessionState::Lost.into()));
         Ok(self.stream_until_lost(tasks, lost, permit))
+    }
+
+    /// Begins the graceful stop of the consumers with a tag.
+    pub async fn drain_consumers(&self, call: ParsedMetadata, request: v1::DrainRequest) -> Result<v1::DrainResponse> {
+        self.run("drain_consumers", call, OperationClass::Ordinary, async |caller| {
+            let consumers = self.backend().tasks.drain(tag(&request.tag)?, caller.deadline).await?;
+            Ok(v1::DrainResponse { consumers: consumers.try_into().unwrap_or(u32::MAX) })
+        })
+        .await
     }
 
     /// Returns a queue's status.
@@ -158,6 +169,11 @@ impl Ops {
         let generation = self.backend().cluster_view.generation(&partition);
         QueueAddress { partition, generation, queue: QueueId { group, queue: QueueName::from(queue) } }
     }
+}
+
+fn tag(text: &str) -> Result<Uuid> {
+    validate::label("tag", text)?;
+    parse_uuid("tag", text.trim())
 }
 
 fn task(number: u64) -> Result<TaskId> {

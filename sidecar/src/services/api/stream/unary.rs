@@ -128,6 +128,7 @@ impl OperationStream {
             Request::SetSchedule(request) => once!(SetSchedule, set_schedule, request),
             Request::DeleteSchedule(request) => once!(DeleteSchedule, delete_schedule, request),
             Request::ListSchedules(request) => once!(ListSchedules, list_schedules, request),
+            Request::Drain(request) => once!(Drain, drain_consumers, request),
             // The stream serves the others itself.
             other => return Ok(Some(other)),
         }

@@ -31,11 +31,22 @@ impl<const STREAMED: bool> Queues for Grpc<STREAMED> {
         Ok(self.tasks().wait(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
-    async fn consume_as(&self, target: &Queue, member: u64, credit: u32) -> CallResult<Events<ConsumeEvent>> {
+    async fn consume_tagged(
+        &self,
+        target: &Queue,
+        member: u64,
+        credit: u32,
+        tag: &str,
+    ) -> CallResult<Events<ConsumeEvent>> {
         let [group, partition_group, queue] = self.names(target);
-        let message = v1::ConsumeRequest { group, partition_group, queue, credit, member };
+        let message = v1::ConsumeRequest { group, partition_group, queue, credit, member, tag: tag.to_owned() };
         let stream = self.tasks().consume(self.stream_request(message)).await.map_err(failure)?.into_inner();
         Ok(pump(stream, |response| response.kind.expect("the event has a kind")))
+    }
+
+    async fn drain(&self, tag: &str) -> CallResult<u32> {
+        let message = v1::DrainRequest { tag: tag.to_owned() };
+        Ok(self.tasks().drain(self.unary_request(message)).await.map_err(failure)?.into_inner().consumers)
     }
 
     async fn ack(&self, target: &Queue, task: &v1::Task, reply: Option<&'static str>) -> CallResult<()> {

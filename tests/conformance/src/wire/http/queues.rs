@@ -126,11 +126,23 @@ impl Queues for Http {
         Ok(state(&self.call(self.request(Method::GET, &path(target, &format!("/tasks/{task}")))).await?))
     }
 
-    async fn consume_as(&self, target: &Queue, member: u64, credit: u32) -> CallResult<Events<ConsumeEvent>> {
+    async fn consume_tagged(
+        &self,
+        target: &Queue,
+        member: u64,
+        credit: u32,
+        tag: &str,
+    ) -> CallResult<Events<ConsumeEvent>> {
         let given = [("credit", u64::from(credit)), ("member", member)].into_iter().filter(|(_, number)| *number > 0);
-        let query: Vec<String> = given.map(|(name, number)| format!("{name}={number}")).collect();
+        let tag = (!tag.is_empty()).then(|| format!("tag={}", segment(tag)));
+        let query: Vec<String> = given.map(|(name, number)| format!("{name}={number}")).chain(tag).collect();
         let request = self.request(Method::GET, &path(target, &format!("/tasks?{}", query.join("&"))));
         Ok(map(self.stream(request).await?, consumed))
+    }
+
+    async fn drain(&self, tag: &str) -> CallResult<u32> {
+        let request = self.request(Method::POST, &format!("consumers/{}/drain", segment(tag)));
+        Ok(count(&self.call(request).await?, "consumers"))
     }
 
     async fn ack(&self, target: &Queue, task: &v1::Task, reply: Option<&'static str>) -> CallResult<()> {

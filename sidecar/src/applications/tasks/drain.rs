@@ -1,0 +1,88 @@
+//! Drains consumers: the graceful stop of a worker.
+//!
+//! The partition cannot tell a consumer that stops from one that crashes, and counts an attempt for a task that was on its
+//! way. So an application announces its stop. A drained consumer has no credit, and its departure reports that no
+//! delivery reached it, which refunds the attempts of all tasks that it still holds.
+//!
+//! The application names its consumers by a tag of its own choice, because a stop may overtake their registration.
+
+use std::collections::VecDeque;
+use std::sync::MutexGuard;
+
+use coterie_core::command::QueueOp;
+use coterie_core::{ErrorCode, Rejection};
+use futures_util::future::join_all;
+use tokio::sync::oneshot;
+use uuid::Uuid;
+
+use super::Tasks;
+use crate::base::deadline::Deadline;
+use crate::base::limits::DRAINED_TAGS_KEPT;
+
+/// The tags that were drained last, oldest first.
+#[derive(Default)]
+pub(super) struct DrainedTags(VecDeque<Uuid>);
+
+impl DrainedTags {
+    fn insert(&mut self, tag: Uuid) {
+        self.0.retain(|known| *known != tag);
+        if self.0.len() == DRAINED_TAGS_KEPT {
+            self.0.pop_front();
+        }
+        self.0.push_back(tag);
+    }
+}
+
+impl Tasks {
+    /// Drains the present and later consumers with this tag. Returns the number of the present ones, once their
+    /// partitions deliver nothing more to them.
+    ///
+    /// # Errors
+    /// `unknown` if a partition has not responded by the deadline. The drain continues.
+    pub async fn drain(&self, tag: Uuid, deadline: Deadline) -> Result<usize, Rejection> {
+        // Before the search, so that a consumer which registers meanwhile finds the tag.
+        self.drained().insert(tag);
+        let mut commands = Vec::new();
+        for (address, feed) in self.feeds().iter() {
+            for (&consumer, _) in feed.consumers.iter().filter(|(_, local)| local.tag == Some(tag)) {
+                commands.push((address.partition.clone(), address.command(QueueOp::Credit { consumer, credit: 0 })));
+            }
+        }
+        let (tasks, (finished, has_finished)) = (self.clone(), oneshot::channel());
+        // A stopping application does not wait out an election.
+        self.spawn("consumers-drain", async move {
+            let (router, stopping) = (&tasks.0.router, &tasks.0.stopping);
+            // A rejection means that the consumer is gone.
+            join_all(commands.iter().map(|(partition, command)| router.write_until_done(partition, command, stopping)))
+                .await;
+            let _ = finished.send(commands.len());
+        });
+        let finished = tokio::time::timeout(deadline.remaining(&self.0.env), has_finished).await;
+        finished.ok().and_then(Result::ok).ok_or_else(|| {
+            let message =
+                "the consumers are drained, but their partition has not confirmed it, so tasks may still arrive";
+            Rejection::new(ErrorCode::Unknown, message)
+        })
+    }
+
+    pub(super) fn is_drained(&self, tag: Option<Uuid>) -> bool {
+        tag.is_some_and(|tag| self.drained().0.contains(&tag))
+    }
+
+    fn drained(&self) -> MutexGuard<'_, DrainedTags> {
+        self.0.drained.lock().expect("no panic while the lock is held")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tag_that_was_drained_longest_ago_is_forgotten_first() {
+        let mut tags = DrainedTags::default();
+        let last = DRAINED_TAGS_KEPT as u128 + 1;
+        (1..last).chain([1, last]).for_each(|tag| tags.insert(Uuid::from_u128(tag)));
+        assert_eq!([1, 2, 3, last].map(|tag| tags.0.contains(&Uuid::from_u128(tag))), [true, false, true, true]);
+    }
+}
