@@ -83,7 +83,7 @@ async fn settle<F: Future<Output = Result<(), Error>>>(send: impl Fn() -> F) -> 
     let mut backoff = Backoff::default();
     loop {
         match send().await {
-            Err(error) if error.retry() != Retry::Never => backoff.wait().await,
+            Err(error) if error.retry() != Retry::Never || error.code() == "expired" => backoff.wait().await,
             settled => return settled,
         }
     }
