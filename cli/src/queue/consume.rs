@@ -12,7 +12,7 @@ use rustix::process::{Pid, kill_process};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Child;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::QueueName;
 use crate::lead::{program, supervisor};
@@ -43,7 +43,8 @@ and exits with status 0 once its commands have finished or --grace has passed.";
 
 /// Consumes tasks until Ctrl-C. It runs a command for each, with the payload on standard input.
 ///
-/// Without a command, it prints each payload as a line, and then acknowledges the task.
+/// Without a command, it prints each payload as a line, and then acknowledges the task. To take only some, give `--count`:
+/// `head` would discard lines that are acknowledged.
 #[derive(clap::Args, Debug)]
 pub(super) struct Args {
     #[command(flatten)]
@@ -76,11 +77,12 @@ pub(super) async fn run(group: Group, args: Args, format: Format) -> anyhow::Res
     // Each delivery reports its end here, with the error if standard output has failed.
     let (handled, mut deliveries) = mpsc::unbounded_channel();
     let command: Arc<[OsString]> = args.command.into();
+    let printer = Printer::start(format);
     let handler = move |_: Bytes, task: Task| {
-        let (command, handled) = (command.clone(), handled.clone());
+        let (command, handled, printer) = (command.clone(), handled.clone(), printer.clone());
         async move {
             let (reply, printed) = if command.is_empty() {
-                let printed = print(&task, format);
+                let printed = printer.print(task).await;
                 (printed.as_ref().map(|()| Bytes::new()).map_err(|error| error.to_string().into()), printed)
             } else {
                 (execute(&command, &task).await, Ok(()))
@@ -106,6 +108,33 @@ pub(super) async fn run(group: Group, args: Args, format: Format) -> anyhow::Res
     worker.run_until(stop).await?;
     printed?;
     Ok(0)
+}
+
+/// Prints tasks in order on a thread of its own, so that a reader that stalls blocks neither signals nor extensions.
+#[derive(Clone)]
+struct Printer(mpsc::UnboundedSender<(Task, oneshot::Sender<io::Result<()>>)>);
+
+impl Printer {
+    fn start(format: Format) -> Self {
+        let (sender, mut tasks) = mpsc::unbounded_channel::<(Task, oneshot::Sender<_>)>();
+        // Not `spawn_blocking`, because the runtime would wait for it at the exit.
+        std::thread::spawn(move || {
+            while let Some((task, printed)) = tasks.blocking_recv() {
+                // The handler is cancelled if its task has gone to another consumer.
+                if !printed.is_closed() {
+                    let _ = printed.send(print(&task, format));
+                }
+            }
+        });
+        Self(sender)
+    }
+
+    async fn print(&self, task: Task) -> io::Result<()> {
+        let (printed, result) = oneshot::channel();
+        // If the thread has ended, the result says so.
+        let _ = self.0.send((task, printed));
+        result.await.map_err(io::Error::other)?
+    }
 }
 
 fn print(task: &Task, format: Format) -> io::Result<()> {

@@ -76,6 +76,20 @@ fn a_consumer_that_cannot_finish_leaves_no_process_and_returns_its_task() {
 }
 
 #[test]
+fn a_consumer_whose_reader_stalls_still_stops_and_uses_no_attempt() {
+    run(async {
+        let shell = shell_with_group().await;
+        // The value is larger than a pipe's buffer.
+        shell.exits(0, "mkfifo pipe && head -c 200000 /dev/zero | coterie queue submit g q --max-attempts 1").await;
+        let consumer = shell.spawn("coterie queue consume g q --grace 50ms 1<> pipe");
+        shell.exits(0, "head -c 1 pipe > /dev/null").await;
+        consumer.signal("-TERM");
+        assert_eq!(consumer.status().await, Some(0));
+        assert_eq!(shell.exits(0, "coterie queue consume g q --count 1 | wc -c").await, "200001");
+    });
+}
+
+#[test]
 fn a_schedule_is_set_consumed_listed_and_deleted() {
     run(async {
         let shell = shell_with_group().await;
