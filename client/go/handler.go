@@ -92,7 +92,7 @@ type queueHandler struct {
 	handle      func(context.Context, *Task) ([]byte, error)
 }
 
-// process runs a task and settles it. The context ends with the consumer's stream, which returns the task to the queue.
+// process runs a task and settles it. Once the context ends, the end of the stream returns the task to the queue.
 func (h *queueHandler) process(ctx context.Context, task *Task) {
 	reply, err := h.run(ctx, task)
 	if ctx.Err() != nil {

@@ -162,3 +162,43 @@ func TestAListingOfSchedulesReadsAllPages(t *testing.T) {
 		t.Errorf("listed %v", names)
 	}
 }
+
+// forgetfulTasks delivers a second task after the first drain, as a sidecar does that has restarted.
+type forgetfulTasks struct {
+	wire.UnimplementedTasksServer
+	drains  atomic.Int64
+	drained chan struct{}
+	again   chan struct{}
+}
+
+func (f *forgetfulTasks) Consume(_ *wire.ConsumeRequest, stream wire.Tasks_ConsumeServer) error {
+	for id, next := range []<-chan struct{}{f.drained, stream.Context().Done()} {
+		task := &wire.Task{Task: uint64(id + 1), Attempt: 1, Value: []byte("0")}
+		if err := stream.Send(&wire.ConsumeResponse{Kind: &wire.ConsumeResponse_Task{Task: task}}); err != nil {
+			return err
+		}
+		<-next
+	}
+	return nil
+}
+
+func (f *forgetfulTasks) Drain(context.Context, *wire.DrainRequest) (*wire.DrainResponse, error) {
+	if f.drains.Add(1) == 1 {
+		close(f.drained)
+	} else {
+		f.again <- struct{}{}
+	}
+	return &wire.DrainResponse{}, nil
+}
+
+func TestAStoppingWorkerThatStillGetsATaskDrainsAgain(t *testing.T) {
+	tasks := &forgetfulTasks{drained: make(chan struct{}), again: make(chan struct{}, 1)}
+	client := dialMock(t, func(server *grpc.Server) { wire.RegisterTasksServer(server, tasks) })
+	worker, finish := client.Group("group").Worker(WorkerOptions{Grace: time.Hour}), make(chan struct{})
+	started := handleUntil(worker, 2, finish)
+	stop, _ := runWorker(t, worker)
+	defer close(finish)
+	awaitItem(t, started)
+	stop()
+	awaitItem(t, tasks.again)
+}

@@ -133,6 +133,9 @@ func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) er
 				defer func() { <-slots }()
 				h.process(ctx, task)
 			})
+		} else {
+			// The stream may have reconnected to a sidecar that has restarted, and has forgotten the drain.
+			h.drain(streaming, tag)
 		}
 	}
 	return &Error{Code: ErrGroupUnknown, Message: fmt.Sprintf("the group %q was deleted", h.queue.group.name), Retry: RetryNever}

@@ -166,12 +166,14 @@ async def test_after_the_grace_a_handler_is_cancelled_and_its_task_goes_to_anoth
         assert (await anext(tasks)).id == submitted.id
 
 
-async def test_a_plain_function_runs_once_and_is_warned_of(group: Group, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_plain_function_runs_once_and_its_task_names_the_fix(group: Group) -> None:
+    calls: list[object] = []
     worker = group.worker()
-    worker.handle("mail", lambda job: job.attempt)  # type: ignore[arg-type, return-value]
+    worker.handle("mail", calls.append)  # type: ignore[arg-type]
     async with running(worker):
-        assert await group.queue("mail").typed().call(None) == 1
-    assert "handler blocks the event loop" in caplog.text
+        with pytest.raises(Error, match="make it `async def`"):
+            await group.queue("mail").typed().call(None)
+    assert len(calls) == 1
 
 
 async def test_a_worker_fails_when_its_group_is_deleted(group: Group) -> None:

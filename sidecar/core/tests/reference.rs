@@ -33,6 +33,7 @@ const SIDECAR_LIMITS: &[(&str, &str, &str)] = &[
     ("STREAM_WINDOW_BYTES", "The values in flight on one stream.", "the stream is not read"),
     ("BATCH_BYTES_MAX", "One batch of operations or results on a stream.", "the stream fails"),
     ("REQUESTS_MAX", "All other requests that are served at once, on a stream or not.", "`overloaded`"),
+    ("DRAINED_TAGS_KEPT", "The drained consumer tags that a sidecar remembers.", "the oldest is forgotten"),
     ("MESSAGES_SENT_MAX", "The sent messages that wait for a reply.", "`overloaded`"),
     ("MESSAGES_SENT_BYTES_MAX", "The size of those messages.", "`overloaded`"),
     ("MESSAGES_QUEUED_MAX", "The messages that wait for the replies of one receiver.", "`overloaded`"),

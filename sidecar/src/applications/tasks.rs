@@ -197,14 +197,29 @@ impl Tasks {
             self.with_feed(address, Revision(consumer.0), |feed| {
                 feed.consumers.insert(consumer, LocalConsumer::new(sender, session.status(), tag));
             });
-            let op = QueueOp::Credit { consumer, credit: if self.is_drained(tag) { 0 } else { credit } };
-            match self.write(address, self.0.router.mint(), op, deadline).await {
-                Ok(_) => return Ok(Consumer { tasks, session, _guard: guard }),
+            match self.set_first_credit(&guard, credit, deadline).await {
+                Ok(()) => return Ok(Consumer { tasks, session, _guard: guard }),
                 // The session ended between the two writes.
                 Err(rejection) if rejection.code == ErrorCode::ConsumerUnknown && !deadline.passed(&self.0.env) => {}
                 Err(rejection) => return Err(rejection),
             }
         }
+    }
+
+    /// Gives a new consumer its credit, unless it is drained.
+    async fn set_first_credit(&self, guard: &ConsumerGuard, credit: u32, deadline: Deadline) -> Result<(), Rejection> {
+        let set = |credit| {
+            let op = QueueOp::Credit { consumer: guard.consumer, credit };
+            self.write(&guard.address, self.0.router.mint(), op, deadline)
+        };
+        if !self.is_drained(guard.tag) {
+            set(credit).await?;
+        }
+        // In an election, the write of a drain can overtake the one above.
+        if self.is_drained(guard.tag) {
+            set(0).await?;
+        }
+        Ok(())
     }
 
     /// Returns the status of an existing task once it is settled, or shortly before the deadline.

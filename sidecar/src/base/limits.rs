@@ -166,7 +166,7 @@ pub const FEED_OUTCOMES_KEPT: usize = 4_096;
 pub const FEED_OUTCOMES_BYTES_MAX: usize = 1024 * 1024;
 /// Deliveries to one consumer that a feed remembers: a few times its credit. Settled ones are forgotten first.
 pub const DELIVERIES_KEPT: usize = 4 * coterie_core::limits::CREDIT_MAX as usize;
-/// The drained consumer tags that a sidecar remembers. A worker has one, and needs it only while it stops.
+/// The drained consumer tags that a sidecar remembers. A consumer needs its tag only while it stops.
 pub const DRAINED_TAGS_KEPT: usize = 1_024;
 /// How long the end of a consumer waits for the ends of others. A dying application ends all its consumers at once, and
 /// the tasks of one must not go to the next.

@@ -7040,7 +7040,7 @@ func (x *ConsumeRequest) GetTag() string {
 // The request of `Tasks.Drain`.
 type DrainRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tag           string                 `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"` // The tag of the consumers. It stays drained, so choose a new one for each start of a worker.
+	Tag           string                 `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"` // The tag of the consumers. The sidecar remembers it, so choose a new one for each start.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -252,12 +252,11 @@ class _QueueRunner(Generic[T, R]):
         return partial(self._reply, task, result)
 
     async def _call(self, job: Job[T]) -> R:
-        called: Awaitable[R] | R = self.handler(job)
-        if inspect.isawaitable(called):
-            return await called
-        # It has done its work, which a failure would repeat.
-        log.warning("handler blocks the event loop, use `async def` or coterie.sync queue=%s", self.queue.name)
-        return called
+        called = self.handler(job)
+        if not inspect.isawaitable(called):
+            # Another attempt would only repeat what the function has done.
+            raise PermanentError("the handler returned no awaitable; make it `async def`, or use coterie.sync")
+        return await called
 
     async def _extend(self, task: Task, processing: asyncio.Task[None]) -> None:
         """Extends the hold until this is cancelled. A task does not say how long its hold is; an extension does."""
