@@ -24,7 +24,7 @@ from coterie._codec import JSON, Codec
 from coterie._error import Error
 from coterie._map import Fence
 from coterie._queue import CREDIT_MAX, Consumer, Queue, Task
-from coterie._retry import RetryPolicy
+from coterie._retry import CALL_BACKOFF, RetryPolicy
 from coterie._stream import detach
 from coterie._traces import create_untraced_task
 from coterie._value import to_bytes
@@ -42,8 +42,6 @@ CANCEL_WAIT = 1.0
 """Seconds that cancelled handlers get to stop, before their tasks go to others regardless."""
 DRAIN_TIMEOUT = 1.0
 """Seconds that a stop waits for the sidecar to confirm the drain. The sidecar completes it in any case."""
-SETTLE_PAUSE = 0.25
-"""Seconds between two attempts to settle a task during an outage."""
 EXTEND_INTERVAL_MIN = 0.25
 """Seconds until a hold is first extended, and the least between two extensions. The shortest hold is 1 s."""
 REASON_BYTES_MAX = 253
@@ -298,7 +296,7 @@ async def _through_outage(settle: Callable[[], Awaitable[None]]) -> None:
         except Error as error:
             if error.retry == "never" and error.code not in ("unknown", "expired"):
                 raise
-        await asyncio.sleep(SETTLE_PAUSE)
+        await asyncio.sleep(CALL_BACKOFF.longest_pause)
 
 
 def _dead_letter_reason(text: str) -> str:
