@@ -17,7 +17,7 @@
 use crate::code::{ErrorCode, Rejection};
 
 /// The newest machine version that this binary supports.
-pub const MACHINE_VERSION: u32 = 7;
+pub const MACHINE_VERSION: u32 = 8;
 
 /// The version that every machine starts with.
 pub const V1: u32 = 1;
@@ -42,6 +42,9 @@ pub const V6: u32 = 6;
 
 /// Locks have shares, entries can end, maps have additions and transactions, and queues have schedules.
 pub const V7: u32 = 7;
+
+/// Client sidecars have a limit of their own, and those of version 7 are still accepted.
+pub const V8: u32 = 8;
 
 /// The state has an active machine version that this binary does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
