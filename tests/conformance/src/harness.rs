@@ -2,11 +2,11 @@
 //! its index in the cluster: 0 is `member-1`.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 
 use coterie_cli::local::{LocalCluster, LocalMember, PARTITION_GROUP, Plan, sharded_groups};
-use coterie_core::config::builder::{Builder, Group, Member};
+use coterie_core::config::builder::{Builder, Group, Member, Profile};
 use coterie_core::routing::partition_of;
 use coterie_proto::admin::PartitionGroupSpec;
 use tokio::sync::OnceCell;
@@ -20,7 +20,8 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(180);
 static SHARED: OnceCell<LocalCluster> = OnceCell::const_new();
 
 /// Returns the three-member cluster that all tests of this binary share. It starts on first use and stops with the
-/// process. Its partition group uses Raft, or the protocol that [`PROTOCOL`] names.
+/// process. Its partition group uses Raft, or the protocol that [`PROTOCOL`] names. If [`SIDECARS`] asks for
+/// client sidecars, three of them follow the members.
 ///
 /// # Panics
 /// If the cluster does not start.
@@ -32,6 +33,12 @@ pub async fn shared_cluster() -> &'static LocalCluster {
             Ok(other) => panic!("{PROTOCOL} is `{other}`; use `raft` or `primary-backup`"),
         };
         start(&cluster, [0, 1, 2]).await;
+
+        if uses_client_sidecars() {
+            let add =
+                |name| cluster.add(name, name, |_, builder| builder.profile(Profile::Client)).expect("add a client");
+            start(&cluster, ["client-1", "client-2", "client-3"].map(add)).await;
+        }
         cluster
     };
     SHARED.get_or_init(ready).await
@@ -39,6 +46,28 @@ pub async fn shared_cluster() -> &'static LocalCluster {
 
 /// The environment variable that selects the replication protocol of the shared cluster's partition group.
 pub const PROTOCOL: &str = "COTERIE_TEST_PROTOCOL";
+
+/// The environment variable that selects the sidecars of the shared cluster that tests call: `members` or `clients`.
+pub const SIDECARS: &str = "COTERIE_TEST_SIDECARS";
+
+/// Returns whether tests call the shared cluster through client sidecars, which have no replica.
+///
+/// # Panics
+/// If [`SIDECARS`] has an unknown value.
+pub fn uses_client_sidecars() -> bool {
+    match std::env::var(SIDECARS).as_deref() {
+        Err(_) | Ok("members") => false,
+        Ok("clients") => true,
+        Ok(other) => panic!("{SIDECARS} is `{other}`; use `members` or `clients`"),
+    }
+}
+
+/// Returns the three sidecars of the shared cluster that tests call.
+pub async fn shared_sidecars() -> [Arc<LocalMember>; 3] {
+    let cluster = shared_cluster().await;
+    let indexes = if uses_client_sidecars() { [3, 4, 5] } else { [0, 1, 2] };
+    indexes.map(|index| cluster.member(index))
+}
 
 /// Configures a Raft management group and a primary-backup partition group with the standard name.
 pub fn primary_backup_groups(builder: Builder) -> Builder {
@@ -161,10 +190,9 @@ pub async fn partition_leader(cluster: &LocalCluster, kind: &str, name: &str, no
     .await
 }
 
-/// Returns a client for each member of the shared cluster.
+/// Returns a client for each of the [`shared_sidecars`].
 pub async fn clients<W: Wire>() -> [W; 3] {
-    let cluster = shared_cluster().await;
-    [0, 1, 2].map(|index| connect(cluster, index))
+    shared_sidecars().await.map(|sidecar| W::connect(&sidecar.endpoint()))
 }
 
 /// Returns a name that no other test uses.

@@ -17,7 +17,7 @@ pub mod traces;
 pub mod wait;
 pub mod wire;
 
-pub use harness::{run, shared_cluster, unique_name};
+pub use harness::{run, shared_cluster, shared_sidecars, unique_name};
 pub use wait::eventually;
 pub use wire::{Events, Failure, Grpc, Http, Messaging, Primitives, Queues, Wire};
 

@@ -2,11 +2,11 @@
 
 use coterie_client::{Client, ClientOptions, Error};
 use coterie_conformance::wait::WAIT_TIMEOUT;
-use coterie_conformance::{eventually, shared_cluster};
+use coterie_conformance::{eventually, shared_sidecars};
 
 /// Connects to a member of the shared cluster.
 pub(crate) async fn client(index: usize) -> Client {
-    Client::connect(&shared_cluster().await.endpoint(index)).expect("a valid endpoint")
+    Client::connect(&shared_sidecars().await[index].endpoint()).expect("a valid endpoint")
 }
 
 /// Connects with a timeout that outlasts the restart of a member.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use coterie_client::{
     Client, ClientOptions, Consistency, Error, EventKind, GroupConfig, JoinOptions, Presence, RequestId,
 };
-use coterie_conformance::{eventually, run, shared_cluster, unique_name};
+use coterie_conformance::{eventually, run, shared_sidecars, unique_name};
 
 use crate::connect::client;
 
@@ -122,7 +122,7 @@ fn s14_s15_s17_the_member_list_of_a_view_updates_automatically() {
 fn s20_d21_options_belong_to_a_client_and_configuration_to_the_group() {
     run(async {
         let options = ClientOptions { timeout: Duration::from_millis(2_500), ..ClientOptions::default() };
-        let client_a = Client::connect_with(&shared_cluster().await.endpoint(0), options.clone()).expect("connect");
+        let client_a = Client::connect_with(&shared_sidecars().await[0].endpoint(), options.clone()).expect("connect");
         assert_eq!(client_a.options(), &options);
         let group = client_a.group(unique_name("sdk-s20"));
         let config = GroupConfig { release_timeout: Some(Duration::from_millis(750)), max_members: Some(9) };
@@ -227,7 +227,7 @@ fn s40_term_and_leader_are_readable_on_demand() {
 fn d11_a_write_is_repeated_with_its_own_request_id() {
     run(async {
         let options = ClientOptions::default();
-        let connect = async |index| Client::connect_with(&shared_cluster().await.endpoint(index), options.clone());
+        let connect = async |index| Client::connect_with(&shared_sidecars().await[index].endpoint(), options.clone());
         let (a, b) = (connect(0).await.expect("connect"), connect(1).await.expect("connect"));
         let group = unique_name("sdk-d11");
         let created = a.group(&group).create(None).await.expect("create");
@@ -261,8 +261,8 @@ fn an_unknown_group_is_an_error_of_watch_and_view() {
 #[test]
 fn the_unix_socket_serves_the_same_api() {
     run(async {
-        let socket = shared_cluster().await.member(0).socket();
+        let socket = shared_sidecars().await[0].socket();
         let client = Client::connect(&format!("unix:{}", socket.display())).expect("connect");
-        assert_eq!(client.status().await.expect("status").member, "member-1");
+        assert_eq!(client.status().await.expect("status").member, shared_sidecars().await[0].name);
     });
 }

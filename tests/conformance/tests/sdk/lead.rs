@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use coterie_client::{Group, JoinOptions, Member, Term};
-use coterie_conformance::{run, shared_cluster, unique_name};
+use coterie_conformance::{run, shared_sidecars, unique_name};
 use tokio::sync::watch;
 
 use crate::connect::{client, connect_patiently, in_time};
@@ -56,7 +56,7 @@ fn work_stops_before_the_successor_leads_and_restarts_on_reelection() {
 #[test]
 fn work_stops_when_the_connection_of_its_membership_breaks() {
     run(async {
-        let proxy = Proxy::start(&shared_cluster().await.endpoint(0)).await;
+        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
         let member = join(&connect_patiently(&proxy.endpoint()).group(unique_name("sdk-lead"))).await;
         let leading = member.lead(|_| {
             proxy.cut();

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use coterie_client::{Consistency, Lock, LockGuard, LockInfo, LossReason};
 use coterie_conformance::harness::{SESSION_TIMEOUT_MS, start, start_cluster};
-use coterie_conformance::{Grpc, Primitives as _, Wire as _, eventually, run, shared_cluster, unique_name};
+use coterie_conformance::{Grpc, Primitives as _, Wire as _, eventually, run, shared_sidecars, unique_name};
 
 use crate::connect::{client, connect_patiently, in_time};
 use crate::proxy::Proxy;
@@ -88,7 +88,7 @@ fn a_release_reports_whether_the_lock_was_still_held() {
         let guard = lock.acquire().await.expect("acquire");
         // Any client with the token may release the lock, as a person does when an application hangs.
         let token = guard.token().0;
-        let elsewhere = <Grpc>::connect(&shared_cluster().await.endpoint(1));
+        let elsewhere = <Grpc>::connect(&shared_sidecars().await[1].endpoint());
         elsewhere.release_lock(lock.name(), token).await.expect("release");
         let failure = elsewhere.release_lock(lock.name(), token).await.expect_err("the lock is already released");
         assert_eq!((failure.code.as_str(), failure.retry.as_str()), ("token_unknown", "never"), "{failure}");
@@ -110,7 +110,7 @@ fn a_release_reports_whether_the_lock_was_still_held() {
 #[test]
 fn a_lock_of_an_application_that_dies_is_released_at_once() {
     run(async {
-        let endpoint = shared_cluster().await.endpoint(0);
+        let endpoint = shared_sidecars().await[0].endpoint();
         let lock = client(1).await.lock(unique_name("sdk-dies"));
         let (lock_name, holds) = (lock.name().to_owned(), tokio::sync::oneshot::channel());
         // Shutting down a runtime closes its connections without a release, like killing a process.
@@ -139,7 +139,7 @@ fn a_lock_of_an_application_that_dies_is_released_at_once() {
 #[test]
 fn a_broken_connection_loses_a_stream_lock_at_once_and_keeps_a_leased_lock() {
     run(async {
-        let proxy = Proxy::start(&shared_cluster().await.endpoint(0)).await;
+        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
         let through = connect_patiently(&proxy.endpoint());
         let (streamed, leased) = (through.lock(unique_name("sdk-streamed")), through.lock(unique_name("sdk-leased")));
         let by_stream = streamed.acquire().await.expect("acquire");

@@ -8,7 +8,7 @@ use coterie_client::{
     Revision, SessionState,
 };
 use coterie_conformance::harness::{partition_leader, start, start_cluster};
-use coterie_conformance::{eventually, run, shared_cluster, unique_name};
+use coterie_conformance::{eventually, run, shared_sidecars, unique_name};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 
@@ -216,7 +216,7 @@ fn unread_watches_block_no_other_request() {
 fn d11_a_write_is_repeated_with_its_own_request_id_also_through_another_member() {
     run(async {
         let options = ClientOptions::default();
-        let connect = async |index| Client::connect_with(&shared_cluster().await.endpoint(index), options.clone());
+        let connect = async |index| Client::connect_with(&shared_sidecars().await[index].endpoint(), options.clone());
         let (a, b) = (connect(0).await.expect("connect"), connect(1).await.expect("connect"));
         let (map, request) = (unique_name("sdk-once"), RequestId::mint());
         let first = a.map(&map).with_request(request).put_if_absent("k", "v").await.expect("a response");
@@ -233,7 +233,7 @@ fn d11_a_write_is_repeated_with_its_own_request_id_also_through_another_member()
 #[test]
 fn one_client_has_thousands_of_operations_in_flight() {
     run(async {
-        let map = connect_patiently(&shared_cluster().await.endpoint(0)).map(unique_name("sdk-many"));
+        let map = connect_patiently(&shared_sidecars().await[0].endpoint()).map(unique_name("sdk-many"));
         let keys: Vec<String> = (0..5_000).map(|number| format!("k-{number:04}")).collect();
         let put = join_all(keys.iter().map(|key| map.put(key, key.clone()))).await;
         let revisions: BTreeMap<_, _> =

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coterie_client::{Change, Client, Consistency, Retry, ScheduleOptions};
-use coterie_conformance::{run, shared_cluster, unique_name};
+use coterie_conformance::{run, shared_sidecars, unique_name};
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::operations_client::OperationsClient;
 use coterie_proto::v1::operations_server::{Operations, OperationsServer};
@@ -50,7 +50,7 @@ fn without_additions(mut batch: OperationBatch) -> OperationBatch {
 async fn connect_to_older_sidecar() -> Client {
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("bind");
     let endpoint = format!("http://{}", incoming.local_addr().expect("it is bound"));
-    let service = OperationsServer::new(OlderDecoder(shared_cluster().await.endpoint(0)));
+    let service = OperationsServer::new(OlderDecoder(shared_sidecars().await[0].endpoint()));
     tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
     Client::connect(&endpoint).expect("a valid endpoint")
 }

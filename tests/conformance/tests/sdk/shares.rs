@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coterie_client::{Consistency, Lock, LossReason};
-use coterie_conformance::{run, shared_cluster, unique_name};
+use coterie_conformance::{run, shared_sidecars, unique_name};
 
 use crate::connect::{becomes, client, code, connect_patiently, in_time};
 use crate::proxy::Proxy;
@@ -65,7 +65,7 @@ fn readers_share_a_lock_and_a_waiting_writer_comes_before_later_readers() {
 fn a_broken_connection_ends_the_share_of_a_stream_but_not_that_of_a_lease() {
     run(async {
         let lock = client(0).await.lock(unique_name("sdk-share-cut"));
-        let proxy = Proxy::start(&shared_cluster().await.endpoint(0)).await;
+        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
         let semaphore = connect_patiently(&proxy.endpoint()).semaphore(lock.name(), 3);
         let by_stream = semaphore.acquire(1).await.expect("acquire");
         let by_lease = semaphore.with_lease(Duration::from_secs(60)).acquire(2).await.expect("acquire");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coterie_client::{Change, Condition, Consistency, MapEventKind, SessionState};
-use coterie_conformance::{run, shared_cluster, unique_name};
+use coterie_conformance::{run, shared_sidecars, unique_name};
 
 use crate::connect::{client, code, connect_patiently, in_time};
 use crate::proxy::Proxy;
@@ -41,7 +41,7 @@ fn a_watch_delivers_each_transaction_whole_and_once_across_broken_connections() 
     run(async {
         const KEYS: usize = 8;
         let map = client(0).await.map(unique_name("sdk-together"));
-        let proxy = Proxy::start(&shared_cluster().await.endpoint(0)).await;
+        let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;
         let mut watch = connect_patiently(&proxy.endpoint()).map(map.name()).watch("in/");
         while let MapEventKind::Connection(_) = watch.next().await.expect("an event").expect("no error").kind {}
         for round in 0..4 {

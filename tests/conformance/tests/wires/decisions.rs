@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use coterie_conformance::harness::clients;
+use coterie_conformance::harness::{clients, shared_sidecars, uses_client_sidecars};
 use coterie_conformance::wait::WAIT_TIMEOUT;
 use coterie_conformance::wire::{Change, Conditions, JoinParams, ids};
 use coterie_conformance::{all_wires, eventually, unique_name};
@@ -232,15 +232,20 @@ all_wires! {
     async fn s92_d13_status_shows_members_partitions_and_leaders<W: Wire>() {
         let [a, ..] = clients::<W>().await;
         let status = a.status().await.expect("status");
-        assert_eq!((status.member.as_str(), status.cluster.as_str(), status.state.as_str()), ("member-1", "local", "running"));
-        assert!(!status.cluster_id.is_empty() && status.start_counter == 1 && !status.version.is_empty());
-        let members: Vec<_> = status.members.iter().map(|it| (it.name.as_str(), it.voter, it.reachable)).collect();
+        let is_member = !uses_client_sidecars();
+        assert_eq!(status.member, shared_sidecars().await[0].name);
+        assert_eq!((status.cluster.as_str(), status.state.as_str()), ("local", "running"));
+        assert!(!status.cluster_id.is_empty() && !status.version.is_empty());
+        assert_eq!(status.start_counter, u64::from(is_member), "the data directory counts the starts");
+        let members = status.members.iter().map(|it| (it.name.as_str(), it.voter, it.reachable));
+        let (clients, members): (Vec<_>, Vec<_>) = members.partition(|(name, ..)| name.starts_with("client-"));
         assert_eq!(members, vec![("member-1", true, true), ("member-2", true, true), ("member-3", true, true)]);
+        assert_eq!(clients.contains(&("client-1", false, true)), !is_member, "{clients:?}");
         let groups: Vec<_> = status.partition_groups.iter().map(|it| (it.name.as_str(), it.partitions.len())).collect();
         assert_eq!(groups, vec![("system", 1), ("data", 3)], "the management group first");
         for partition in status.partition_groups.iter().flat_map(|group| &group.partitions) {
             assert!(partition.leader.starts_with("member-") && partition.term > 0 && partition.has_quorum, "{partition:?}");
-            assert!(partition.local && partition.replicas.len() == 3, "{partition:?}");
+            assert!(partition.local == is_member && partition.replicas.len() == 3, "{partition:?}");
         }
     }
 

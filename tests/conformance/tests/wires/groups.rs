@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_conformance::harness::clients;
+use coterie_conformance::harness::{clients, shared_sidecars};
 use coterie_conformance::wire::{Change, Conditions, JoinParams, ids};
 use coterie_conformance::{all_wires, eventually, unique_name};
 use coterie_proto::v1;
@@ -41,7 +41,7 @@ all_wires! {
         assert!(member.id > 0 && member.id == member.joined_revision);
         assert_eq!(member.metadata, [("name".to_owned(), "me".to_owned())].into());
         assert_eq!(member.presence(), v1::Presence::Lease);
-        assert_eq!(member.sidecar, "member-1");
+        assert_eq!(member.sidecar, shared_sidecars().await[0].name);
         assert!(joined.ttl_ms > 0);
         assert_eq!(ids(&joined.group.expect("the group as of the join")), vec![member.id]);
         let held = a.join_stream(&group, JoinParams::default()).await.expect("join");

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use coterie_conformance::harness::{clients, connect};
+use coterie_conformance::harness::clients;
 use coterie_conformance::wait::unix_ms;
 use coterie_conformance::wire::primitives::{MapChange, delete, get, put, touch, watch};
-use coterie_conformance::{Wire, all_wires, eventually, shared_cluster, unique_name};
+use coterie_conformance::{Wire, all_wires, eventually, unique_name};
 use coterie_proto::v1;
 
 /// A time to live that a test waits for.
@@ -104,7 +104,7 @@ all_wires! {
     async fn s143_an_ephemeral_entry_outlives_the_connection_that_wrote_it<W: Wire>() {
         let [_, b, _] = clients::<W>().await;
         let map = unique_name("ephemeral");
-        let writer: W = connect(shared_cluster().await, 0);
+        let [writer, ..] = clients::<W>().await;
         writer.put(v1::PutRequest { ephemeral: true, ..put(&map, "k", "v") }).await.expect("put");
         drop(writer);
         outlast(&b, &map, SHORT_MS).await;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_conformance::harness::{clients, shared_cluster};
+use coterie_conformance::harness::{clients, shared_sidecars, uses_client_sidecars};
 use coterie_conformance::wait::WAIT_TIMEOUT;
 use coterie_conformance::wire::JoinParams;
 use coterie_conformance::{Grpc, Http, Wire, all_wires, run, unique_name};
@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 /// Asserts that the sidecar responds and has never restarted.
 async fn assert_still_running<W: Wire>(wire: &W) {
     let status = wire.status().await.expect("the sidecar still responds");
-    assert_eq!(status.start_counter, 1, "the sidecar never restarted");
+    assert_eq!(status.start_counter, u64::from(!uses_client_sidecars()), "the sidecar never restarted");
 }
 
 all_wires! {
@@ -130,7 +130,7 @@ fn http_a_request_of_2_or_100_mb_is_rejected_before_its_body_and_the_process_sur
 /// Announces a body of `bytes` and sends only its first few kB, because a client that sends all of it may see a broken
 /// connection instead of the response. Returns the response head in lower case, and the body.
 async fn send_oversized_head(bytes: usize) -> (String, serde_json::Value) {
-    let endpoint = shared_cluster().await.endpoint(0);
+    let endpoint = shared_sidecars().await[0].endpoint();
     let mut stream = TcpStream::connect(endpoint.trim_start_matches("http://")).await.expect("connect");
     let head = format!(
         "POST /v1/groups/x/members HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
@@ -161,7 +161,7 @@ async fn raw_request(
     headers: &[(&str, &str)],
     body: &str,
 ) -> (u16, String, serde_json::Value) {
-    let endpoint = shared_cluster().await.endpoint(0);
+    let endpoint = shared_sidecars().await[0].endpoint();
     let method = method.parse().expect("a method");
     let mut request =
         coterie_workloads::http::client().request(method, format!("{endpoint}{path}")).body(body.to_owned());

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use coterie_conformance::harness::clients;
+use coterie_conformance::harness::{clients, shared_sidecars};
 use coterie_conformance::wire::primitives::acquire;
 use coterie_conformance::{Wire, all_wires, eventually, unique_name};
 use coterie_proto::v1;
@@ -22,7 +22,7 @@ all_wires! {
         let wires = clients::<W>().await;
         let lock = unique_name("fair");
         let mut token = wires[0].acquire(acquire(&lock, 0, 60_000)).await.expect("acquire").token;
-        assert_eq!(wires[1].lock(&lock).await.expect("get").sidecar, "member-1");
+        assert_eq!(wires[1].lock(&lock).await.expect("get").sidecar, shared_sidecars().await[0].name);
         let failure = wires[1].acquire(acquire(&lock, 0, 0)).await.expect_err("the lock is held");
         assert_eq!((failure.code.as_str(), failure.retry.as_str()), ("lock_held", "later"), "{failure}");
         let local = tokio::task::LocalSet::new();
