@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::code::Rejection;
 use crate::ids::{
     ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, QueueId, RequestId, Revision, SessionId, TaskId,
+    Term,
 };
 use crate::primary_backup::Configuration;
 use crate::registry::{PartitionGroupRecord, PrimitiveRecord};
@@ -43,7 +44,7 @@ pub use lock::{
     LockView, Share,
 };
 pub use map::{EntryPage, MapEvent, MapOp, MapView};
-pub use query::{Query, QueryResult};
+pub use query::{NameUsage, Query, QueryResult};
 pub use queue::{
     Addressee, AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DueTime, MemberResult, QueueEvent,
     QueueOp, QueueStatus, QueueView, Settlement, Submission, TaskResult, TaskStatus, TaskTimes, WaitingTask,
@@ -136,6 +137,10 @@ pub enum Command {
         /// The change.
         op: ScheduleOp,
     },
+    /// Drops the deduplication state that is older than the retry window. The partition's leader proposes it.
+    ExpireResults,
+    /// Starts the terms of new groups above this one, before a group's name moves to this partition.
+    RaiseTerms(Term),
 }
 
 impl Command {
@@ -156,6 +161,9 @@ impl Command {
             | Self::Lock { name: _, op: LockOp::AcquireShare { .. } }
             | Self::ExpireEntries
             | Self::Schedule { .. } => version::V7,
+            Self::ExpireResults | Self::RaiseTerms(_) | Self::Registry(RegistryOp::EvictPrimitives { .. }) => {
+                version::V8
+            }
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
@@ -202,12 +210,15 @@ impl Command {
                 | RegistryOp::RecordPrimitive { .. }
                 | RegistryOp::RecordLock { .. }
                 | RegistryOp::Restore(_)
+                | RegistryOp::EvictPrimitives { .. }
                 | RegistryOp::ForgetPrimitive(_) => false,
             },
             Self::Group { name: _, op: _ }
             | Self::Map { name: _, op: _ }
             | Self::Lock { name: _, op: _ }
             | Self::Queue { id: _, op: _ }
+            | Self::ExpireResults
+            | Self::RaiseTerms(_)
             | Self::ExpireEntries
             | Self::Schedule { .. }
             | Self::FencedMap { name: _, fence: _, op: _ } => false,

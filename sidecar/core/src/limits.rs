@@ -23,8 +23,11 @@ pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
 // ## Groups
 
-/// The groups of one partition. Exceeded: `limit_reached`.
+/// The groups of one partition that have members or settings. Exceeded: `limit_reached`.
 pub const GROUPS_MAX: usize = 100_000;
+/// The groups of one partition that have neither. They fit half of the default memory budget. Exceeded: the longest
+/// empty one without a queue or a schedule is deleted.
+pub const EMPTY_GROUPS_KEPT: usize = 150_000;
 /// The members of one group, unless its `max_members` is lower. A listing stays below a few megabytes. Exceeded:
 /// `limit_reached`.
 pub const GROUP_MEMBERS_MAX: u32 = 10_000;
@@ -40,7 +43,7 @@ pub const RELEASE_TIMEOUT_MS_MAX: u64 = 3_600_000;
 pub const KEY_BYTES_MAX: usize = 1_024;
 /// The size of a map value, a task or a reply. No request can carry more. Exceeded: `too_large`.
 pub const VALUE_BYTES_MAX: usize = REQUEST_BYTES_MAX;
-/// The maps of one partition. Exceeded: `limit_reached`.
+/// The maps of one partition that have entries or fences. Exceeded: `limit_reached`.
 pub const MAPS_MAX: usize = 100_000;
 /// The entries of all maps of one partition. Their keys and indexes stay below a few hundred megabytes. Exceeded:
 /// `limit_reached`.
@@ -213,8 +216,14 @@ pub const RESULTS_PER_CLIENT_MAX: usize = 128;
 /// The time for which a client's results are kept after its newest request, by the clocks of the client and the leader.
 /// Exceeded: an older retry is `expired`.
 pub const RESULT_AGE_MS_MAX: u64 = 600_000;
-/// The client IDs that a partition remembers. Exceeded: the retries of the longest idle one are `expired`.
+/// The client IDs that a partition remembers for that time. Exceeded: the retries of the longest idle one are `expired`,
+/// once it has been idle for the longest deadline.
 pub const CLIENTS_MAX: usize = 10_000;
+/// The client IDs that a partition remembers for the longest deadline: ten for each of 10,000 pods. Exceeded: the retries
+/// of the longest idle one are `expired`.
+pub const ACTIVE_CLIENTS_MAX: usize = 100_000;
+/// The results of all client IDs of one partition. Exceeded: the retries of the longest idle one are `expired`.
+pub const RESULTS_MAX: usize = 1_280_000;
 /// The most that a client's clock may be ahead of the clocks of the partition's leaders. Exceeded: `invalid_argument`.
 pub const CLIENT_CLOCK_AHEAD_MS_MAX: u64 = 300_000;
 
@@ -242,6 +251,9 @@ pub const PARTITIONS_MAX: u32 = 128;
 /// The recorded primitives of one cluster: groups, maps, and in-memory locks that were created explicitly. Every member
 /// holds the registry. Exceeded: `limit_reached`.
 pub const PRIMITIVES_MAX: usize = 100_000;
+/// The recorded primitives among which unused groups and maps keep their records. Exceeded: the oldest unused ones lose
+/// their records, and stay usable.
+pub const PRIMITIVES_KEPT: usize = 95_000;
 /// The replication settings that primitives of one partition group may use in addition to the group's own. Each adds as
 /// many partitions as the group has. Exceeded: `limit_reached`.
 pub const EXTRA_PARTITION_SETS_MAX: usize = 7;
@@ -249,6 +261,7 @@ pub const EXTRA_PARTITION_SETS_MAX: usize = 7;
 /// the oldest is dropped.
 pub const LOST_DATA_DIRS_MAX: usize = 64;
 
+const _: () = assert!(CLIENTS_MAX * RESULTS_PER_CLIENT_MAX <= RESULTS_MAX);
 const _: () = assert!(KEY_BYTES_MAX < PAGE_BYTES_MAX);
 const _: () = assert!(VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX <= TRANSACTION_BYTES_MAX);
 const _: () = assert!((CREDIT_MAX as usize) < WATCHER_QUEUE_MAX);

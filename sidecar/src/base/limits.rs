@@ -134,6 +134,8 @@ pub const RELEASES_MAX: usize = 64;
 pub const COALESCE_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(1);
 /// Locations of maps and locks that a stream caches. Applications use few of them often.
 pub const STREAM_LOCATIONS_MAX: usize = 16;
+/// Records of primitives that a client sidecar caches, in a few megabytes. It looks others up again.
+pub const CACHED_RECORDS_MAX: usize = 32_768;
 /// Application connections. Each carries many requests or one stream.
 pub const CONNECTIONS_MAX: usize = 12_000;
 /// How long connections may take to close when the process stops.

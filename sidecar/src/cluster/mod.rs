@@ -14,6 +14,7 @@
 //! | `registry`, `registry_sync` | keep the cluster view current, from the local replica or from peers |
 //! | `replicas`, `cleanup`, `reconfiguration` | open, close, delete and move the replicas that the registry assigns |
 //! | `duties`, `groups`, `default_group`, `balance`, `versions` | periodic work, mostly of the management group's leader |
+//! | `names` | keep the registry's records of groups and maps in step with the partitions |
 //! | `replacement`, `recovery` | replace a lost data directory; continue after the loss of a majority |
 //! | `restore`, `staging` | take over the partitions of a backup |
 //! | `copies` | continue from copied volumes |
@@ -34,6 +35,7 @@ pub(crate) mod default_group;
 mod duties;
 pub(crate) mod groups;
 pub mod memory_management;
+mod names;
 mod quorum;
 pub(crate) mod readiness;
 mod reconfiguration;
@@ -71,6 +73,10 @@ pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
     context.spawn("duties", duties::run(context.clone()));
     context.peers().spawn_until_stop("default-group", Box::pin(default_group::follow(context.clone())));
     context.peers().spawn_until_stop("quorum", Box::pin(quorum::log_changes(context.clone())));
+    if context.config().local.kind == coterie_core::registry::MemberKind::Persistent {
+        context.peers().spawn_until_stop("evict-names", Box::pin(names::evict_unused(context.clone())));
+        context.peers().spawn_until_stop("record-names", Box::pin(names::record_used(context.clone())));
+    }
     on_running();
     registry_sync::apply_views(context).await;
 }

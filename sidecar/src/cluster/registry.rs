@@ -82,7 +82,8 @@ pub(super) async fn update_view(
                 }
                 let cluster_id = founded.map(|(id, _)| id).or(identity.cluster_id).unwrap_or_default();
                 let (registry, leader_epoch) = (seen.clone(), founded.map(|(_, leader_epoch)| leader_epoch));
-                let view = RegistryView { registry, revision, cluster_id, machine_version, leader_epoch };
+                let view =
+                    RegistryView { registry, revision, cluster_id, machine_version, leader_epoch, is_partial: false };
                 context.cluster_view().update(view);
             }
         }

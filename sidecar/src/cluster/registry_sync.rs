@@ -113,7 +113,14 @@ async fn poll_peer(
     }
     let (revision, machine_version) = (Revision(answer.revision), answer.machine_version);
     let leader_epoch = answer.reign.map(memory_management::epoch_from_wire);
-    context.cluster_view().update(RegistryView { registry, revision, cluster_id, machine_version, leader_epoch });
+    context.cluster_view().update(RegistryView {
+        registry,
+        revision,
+        cluster_id,
+        machine_version,
+        leader_epoch,
+        is_partial: false,
+    });
     Ok(())
 }
 

@@ -31,6 +31,9 @@ pub struct RegistryView {
     pub machine_version: u32,
     /// The leader epoch, if the management group is in memory.
     pub leader_epoch: Option<LeaderEpoch>,
+    /// Whether this is a client sidecar's view. It has only the primitives of
+    /// [`coterie_core::registry::PrimitiveRegistry::for_clients`], and other names do not advance its revision.
+    pub is_partial: bool,
 }
 
 impl RegistryView {

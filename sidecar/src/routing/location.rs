@@ -23,7 +23,7 @@ pub struct PrimitiveLocation {
 
 impl PrimitiveLocation {
     /// Returns the primitive's key in the registry.
-    pub(super) fn address(&self) -> PrimitiveAddress {
+    pub(crate) fn address(&self) -> PrimitiveAddress {
         address(&self.partition.group, &self.primitive)
     }
 

@@ -4,7 +4,7 @@
 //! never forwards it: if leadership has moved, the response says so and this router retries with the same request ID
 //! until the deadline. So a request takes at most one hop, and is applied once however often it is sent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,7 +12,6 @@ use bytes::Bytes;
 use coterie_core::command::{Command, Envelope, GroupView, Query, QueryResult, RegistryOp, Reply};
 use coterie_core::machine::Machine;
 use coterie_core::placement::zone;
-use coterie_core::registry::PrimitiveAddress;
 use coterie_core::{
     ErrorCode, EventId, GroupName, MemberName, PartitionGroupName, PartitionId, Rejection, RequestId, Revision, version,
 };
@@ -35,9 +34,12 @@ pub mod listing;
 mod locations;
 mod lock_placement;
 mod names;
+mod record_cache;
 mod route;
+mod unrecorded;
 
 use ids::RequestIdGenerator;
+use record_cache::RecordCache;
 
 /// The delay that the simulator injects into late responses.
 const LATE: Duration = Duration::from_millis(500);
@@ -55,9 +57,7 @@ pub(super) struct Inner {
     pub(super) peers: Peers,
     pub(super) cluster_view: ClusterView,
     tracer: Tracer,
-    /// The primitives that this sidecar recorded and its cluster view may not show yet, with the revision of each
-    /// record.
-    recorded: Mutex<BTreeMap<PrimitiveAddress, Revision>>,
+    records: Mutex<RecordCache>,
 }
 
 /// The partition groups that the configuration file declares.
@@ -83,9 +83,9 @@ impl Router {
         tracer: Tracer,
     ) -> Self {
         let ids = RequestIdGenerator::new(&*env.random, env.clock.wall_ms());
-        let recorded = Mutex::default();
+        let records = Mutex::default();
         let env = env.clone();
-        Self(Arc::new(Inner { env, own, ids, declared, partitions, peers, cluster_view, tracer, recorded }))
+        Self(Arc::new(Inner { env, own, ids, declared, partitions, peers, cluster_view, tracer, records }))
     }
 
     /// Returns the tracer of this sidecar's requests.

@@ -12,7 +12,9 @@ use super::map::EntryPage;
 use super::queue::{DeadLetterPage, Delivery, DueTime, QueueStatus, TaskStatus, WaitingTaskPage};
 use super::schedule::SchedulePage;
 use super::transaction::Lifetime;
-use crate::ids::{ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, QueueId, Revision, Run, TaskId};
+use crate::ids::{
+    ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, Primitive, QueueId, Revision, Run, TaskId, Term,
+};
 use crate::registry::{ClusterRegistry, PrimitiveAddress, PrimitiveRecord};
 
 /// A read of a partition's applied state.
@@ -107,6 +109,8 @@ pub enum Query {
         /// The page size, 1 to [`crate::limits::PAGE_ENTRIES_MAX`].
         limit: u32,
     },
+    /// What the partition holds under each of these names. Needs machine version 8.
+    Usage(Vec<Primitive>),
 }
 
 /// The result of a query.
@@ -150,4 +154,22 @@ pub enum QueryResult {
     HeldScheduledTasks(Vec<(Delivery, Option<DueTime>)>),
     /// A page of schedules.
     Schedules(SchedulePage),
+    /// The result of [`Query::Usage`].
+    Usage {
+        /// One for each name, in order.
+        names: Vec<NameUsage>,
+        /// At least the last term of every absent group.
+        term_floor: Term,
+    },
+}
+
+/// What a partition holds under a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NameUsage {
+    /// Nothing.
+    Absent,
+    /// A map without entries and fences, or a group without members, tasks, results, schedules and settings.
+    Unused,
+    /// Anything else.
+    InUse,
 }

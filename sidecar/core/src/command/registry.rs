@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::restore::RestoreOp;
-use crate::ids::{MemberName, NodeId, PartitionGroupName, PartitionId, Run};
+use crate::ids::{MemberName, NodeId, PartitionGroupName, PartitionId, Revision, Run};
 use crate::primary_backup::ChangeRequest;
 use crate::registry::{MemberRecord, PartitionGroupRecord, PartitionRecord, PrimitiveAddress, ReplicationOptions};
 
@@ -118,6 +118,13 @@ pub enum RegistryOp {
     },
     /// Restores a backup.
     Restore(RestoreOp),
+    /// Removes the ordinary records of names that their partitions report as unused. Idempotent.
+    EvictPrimitives {
+        /// The primitives.
+        addresses: Vec<PrimitiveAddress>,
+        /// The registry's revision before the partitions were asked. Later records stay.
+        as_of: Revision,
+    },
 }
 
 /// A move of a partition's replicas.

@@ -34,8 +34,11 @@ use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection, Retry};
 use crate::command::{GroupView, Outcome, Reply};
 use crate::ids::RequestId;
-use crate::limits::{CLIENT_CLOCK_AHEAD_MS_MAX, CLIENTS_MAX, RESULT_AGE_MS_MAX, RESULTS_PER_CLIENT_MAX};
-use crate::validate;
+use crate::limits::{
+    ACTIVE_CLIENTS_MAX, CLIENT_CLOCK_AHEAD_MS_MAX, CLIENTS_MAX, DEADLINE_MS_MAX, EXPIRIES_PER_COMMAND_MAX,
+    RESULT_AGE_MS_MAX, RESULTS_MAX, RESULTS_PER_CLIENT_MAX,
+};
+use crate::{validate, version};
 
 mod refresh;
 
@@ -43,6 +46,12 @@ mod refresh;
 /// [`SWEEP_INTERVAL`] revisions, which is faster than clients arrive and never takes long.
 const CLIENTS_PER_SWEEP: usize = 2;
 const SWEEP_INTERVAL: u64 = 16;
+
+/// The newest floors outlast [`Dedup::expire`]. So the IDs that a few sidecars minted under a clock that was far ahead do
+/// not raise the horizon into the future, where it would expire everybody's requests.
+pub(super) const FLOORS_KEPT: usize = 1_024;
+/// Results are overdue by this much before the leader spends a command on them, so that one command drops many.
+const EXPIRY_DELAY_MS: u64 = 5_000;
 
 /// The deduplication state of one client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -224,7 +233,7 @@ impl Dedup {
             false => self.classify(request, fingerprint, context),
         };
         if context.revision.0.is_multiple_of(SWEEP_INTERVAL) {
-            self.drop_old_results(context.proposed_ms);
+            self.drop_old_results(context.proposed_ms, CLIENTS_PER_SWEEP);
         }
         verdict
     }
@@ -268,8 +277,8 @@ impl Dedup {
         let client = match self.clients.get_mut(&request.client) {
             Some(client) => client,
             None => {
-                self.drop_old_results(context.proposed_ms);
-                self.evict_if_full();
+                self.drop_old_results(context.proposed_ms, CLIENTS_PER_SWEEP);
+                self.evict_if_full(context);
                 self.clients.get_or_insert_with(&request.client, Arc::default)
             }
         };
@@ -283,11 +292,37 @@ impl Dedup {
         if before == 0 {
             self.index.insert(request.client, client);
         }
+        if self.results > RESULTS_MAX
+            && let Some(oldest) = self.oldest_with_results()
+        {
+            self.evict(oldest);
+        }
+    }
+
+    /// Returns whether [`Dedup::expire`] may find work. It reindexes a client that only seems old.
+    pub(super) fn is_due(&self, wall_ms: u64) -> bool {
+        let oldest = self.index.with_results.first().copied().into_iter().chain(self.surplus_floor());
+        oldest.min().is_some_and(|(request, _)| is_old(request, wall_ms.saturating_sub(EXPIRY_DELAY_MS)))
+    }
+
+    /// Forgets the clients that have been silent for the retention of results, also if no request arrives.
+    pub(super) fn expire(&mut self, proposed_ms: u64) {
+        self.drop_old_results(proposed_ms, EXPIRIES_PER_COMMAND_MAX);
+
+        for _ in 0..EXPIRIES_PER_COMMAND_MAX {
+            let Some(oldest) = self.surplus_floor().filter(|(floor, _)| is_old(*floor, proposed_ms)) else { return };
+            self.evict(oldest);
+        }
+    }
+
+    /// Returns the oldest floor beyond [`FLOORS_KEPT`], and its client.
+    fn surplus_floor(&self) -> Option<(u128, u128)> {
+        self.index.floor_only.first().copied().filter(|_| self.index.floor_only.len() > FLOORS_KEPT)
     }
 
     /// Drops the results of clients whose newest request is older than the retention. Their floors remain.
-    fn drop_old_results(&mut self, proposed_ms: u64) {
-        for _ in 0..CLIENTS_PER_SWEEP {
+    fn drop_old_results(&mut self, proposed_ms: u64, clients_max: usize) {
+        for _ in 0..clients_max {
             let Some((newest, id)) = self.oldest_with_results() else { return };
             let Some(client) = self.clients.get_mut(&id).filter(|_| is_old(newest, proposed_ms)) else { return };
             self.results -= client.results.0.len();
@@ -308,23 +343,32 @@ impl Dedup {
         }
     }
 
-    /// Returns the client with the oldest last request.
-    fn oldest(&mut self) -> Option<u128> {
+    /// Returns the oldest last request, and its client.
+    fn oldest(&mut self) -> Option<(u128, u128)> {
         let firsts = [self.oldest_with_results(), self.index.floor_only.first().copied()];
-        firsts.into_iter().flatten().min().map(|(_, id)| id)
+        firsts.into_iter().flatten().min()
     }
 
-    /// Makes space for one more client. Evicts the one with the oldest last request, and raises the horizon past its
-    /// requests.
-    fn evict_if_full(&mut self) {
-        while self.clients.len() >= CLIENTS_MAX
-            && let Some(id) = self.oldest()
-            && let Some(client) = self.clients.remove(&id)
-        {
-            self.index.remove(id);
-            self.results -= client.results.0.len();
-            self.horizon_ms = self.horizon_ms.max(issued_ms(client.newest())).max(1);
+    /// Makes space for one more client. A large fleet has more than [`CLIENTS_MAX`] active ones, and evicting those would
+    /// raise the horizon past requests that are still in flight.
+    fn evict_if_full(&mut self, context: &ApplyContext) {
+        let active_max = if context.version >= version::V8 { ACTIVE_CLIENTS_MAX } else { CLIENTS_MAX };
+        let is_idle = |request| issued_ms(request).saturating_add(DEADLINE_MS_MAX) < context.proposed_ms;
+        for _ in 0..CLIENTS_PER_SWEEP {
+            if self.clients.len() >= CLIENTS_MAX
+                && let Some(oldest) = self.oldest()
+                && (self.clients.len() >= active_max || is_idle(oldest.0))
+            {
+                self.evict(oldest);
+            }
         }
+    }
+
+    /// Forgets a client, and raises the horizon past its requests.
+    fn evict(&mut self, (newest, id): (u128, u128)) {
+        self.index.remove(id);
+        self.results -= self.clients.remove(&id).map_or(0, |client| client.results.0.len());
+        self.horizon_ms = self.horizon_ms.max(issued_ms(newest)).max(1);
     }
 }
 

@@ -11,13 +11,12 @@
 //! elected (D3), unless another was promoted. A leader that releases goes to the end of the queue. A term starts only
 //! together with its leader (S31, S32).
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use coterie_mutants::{Mutant, is_on};
 
 use super::context::ApplyContext;
-use super::group::{Group, Member, PendingRelease, ReleaseRequest, RemovedMember};
+use super::group::{Group, PendingRelease, ReleaseRequest, RemovedMember};
 use crate::code::Rejection;
 use crate::command::{GroupEvent, LeaveReason};
 use crate::ids::{MemberId, Term};
@@ -29,13 +28,9 @@ impl Group {
         if self.leader.is_some() {
             return;
         }
-        let rank = |member: &&Member| (Reverse(member.promoted), member.candidate_since, member.view.id);
-        let candidates = self.members.values().filter(|member| member.view.candidate);
-        let next = match is_on(Mutant::ElectOutOfTurn) {
-            true => candidates.max_by_key(rank),
-            false => candidates.min_by_key(rank),
-        };
-        let Some(leader) = next.map(|member| member.view.id) else { return };
+        let next =
+            if is_on(Mutant::ElectOutOfTurn) { self.candidates.keys().last() } else { self.candidates.keys().next() };
+        let Some(&(_, _, leader)) = next else { return };
         let reused = is_on(Mutant::ReuseTerm) && self.term > Term(0);
         let term = if reused { self.term } else { Term(self.term.max(self.terms_from).0 + 1) };
         assert!(term > self.term || reused, "terms rise");
@@ -71,8 +66,8 @@ impl Group {
         let leader = self.leader_of(term)?;
         let evicted = self.releasing.take().and_then(|releasing| releasing.evicted);
         self.vacate(context);
-        let member = self.members.get_mut(&leader).expect("the leader is a member");
-        (member.candidate_since, member.promoted) = (context.revision, None);
+        let member =
+            self.requeue(leader, |member| (member.candidate_since, member.promoted) = (context.revision, None));
         let session = member.view.session;
         let removed = evicted.map(|reason| {
             self.remove(context, &BTreeSet::from([leader]), &LeaveReason::Evicted(reason));
@@ -95,7 +90,7 @@ impl Group {
             return Err(validate::invalid("member", format_args!("{id} declines to lead; make it a candidate first")));
         }
         if !leads {
-            member.promoted = Some(context.revision);
+            self.requeue(id, |member| member.promoted = Some(context.revision));
             self.emit(context, GroupEvent::Promoted { member: id, reason: reason.to_owned() });
         }
         Ok(())
@@ -131,8 +126,10 @@ impl Group {
         if member.view.candidate == candidate {
             return Ok(());
         }
-        member.view.candidate = candidate;
-        (member.candidate_since, member.promoted) = (context.revision, None);
+        let member = self.requeue(id, |member| {
+            member.view.candidate = candidate;
+            (member.candidate_since, member.promoted) = (context.revision, None);
+        });
         let view = member.view.clone();
         self.emit(context, GroupEvent::Updated(view));
         if self.leader == Some(id) && !candidate {

@@ -1,5 +1,6 @@
 //! Groups: their members and configuration.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,15 @@ pub(super) struct Member {
     pub(super) candidate_since: Revision,
     /// The revision of its promotion, if it has not led since. The latest promotion leads next.
     pub(super) promoted: Option<Revision>,
+}
+
+/// The sort key of a candidate: the lowest is elected.
+type CandidateRank = (Reverse<Option<Revision>>, Revision, MemberId);
+
+impl Member {
+    fn rank(&self) -> CandidateRank {
+        (Reverse(self.promoted), self.candidate_since, self.view.id)
+    }
 }
 
 /// A pending request to the leader to release.
@@ -62,6 +72,9 @@ pub(super) struct Group {
     /// A snapshot stores them as separate parts.
     #[serde(skip)]
     pub(super) members: ChunkedMap<MemberId, Member>,
+    /// An index of the members that may be elected.
+    #[serde(skip)]
+    pub(super) candidates: ChunkedMap<CandidateRank, ()>,
     /// Before the first event, this is ordinal 0 of the revision that created the group.
     pub(super) last_event: EventId,
 }
@@ -82,8 +95,34 @@ impl Group {
             leader: None,
             releasing: None,
             members: ChunkedMap::default(),
+            candidates: ChunkedMap::default(),
             last_event: EventId { revision: context.revision, ordinal: 0 },
         }
+    }
+
+    /// Returns whether the group has neither members nor settings.
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.config == GroupConfig::default()
+    }
+
+    /// Returns the group's key in the index of empty groups, if it belongs there.
+    pub(super) fn empty_key(&self) -> Option<(Revision, GroupName)> {
+        self.is_empty().then(|| (self.last_event.revision, self.name.clone()))
+    }
+
+    /// Adds the newest member. Returns false if its ID is not the highest.
+    pub(super) fn push_member(&mut self, member: Member) -> bool {
+        self.candidates.extend(member.view.candidate.then(|| (member.rank(), ())));
+        self.members.push(member.view.id, member)
+    }
+
+    /// Changes a member's candidacy or its position among the candidates.
+    pub(super) fn requeue(&mut self, id: MemberId, change: impl FnOnce(&mut Member)) -> &Member {
+        let member = self.members.get_mut(&id).expect("the caller has found the member");
+        self.candidates.remove(&member.rank());
+        change(member);
+        self.candidates.extend(member.view.candidate.then(|| (member.rank(), ())));
+        member
     }
 
     /// Publishes an event of this group.
@@ -119,9 +158,14 @@ impl Group {
     /// Removes members, then elects a new leader if the old one was among them.
     pub(super) fn remove(&mut self, context: &mut ApplyContext, leaving: &BTreeSet<MemberId>, reason: &LeaveReason) {
         for member in leaving {
-            if self.members.remove(member).is_some() {
+            if let Some(removed) = self.members.remove(member) {
+                self.candidates.remove(&removed.rank());
                 self.emit(context, GroupEvent::Left { member: *member, reason: reason.clone() });
             }
+        }
+        if self.members.is_empty() {
+            // Many empty groups are kept, so they give their allocations back.
+            (self.members, self.candidates) = Default::default();
         }
         if self.leader.is_some_and(|leader| !self.members.contains_key(&leader)) {
             self.vacate(context);

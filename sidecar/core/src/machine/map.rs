@@ -29,6 +29,11 @@ mod transactions;
 
 use lifetimes::LifetimeIndex;
 
+/// A partition drops its unused maps whenever it has grown to a multiple of this, which amortizes the scan.
+const MAPS_PER_SWEEP: usize = 10_000;
+
+const _: () = assert!(MAPS_MAX.is_multiple_of(MAPS_PER_SWEEP));
+
 /// A map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Map {
@@ -98,6 +103,13 @@ impl Maps {
         let selected = map.entries.range(prefix, after).map(|(key, entry)| (key.clone(), entry.clone()));
         let (entries, more) = page(selected, limit, |(key, entry)| key.len() + entry.value.len());
         EntryPage { entries, more }
+    }
+
+    /// Drops the unused maps if `name` is new and a sweep is due.
+    fn make_room_for(&mut self, name: &MapName) {
+        if self.by_name.len().is_multiple_of(MAPS_PER_SWEEP) && !self.by_name.contains_key(name) {
+            self.by_name.retain(|_, map| !map.is_unused());
+        }
     }
 
     fn totals(&self) -> MapTotals {
@@ -246,6 +258,10 @@ impl Map {
     fn new(name: &MapName) -> Self {
         let (entries, last_event, fences) = (Entries::default(), EventId::default(), BTreeMap::new());
         Self { primitive: name.into(), entries, last_event, fences, lifetimes: ChunkedMap::default() }
+    }
+
+    pub(super) fn is_unused(&self) -> bool {
+        self.entries.is_empty() && self.fences.is_empty()
     }
 
     pub(super) fn entries(&self) -> &Entries {

@@ -37,7 +37,7 @@
 //!
 //! The active machine version, which is part of the state, decides how the machine behaves ([`crate::version`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -73,6 +73,7 @@ mod schedules;
 mod sessions;
 pub mod snapshot;
 mod timeline;
+mod unused_names;
 mod upgrade;
 
 #[cfg(test)]
@@ -129,6 +130,8 @@ pub struct Machine {
     groups: ChunkedMap<GroupName, Arc<Group>>,
     /// An index of the pending releases; not in a snapshot.
     releasing: BTreeMap<GroupName, PendingRelease>,
+    /// An index of the groups without members and settings, by their last event; not in a snapshot.
+    empty_groups: BTreeSet<(Revision, GroupName)>,
     maps: Maps,
     locks: ChunkedMap<LockName, Arc<Lock>>,
     /// Locks that the partition does not grant; `None` stands for all of them.
@@ -181,6 +184,7 @@ impl Machine {
             sessions: Sessions::default(),
             groups: ChunkedMap::default(),
             releasing: BTreeMap::new(),
+            empty_groups: BTreeSet::new(),
             maps: Maps::default(),
             locks: ChunkedMap::default(),
             reserved_locks: ChunkedMap::default(),
@@ -322,6 +326,11 @@ impl Machine {
             Command::RaiseVersion(to) => self.raise_version(*to),
             Command::Queue { id, op } => self.change_queue(context, id, op),
             Command::Recover(recovery) => self.recover(context, *recovery),
+            Command::ExpireResults => {
+                self.dedup.expire(context.proposed_ms);
+                Ok(Reply::Done)
+            }
+            Command::RaiseTerms(floor) => self.raise_terms(*floor),
             Command::ExpireEntries => {
                 self.maps.expire(context);
                 Ok(Reply::Done)
@@ -412,6 +421,8 @@ impl Machine {
             | Command::CloseSession(_)
             | Command::ExpireSessions(_)
             | Command::ExpireEntries
+            | Command::ExpireResults
+            | Command::RaiseTerms(_)
             | Command::Registry(_)
             | Command::RaiseVersion(_)
             | Command::Recover(_) => false,
@@ -425,6 +436,11 @@ impl Machine {
     pub fn queues_due(&self, time_ms: u64) -> impl Iterator<Item = &QueueId> {
         let is_time_lost = time_ms >= self.time_ms.saturating_add(TIME_LOST_MS_MAX);
         self.queues.due(if is_time_lost { u64::MAX } else { time_ms })
+    }
+
+    /// Returns whether the leader should propose [`Command::ExpireResults`] at this Unix time.
+    pub fn are_results_due(&self, wall_ms: u64) -> bool {
+        self.version >= version::V8 && self.dedup.is_due(wall_ms)
     }
 
     /// Iterates over the status of all task queues.

@@ -25,6 +25,7 @@ impl Machine {
             | Query::Entries { .. }
             | Query::Lock(_)
             | Query::LocksFree
+            | Query::Usage(_)
             | Query::List(_)
             | Query::Queue(_)
             | Query::Task { .. }
@@ -68,6 +69,10 @@ impl Machine {
                 Ok(QueryResult::Entries(self.maps.page(map, prefix, after, *limit)))
             }
             Query::List(list) => validate::page(list.limit).map(|()| QueryResult::List(self.list(list))),
+            Query::Usage(primitives) => {
+                let names = primitives.iter().map(|primitive| self.usage(primitive)).collect();
+                Ok(QueryResult::Usage { names, term_floor: self.term_floor })
+            }
             Query::Lock(name) => Ok(QueryResult::Lock(Box::new(self.lock_view(name)))),
             Query::LocksFree => self.check_locks_free().map(|()| QueryResult::Revision(self.revision)),
             Query::Revision => Ok(QueryResult::Revision(self.revision)),

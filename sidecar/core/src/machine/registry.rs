@@ -35,14 +35,18 @@ impl Machine {
             RegistryOp::DeletePartitionGroup { name, force } => registry.delete_partition_group(name, *force),
             RegistryOp::RecordPrimitive { address, options, new_partitions } => {
                 registry.check_first_use(address, context.version)?;
-                registry.record_primitive(address, *options, new_partitions, context.revision)
+                registry.record_primitive(address, *options, new_partitions, context)
             }
             RegistryOp::RecordLock { address, options, new_partitions, reserved_in } => {
                 registry.check_reservation(address, *options, *reserved_in)?;
-                registry.record_primitive(address, *options, new_partitions, context.revision)
+                registry.record_primitive(address, *options, new_partitions, context)
             }
             RegistryOp::ForgetPrimitive(address) => {
-                registry.forget_primitive(address);
+                registry.forget_primitive(address, context);
+                Ok(Reply::Done)
+            }
+            RegistryOp::EvictPrimitives { addresses, as_of } => {
+                registry.evict_primitives(addresses, *as_of, context);
                 Ok(Reply::Done)
             }
             RegistryOp::Reconfigure { partition, request } => registry.reconfigure(partition, *request),

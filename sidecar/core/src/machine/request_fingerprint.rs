@@ -109,6 +109,8 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
         }
         Command::Recover(recovery) => hash.word(11).word(*recovery),
         Command::ExpireEntries => hash.word(12),
+        Command::ExpireResults => hash.word(14),
+        Command::RaiseTerms(floor) => hash.word(15).word(floor.0),
         Command::Schedule { queue, name, op } => {
             schedule(hash.word(13).text(queue.group.as_str()).text(queue.queue.as_str()).text(name), op)
         }
@@ -280,6 +282,9 @@ fn registry(hash: Fingerprint, op: &RegistryOp) -> Fingerprint {
         RegistryOp::DiscardFork { run, led_partitions: _ } => hash.word(14).word(run.0),
         RegistryOp::SetDefaultGroup { name, is_initial } => {
             hash.word(15).text(name.as_str()).word((*is_initial).into())
+        }
+        RegistryOp::EvictPrimitives { addresses, as_of } => {
+            addresses.iter().fold(hash.word(20).word(as_of.0), Fingerprint::address)
         }
         RegistryOp::Restore(RestoreOp::Begin(timeline)) => hash.word(16).word(timeline.0.into()),
         RegistryOp::Restore(RestoreOp::AddPrimitives { generation, primitives }) => {

@@ -57,11 +57,15 @@ impl Schedules {
         SchedulePage { schedules, more }
     }
 
+    /// Iterates over the schedules of all queues of a group.
+    pub(super) fn of_group(&self, name: &GroupName) -> impl Iterator<Item = &ScheduleId> {
+        let first = (QueueId { group: name.clone(), queue: QueueName::default() }, Arc::from(""));
+        self.by_id.iter_from(&first).map(|(id, _)| id).take_while(move |(queue, _)| queue.group == *name)
+    }
+
     /// Deletes the schedules of all queues of a group.
     pub(super) fn delete_of_group(&mut self, name: &GroupName) {
-        let first = (QueueId { group: name.clone(), queue: QueueName::default() }, Arc::from(""));
-        let of_group = self.by_id.iter_from(&first).map(|(id, _)| id).take_while(|(queue, _)| queue.group == *name);
-        for id in of_group.cloned().collect::<Vec<_>>() {
+        for id in self.of_group(name).cloned().collect::<Vec<_>>() {
             self.remove(id);
         }
     }

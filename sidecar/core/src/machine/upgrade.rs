@@ -37,6 +37,9 @@ impl Machine {
             self.queues.adopt_deliveries();
             self.registry.drop_default_lock_records();
         }
+        if self.version < version::V8 && to >= version::V8 {
+            self.registry.complete_options();
+        }
         self.version = to;
         Ok(Reply::Done)
     }

@@ -5,10 +5,10 @@ use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
-use super::records::{PrimitiveAddress, PrimitiveRecord};
+use super::records::{PrimitiveAddress, PrimitiveRecord, ReplicationOptions};
 use crate::chunks::ChunkedMap;
 use crate::code::{Rejection, limit_reached};
-use crate::ids::PartitionGroupName;
+use crate::ids::{PartitionGroupName, Revision};
 use crate::limits::PRIMITIVES_MAX;
 use crate::names;
 
@@ -25,9 +25,45 @@ pub struct PrimitiveRegistry {
     live: BTreeMap<PartitionGroupName, usize>,
     /// The live records whose names break the rule for new names: the canonical address, and the stored name.
     non_canonical: ChunkedMap<(PrimitiveAddress, String), ()>,
+    /// The records that are not [ordinary](PrimitiveRecord::is_ordinary).
+    exceptions: Records,
 }
 
 impl PrimitiveRegistry {
+    /// Returns the records that every client sidecar holds: those that are not ordinary, and the names that look like
+    /// them. Neither the result nor its cost depends on other records.
+    #[must_use]
+    pub fn for_clients(&self) -> Self {
+        let mut records = self.exceptions.clone();
+        for (canonical, _) in self.non_canonical() {
+            records.extend(self.records.get(canonical).map(|record| (canonical.clone(), *record)));
+        }
+        records.into()
+    }
+
+    /// Returns the revision at which a partition group last had records evicted, or lost its last one. A client sidecar
+    /// must not rely on a record that it read earlier.
+    ///
+    /// It is stored as a tombstone without a name, so snapshots, backups and views carry it in their released formats.
+    pub fn watermark(&self, group: &PartitionGroupName) -> Option<Revision> {
+        self.exceptions.get(&PrimitiveAddress::watermark(group)).map(|record| record.since)
+    }
+
+    pub(crate) fn set_watermark(&mut self, group: &PartitionGroupName, since: Revision) {
+        let record = PrimitiveRecord { since, options: ReplicationOptions::default(), set: 0, is_deleted: true };
+        self.insert(PrimitiveAddress::watermark(group), record);
+    }
+
+    /// Returns the number of records that count against the limit.
+    pub fn live_count(&self) -> usize {
+        self.live.values().sum()
+    }
+
+    /// Returns the number of live and deleted primitives.
+    pub(crate) fn name_count(&self) -> usize {
+        self.live_count() + self.tombstones.len()
+    }
+
     /// Iterates over the primitives whose names break the rule for new names: the canonical address, and the stored
     /// name.
     pub fn non_canonical(&self) -> impl Iterator<Item = &(PrimitiveAddress, String)> {
@@ -46,7 +82,7 @@ impl PrimitiveRegistry {
     /// # Errors
     /// `limit_reached`.
     pub fn check_capacity(&self) -> Result<(), Rejection> {
-        if self.records.len() - self.tombstones.len() < PRIMITIVES_MAX {
+        if self.live_count() < PRIMITIVES_MAX {
             return Ok(());
         }
         Err(limit_reached(format!(
@@ -56,9 +92,10 @@ impl PrimitiveRegistry {
 
     /// Drops the tombstones of a full registry, and checks that one more primitive fits.
     pub(crate) fn evict_tombstones_if_full(&mut self) -> Result<(), Rejection> {
-        if self.records.len() >= PRIMITIVES_MAX {
+        if self.name_count() >= PRIMITIVES_MAX {
             for address in std::mem::take(&mut self.tombstones).keys() {
                 self.records.remove(address);
+                self.exceptions.remove(address);
             }
         }
         self.check_capacity()
@@ -82,6 +119,7 @@ impl PrimitiveRegistry {
 
     pub(crate) fn remove(&mut self, address: &PrimitiveAddress) {
         let Some(record) = self.records.remove(address) else { return };
+        self.exceptions.remove(address);
         if let Some(key) = non_canonical_key(address) {
             self.non_canonical.remove(&key);
         }
@@ -100,8 +138,11 @@ impl PrimitiveRegistry {
     }
 
     fn index(&mut self, address: &PrimitiveAddress, record: PrimitiveRecord) {
+        if !record.is_ordinary(address) {
+            self.exceptions.insert(address.clone(), record);
+        }
         if record.is_deleted {
-            self.tombstones.insert(address.clone(), ());
+            self.tombstones.extend((!address.is_watermark()).then(|| (address.clone(), ())));
         } else {
             *self.live.entry(address.partition_group.clone()).or_default() += 1;
             self.non_canonical.extend(non_canonical_key(address).map(|key| (key, ())));

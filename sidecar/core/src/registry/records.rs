@@ -18,6 +18,18 @@ pub struct PrimitiveAddress {
     pub name: String,
 }
 
+impl PrimitiveAddress {
+    /// Returns the address of a partition group's [watermark](super::PrimitiveRegistry::watermark). No primitive has an
+    /// empty kind.
+    pub(crate) fn watermark(partition_group: &PartitionGroupName) -> Self {
+        Self { partition_group: partition_group.clone(), kind: String::new(), name: String::new() }
+    }
+
+    pub(crate) fn is_watermark(&self) -> bool {
+        self.kind.is_empty()
+    }
+}
+
 /// The effective replication of a primary-backup partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replication {
@@ -75,6 +87,16 @@ pub struct PrimitiveRecord {
     /// Whether this is a tombstone. A new primitive of the same name must live in the same partition, so that terms and
     /// tokens keep rising (D4).
     pub is_deleted: bool,
+}
+
+impl PrimitiveRecord {
+    /// Returns whether the record says only that the name exists: a sidecar that lacks it finds the same partition, and
+    /// accepts the same new names.
+    pub fn is_ordinary(&self, address: &PrimitiveAddress) -> bool {
+        self.options == ReplicationOptions::default()
+            && crate::names::is_canonical(&address.name)
+            && !address.is_watermark()
+    }
 }
 
 /// The registry's record of a sidecar.

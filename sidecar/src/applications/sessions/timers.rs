@@ -14,8 +14,9 @@ pub(super) fn due(machine: &Machine, time_ms: u64, wall_ms: u64) -> Vec<Command>
     let queues = machine.queues_due(time_ms).take(limits::QUEUES_AT_ONCE);
     let tasks = queues.map(|id| Command::Queue { id: id.clone(), op: QueueOp::AdvanceTime });
     let entries = machine.are_entries_due(time_ms).then_some(Command::ExpireEntries);
+    let results = machine.are_results_due(wall_ms).then_some(Command::ExpireResults);
     let schedules = machine.schedules_due(wall_ms).take(limits::SCHEDULES_AT_ONCE);
-    tasks.chain(entries).chain(schedules.map(|(id, schedule)| advance(id, schedule, wall_ms))).collect()
+    tasks.chain(entries).chain(results).chain(schedules.map(|(id, schedule)| advance(id, schedule, wall_ms))).collect()
 }
 
 /// Returns whether a timer may be urgent. Without sessions there are no consumers, so those of tasks are not.

@@ -8,14 +8,19 @@
 //!
 //! A recorded primitive stays in its partition, even if it is deleted and created again. Most locks have no record: see
 //! [`super::lock_placement`].
+//!
+//! The partial view of a client sidecar locates every primitive, but does not say whether an ordinary name is recorded.
+//! The client asks at its first use of the name, and [caches](super::record_cache) the record.
 
 use coterie_core::command::{Query, QueryResult, RegistryOp, Reply};
-use coterie_core::registry::{PrimitiveAddress, PrimitiveRecord, Protocol, ReplicationOptions};
-use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Primitive, Rejection, Revision, placement, routing};
+use coterie_core::registry::{Protocol, ReplicationOptions};
+use coterie_core::{ErrorCode, PartitionGroupName, PartitionId, Primitive, Rejection, placement, routing};
 use coterie_replication::ReadKind;
 
 use super::Router;
+use super::record_cache::{FetchedRecord, RecordCache};
 use crate::base::deadline::Deadline;
+use crate::base::limits::ATTEMPT_MS_MAX;
 use crate::base::rejections::unexpected_reply;
 use crate::routing::cluster_view::RegistryView;
 use crate::routing::location::{PrimitiveLocation, address};
@@ -66,16 +71,15 @@ impl Router {
         })?;
         let address = address(name, primitive);
         let record = view.registry.primitives.get(&address);
-        // The view may lag behind this sidecar's own record. Once it has caught up, only the view counts.
-        let is_ahead = self.recorded().get(&address).is_some_and(|revision| *revision > view.revision);
+        let cached = self.records().get(view, &address);
         let default_set = || ReplicationOptions::default().set_index(group, primitive.kind.label());
         let set = record.map_or_else(default_set, |record| record.set);
         let index = routing::index_of(group, set, primitive);
         Ok(PrimitiveLocation {
             partition: PartitionId { group: name.clone(), index },
             primitive: primitive.clone(),
-            is_recorded: is_ahead || record.is_some_and(|record| !record.is_deleted),
-            is_settled: is_ahead || record.is_some() || group.protocol == Protocol::Raft,
+            is_recorded: cached.iter().chain(record).any(|record| !record.is_deleted),
+            is_settled: cached.is_some() || record.is_some() || group.protocol == Protocol::Raft,
             is_asynchronous: group.replication_of(index).is_asynchronous,
         })
     }
@@ -101,26 +105,60 @@ impl Router {
         location: PrimitiveLocation,
         deadline: Deadline,
     ) -> Result<PrimitiveLocation, Rejection> {
-        let known = self.relocate(&*self.0.cluster_view.view()?, &location)?;
-        if known.is_settled {
-            return Ok(known);
+        let view = self.0.cluster_view.view()?;
+        let mut known = self.relocate(&view, &location)?;
+        if view.is_partial && !known.is_settled {
+            // Only the absence of a record needs a quorum. That is the common answer, since a record is cached.
+            let half_ms = u64::try_from(deadline.remaining(&self.0.env).as_millis() / 2).unwrap_or(u64::MAX);
+            let attempt = deadline.reset(&self.0.env, half_ms.min(ATTEMPT_MS_MAX));
+            if let Ok(confirmed) = self.look_up(&known, ReadKind::Linearizable, attempt).await {
+                return Ok(confirmed);
+            }
+            known = self.look_up(&known, ReadKind::Stale, deadline).await?;
         }
-        let query = Query::Primitive(known.address());
-        let read = self.read(&PartitionId::system(), query, ReadKind::Linearizable, deadline).await?;
+
+        if known.is_settled { Ok(known) } else { self.look_up(&known, ReadKind::Linearizable, deadline).await }
+    }
+
+    /// Asks the management group for a primitive's record, and returns the location that follows from it.
+    async fn look_up(
+        &self,
+        known: &PrimitiveLocation,
+        kind: ReadKind,
+        deadline: Deadline,
+    ) -> Result<PrimitiveLocation, Rejection> {
+        let (view, address) = (self.0.cluster_view.view()?, known.address());
+        let read = self.read(&PartitionId::system(), Query::Primitive(address.clone()), kind, deadline).await?;
+
+        let is_outdated = kind == ReadKind::Stale && read.revision < view.revision;
         match read.answer {
-            QueryResult::Primitive(Some(record)) => self.locate_recorded(&known, record, deadline).await,
-            _ => Ok(known),
+            QueryResult::Primitive(Some(record)) if !is_outdated => {
+                self.locate_recorded(known, FetchedRecord::new(&view, &address, record, read.revision), deadline).await
+            }
+            _ => Ok(known.clone()),
         }
     }
 
-    /// Returns a primitive's location once the cluster view includes `record`.
+    /// Returns a primitive's location once the cluster view agrees with its record.
     pub(super) async fn locate_recorded(
         &self,
         location: &PrimitiveLocation,
-        record: PrimitiveRecord,
+        fetched: FetchedRecord,
         deadline: Deadline,
     ) -> Result<PrimitiveLocation, Rejection> {
-        self.locate_when(|view| view.revision >= record.since, location, deadline).await
+        let (record, address) = (fetched.record, location.address());
+        let is_omitted = |view: &RegistryView| {
+            let group = view.registry.partition_groups.get(&address.partition_group);
+            let has_set = group.is_some_and(|group| record.set as usize <= group.extra_sets.len());
+            view.is_partial && record.is_ordinary(&address) && has_set
+        };
+        self.locate_when(|view| view.revision >= record.since || is_omitted(view), location, deadline).await?;
+
+        let view = self.0.cluster_view.view()?;
+        if is_omitted(&view) {
+            self.records().insert(&view, address, fetched);
+        }
+        self.relocate(&view, location)
     }
 
     /// Waits for a cluster view that meets a condition, and returns the primitive's location in it.
@@ -151,6 +189,18 @@ impl Router {
         self.record_as(&location, ReplicationOptions::default(), deadline).await
     }
 
+    /// Creates a map. Until its first write it is nothing but its record, so a cached one, which another sidecar may have
+    /// removed, is not enough.
+    pub async fn create_map(
+        &self,
+        location: &PrimitiveLocation,
+        wanted: ReplicationOptions,
+        deadline: Deadline,
+    ) -> Result<PrimitiveLocation, Rejection> {
+        self.records().remove(&location.address());
+        self.record_as(location, wanted, deadline).await
+    }
+
     /// Records a primitive with a given replication (S116, S118, S120). The default keeps the existing replication.
     pub async fn record_as(
         &self,
@@ -159,7 +209,11 @@ impl Router {
         deadline: Deadline,
     ) -> Result<PrimitiveLocation, Rejection> {
         let view = self.0.cluster_view.view()?;
-        let location = self.relocate(&view, location)?;
+        let mut location = self.relocate(&view, location)?;
+        if view.is_partial && !location.is_recorded {
+            // Any replica may answer, so a fleet that starts writes nothing, and needs no quorum of the management group.
+            location = Box::pin(self.look_up(&location, ReadKind::Stale, deadline)).await?;
+        }
         if location.is_recorded && wanted == ReplicationOptions::default() {
             return Ok(location);
         }
@@ -170,21 +224,23 @@ impl Router {
         }
         self.check_name(&location, deadline).await?;
         let placed = placement::place_partition_set(&view.registry, &address, wanted)?;
+        Box::pin(self.prepare_own_replication(&view, &location, wanted, deadline)).await?;
+
         let op = RegistryOp::RecordPrimitive { address: address.clone(), options: wanted, new_partitions: placed };
         let (revision, reply) = self.write_registry(op, deadline).await?;
         let Reply::Primitive(record) = reply else {
             return Err(unexpected_reply("recording a primitive"));
         };
+
+        let fetched = FetchedRecord::new(&view, &address, record, revision);
         let group = view.registry.partition_groups.get(&location.partition.group);
         if group
             .is_none_or(|group| routing::index_of(group, record.set, &location.primitive) != location.partition.index)
         {
-            return self.locate_recorded(&location, record, deadline).await;
+            return self.locate_recorded(&location, fetched, deadline).await;
         }
         // The location is as expected, so there is no need to wait for the view.
-        let mut recorded = self.recorded();
-        recorded.retain(|_, revision| *revision > view.revision);
-        recorded.insert(address, revision);
+        self.records().insert(&view, address, fetched);
         Ok(PrimitiveLocation { is_recorded: true, is_settled: true, ..location })
     }
 
@@ -204,10 +260,12 @@ impl Router {
 
     /// Marks a deleted primitive as gone in the registry.
     pub async fn forget(&self, location: &PrimitiveLocation, deadline: Deadline) -> Result<(), Rejection> {
-        self.write_registry(RegistryOp::ForgetPrimitive(location.address()), deadline).await.map(drop)
+        let forgotten = self.write_registry(RegistryOp::ForgetPrimitive(location.address()), deadline).await;
+        self.records().remove(&location.address());
+        forgotten.map(drop)
     }
 
-    fn recorded(&self) -> std::sync::MutexGuard<'_, std::collections::BTreeMap<PrimitiveAddress, Revision>> {
-        self.0.recorded.lock().expect("no panic while the lock is held")
+    fn records(&self) -> std::sync::MutexGuard<'_, RecordCache> {
+        self.0.records.lock().expect("no panic while the lock is held")
     }
 }

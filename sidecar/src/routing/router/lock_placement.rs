@@ -25,6 +25,7 @@ use futures_util::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 
 use super::Router;
+use super::record_cache::FetchedRecord;
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
 use crate::base::retry::Backoff;
@@ -176,6 +177,9 @@ impl Router {
         };
         let Some(group) = registry.partition_groups.get(name) else { return Ok(Vec::new()) };
         registry.check_empty(name)?;
+        if registry.primitives.watermark(name).is_some() {
+            self.check_partitions_empty(group, deadline).await?;
+        }
         let mut active = registry.members.values().filter(|member| registry.is_active(member));
         if active.any(|member| member.machine_version < version::V2) {
             // The active machine version is 1, where every lock in use has a record.
@@ -198,11 +202,14 @@ impl Router {
         reserved_in: Option<u64>,
         deadline: Deadline,
     ) -> Result<PrimitiveLocation, Rejection> {
-        let address = location.address();
-        let placed = placement::place_partition_set(&self.0.cluster_view.view()?.registry, &address, wanted)?;
-        let op = RegistryOp::RecordLock { address, options: wanted, new_partitions: placed, reserved_in };
+        let (view, address) = (self.0.cluster_view.view()?, location.address());
+        let placed = placement::place_partition_set(&view.registry, &address, wanted)?;
+        let op =
+            RegistryOp::RecordLock { address: address.clone(), options: wanted, new_partitions: placed, reserved_in };
         match self.write_registry(op, deadline).await? {
-            (_, Reply::Primitive(record)) => self.locate_recorded(location, record, deadline).await,
+            (revision, Reply::Primitive(record)) => {
+                self.locate_recorded(location, FetchedRecord::new(&view, &address, record, revision), deadline).await
+            }
             _ => Err(unexpected_reply("recording a lock")),
         }
     }

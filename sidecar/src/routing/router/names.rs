@@ -70,7 +70,8 @@ impl Router {
         Ok(None)
     }
 
-    async fn is_recorded(&self, address: PrimitiveAddress, deadline: Deadline) -> Result<bool, Rejection> {
+    /// Asks the management group whether a primitive has a live record.
+    pub(crate) async fn is_recorded(&self, address: PrimitiveAddress, deadline: Deadline) -> Result<bool, Rejection> {
         let query = Query::Primitive(address);
         let read = self.read(&PartitionId::system(), query, ReadKind::Linearizable, deadline).await?;
         Ok(matches!(read.answer, QueryResult::Primitive(Some(record)) if !record.is_deleted))

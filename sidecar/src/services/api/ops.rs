@@ -300,7 +300,7 @@ impl Ops {
         let router = &self.backend().router;
         let location = match location.primitive.kind {
             PrimitiveKind::Lock => router.create_lock(location, wanted, caller.deadline).await?,
-            _ => router.record_as(location, wanted, caller.deadline).await?,
+            _ => router.create_map(location, wanted, caller.deadline).await?,
         };
         let PartitionId { group, index } = location.partition;
         let view = self.backend().cluster_view.view()?;

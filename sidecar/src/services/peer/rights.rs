@@ -1,6 +1,8 @@
 //! Authorizes the proposals of client sidecars by the name in their certificate.
 
-use coterie_core::command::{self, Command, Envelope, GroupOp, LockOp, MapOp, QueueOp, RegistryOp, ScheduleOp};
+use coterie_core::command::{
+    self, Command, Envelope, GroupOp, LockOp, MapOp, Query, QueryResult, QueueOp, RegistryOp, ScheduleOp,
+};
 use coterie_core::registry::MemberKind;
 use coterie_core::{GroupName, MemberName, SessionId};
 use coterie_proto::peer;
@@ -16,8 +18,11 @@ pub(super) fn may_propose(partitions: &Partitions, by: &Caller, request: &peer::
     let holder = |id: SessionId| partition.as_ref()?.with_machine(|machine| machine.session(id)).map(|it| it.member);
     let may_be = |member: &MemberName| by.may_be(member.as_str());
     let leads = |name: &GroupName| {
-        let group = partition.as_ref()?.with_machine(|machine| machine.group(name))?;
-        group.members.into_iter().find(|member| Some(member.id) == group.leader).map(|leader| leader.sidecar)
+        let query = Query::Member { group: name.clone(), member: None };
+        let Ok(QueryResult::Member(leader)) = partition.as_ref()?.with_machine(|machine| machine.query(&query)) else {
+            return None;
+        };
+        leader.map(|(_, sidecar)| sidecar)
     };
     let may_release = |name: &GroupName| leads(name).is_none_or(|leader| may_be(&leader));
     let holds = |id| holder(id).is_none_or(|member| may_be(&member));
@@ -34,7 +39,11 @@ fn is_own(
 ) -> bool {
     let Ok(Envelope { request: _, command }) = command::decode::<Envelope>("command", body) else { return false };
     match command {
-        Command::ExpireSessions(_) | Command::RaiseVersion(_) | Command::Recover(_) | Command::ExpireEntries => false,
+        Command::ExpireSessions(_)
+        | Command::RaiseVersion(_)
+        | Command::Recover(_)
+        | Command::ExpireEntries
+        | Command::ExpireResults => false,
         Command::Schedule { queue: _, name: _, op } => !matches!(op, ScheduleOp::Advance { .. }),
         Command::Queue { id: _, op } => match op {
             QueueOp::AdvanceTime => false,
@@ -62,6 +71,7 @@ fn is_own(
             | RegistryOp::SetZone { .. }
             | RegistryOp::SetDefaultGroup { .. }
             | RegistryOp::Restore(_)
+            | RegistryOp::EvictPrimitives { .. }
             | RegistryOp::Reconfigure { .. } => false,
         },
         Command::OpenSession { member, .. } => may_be(&member),
@@ -72,7 +82,7 @@ fn is_own(
         Command::Lock { name: _, op: LockOp::ReserveAll } => false,
         Command::Map { op: MapOp::Transact(transaction), .. }
         | Command::FencedMap { op: MapOp::Transact(transaction), .. } => transaction.session.is_none_or(holds),
-        Command::Map { .. } | Command::FencedMap { .. } | Command::Lock { .. } => true,
+        Command::Map { .. } | Command::FencedMap { .. } | Command::Lock { .. } | Command::RaiseTerms(_) => true,
     }
 }
 

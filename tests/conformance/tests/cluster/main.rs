@@ -12,6 +12,7 @@ mod lifetimes;
 mod lock_names;
 mod members;
 mod metrics;
+mod names;
 mod partition_groups;
 mod presence;
 mod primary_backup;

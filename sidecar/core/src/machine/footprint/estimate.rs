@@ -12,7 +12,9 @@ impl Machine {
         self.schedules.measure(&mut total);
         total.add(Overhead::RECORD, self.session_count(), 0);
         for group in self.groups.values() {
-            total.add(Overhead::COLLECTION, 1, group.name.as_str().len());
+            // An empty group has no collections, and its name is also in their index.
+            let (overhead, names) = if group.is_empty() { (Overhead::RECORD, 3) } else { (Overhead::COLLECTION, 1) };
+            total.add(overhead, 1, names * group.name.as_str().len());
             for view in group.members.values().map(|member| &member.view) {
                 total.add(Overhead::COLLECTION, 1, view.sidecar.as_str().len() + view.zone.len());
                 view.metadata.iter().for_each(|(key, value)| total.add(Overhead::ENTRY, 1, key.len() + value.len()));

@@ -13,7 +13,7 @@ use crate::limits::GROUPS_MAX;
 use crate::machine::Machine;
 use crate::machine::context::ApplyContext;
 use crate::machine::sessions::SessionResource;
-use crate::validate;
+use crate::{validate, version};
 
 /// The parameters of a join.
 struct JoinRequest<'a> {
@@ -34,6 +34,22 @@ impl Machine {
     ) -> Outcome {
         self.check_holds_primitives()?;
         validate::name("group", name.as_str())?;
+
+        let empty_key = |machine: &Self| machine.groups.get(name).and_then(|group| group.empty_key());
+        let (before, count) = (empty_key(self), self.groups.len());
+        let reply = self.apply_to_group(context, name, op)?;
+
+        if let Some(before) = before {
+            self.empty_groups.remove(&before);
+        }
+        self.empty_groups.extend(empty_key(self));
+        if self.groups.len() > count {
+            self.evict_empty_group(context);
+        }
+        Ok(reply)
+    }
+
+    fn apply_to_group(&mut self, context: &mut ApplyContext, name: &GroupName, op: &GroupOp) -> Outcome {
         match op {
             GroupOp::Create { config } => self.create_group(context, name, *config),
             GroupOp::Delete => self.delete_group(context, name),
@@ -123,7 +139,7 @@ impl Machine {
         Ok(reply)
     }
 
-    fn delete_group(&mut self, context: &mut ApplyContext, name: &GroupName) -> Outcome {
+    pub(in crate::machine) fn delete_group(&mut self, context: &mut ApplyContext, name: &GroupName) -> Outcome {
         let mut group = Arc::unwrap_or_clone(self.groups.remove(name).ok_or_else(|| unknown(name))?);
         self.delete_queues(context, name);
         let members = std::mem::take(&mut group.members);
@@ -163,13 +179,12 @@ impl Machine {
             candidate: joining.candidate,
             joined_ms: context.now_ms,
         };
-        group.members.insert(id, Member { view: view.clone(), candidate_since: context.revision, promoted: None });
+        let is_newest =
+            group.push_member(Member { view: view.clone(), candidate_since: context.revision, promoted: None });
+        debug_assert!(is_newest, "member IDs rise");
         self.sessions.attach(joining.session, SessionResource::Member(name.clone(), id));
         group.emit(context, GroupEvent::Joined(view));
-        // A group without a leader has no candidate, so only a new candidate is worth a scan of the members.
-        if joining.candidate {
-            group.elect(context);
-        }
+        group.elect(context);
         Ok(group.join_reply(id, joining.is_brief, context.revision))
     }
 
@@ -183,7 +198,8 @@ impl Machine {
     }
 
     fn check_groups_limit(&self) -> Result<(), Rejection> {
-        if self.groups.len() < GROUPS_MAX {
+        let exempt = if self.version >= version::V8 { self.empty_groups.len() } else { 0 };
+        if self.groups.len() - exempt < GROUPS_MAX {
             return Ok(());
         }
         Err(limit_reached(format!(

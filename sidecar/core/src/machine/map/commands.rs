@@ -5,7 +5,7 @@ use crate::ids::{MapName, PrimitiveKind};
 use crate::limits::ENTRY_TIME_LOST_MS_MAX;
 use crate::machine::Machine;
 use crate::machine::context::ApplyContext;
-use crate::validate;
+use crate::{validate, version};
 
 impl Machine {
     pub(in crate::machine) fn change_fenced_map(
@@ -52,6 +52,10 @@ impl Machine {
     ) -> Outcome {
         self.check_holds_primitives()?;
         validate::name("map", name.as_str())?;
+        if context.version >= version::V8 && matches!(op, MapOp::Put { .. } | MapOp::Transact(_)) {
+            self.maps.make_room_for(name);
+        }
+
         match op {
             MapOp::Put { key, value, condition } => self.maps.put(context, name, (key, value), *condition, task),
             // The entry holds the fence, so nothing would be left to reject an earlier attempt.

@@ -11,9 +11,7 @@ use crate::command::{
     Addressee, AwaitMode, DeadLetterSelection, DueTime, Event, EventKind, Outcome, QueueEvent, QueueOp, Reply,
     Settlement, Submission, TaskTimes,
 };
-use crate::ids::{
-    ConsumerId, EventId, GroupName, MemberId, MemberName, QueueId, QueueName, Revision, SessionId, TaskId,
-};
+use crate::ids::{ConsumerId, EventId, GroupName, MemberId, MemberName, QueueId, Revision, SessionId, TaskId};
 use crate::limits::{CONSUMERS_MAX, CREDIT_MAX, DEAD_LETTERS_PER_COMMAND_MAX, QUEUES_MAX};
 use crate::machine::context::ApplyContext;
 use crate::machine::sessions::SessionResource;
@@ -307,9 +305,7 @@ impl Machine {
     }
 
     fn queues_of(&self, name: &GroupName) -> Vec<QueueId> {
-        let first = QueueId { group: name.clone(), queue: QueueName::default() };
-        let of_group = self.queues.by_id.iter_from(&first).map(|(id, _)| id).take_while(|id| id.group == *name);
-        of_group.cloned().collect()
+        self.queues.of_group(name).map(|(id, _)| id.clone()).collect()
     }
 
     /// Removes consumers of one queue, then redelivers their tasks. [`Queue::end_consumer`] explains the revisions.
@@ -329,7 +325,9 @@ impl Machine {
             let delay_ms = queue.tasks.get(&task).map_or(0, |task| queue.delay_after_loss_ms(task));
             queue.retry(context, id, task, delay_ms);
         }
-        queue.consumers.retain(|consumer, _| !leaving.contains_key(consumer));
+        for consumer in leaving.keys() {
+            queue.consumers.remove(consumer);
+        }
         queue.deliver_ready(context, id);
     }
 
@@ -375,6 +373,11 @@ impl Machine {
 }
 
 impl Queue {
+    /// Returns whether the queue has no task, result or consumer.
+    pub(in crate::machine) fn is_unused(&self) -> bool {
+        self.tasks.is_empty() && self.consumers.is_empty() && self.results.iter().next().is_none()
+    }
+
     /// Returns the selected dead letters that pass the filter, up to the limit of one command.
     fn selected(&self, which: &DeadLetterSelection, may: impl Fn(&Task) -> bool) -> Vec<TaskId> {
         let may = |task_id: &TaskId| self.tasks.get(task_id).is_some_and(&may);

@@ -11,7 +11,7 @@ use crate::command::{
     AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DueTime, QueueOp, QueueStatus, QueueView,
     Settlement, TaskStatus,
 };
-use crate::ids::{ConsumerId, EventId, QueueId, Revision, TaskId};
+use crate::ids::{ConsumerId, EventId, GroupName, QueueId, QueueName, Revision, TaskId};
 use crate::limits::{
     KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, SMALL_REPLY_BYTES_MAX, TASKS_BYTES_MAX, TASKS_MAX,
 };
@@ -87,6 +87,11 @@ impl Queues {
 
     pub(in crate::machine) fn all(&self) -> &ChunkedMap<QueueId, Arc<Queue>> {
         &self.by_id
+    }
+
+    pub(in crate::machine) fn of_group(&self, name: &GroupName) -> impl Iterator<Item = (&QueueId, &Arc<Queue>)> {
+        let first = QueueId { group: name.clone(), queue: QueueName::default() };
+        self.by_id.iter_from(&first).take_while(move |(id, _)| id.group == *name)
     }
 
     pub(in crate::machine) fn last_event(&self, id: &QueueId) -> Option<EventId> {

@@ -8,11 +8,12 @@ use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{Outcome, Reply};
 use crate::ids::{PartitionGroupName, Revision};
 use crate::limits::EXTRA_PARTITION_SETS_MAX;
+use crate::machine::context::ApplyContext;
 use crate::registry::{
     ClusterRegistry, PartitionGroupRecord, PartitionRecord, PartitionSet, PrimitiveAddress, PrimitiveRecord, Protocol,
     Replication, ReplicationOptions,
 };
-use crate::validate;
+use crate::{validate, version};
 
 impl ClusterRegistry {
     pub(super) fn record_primitive(
@@ -20,8 +21,9 @@ impl ClusterRegistry {
         address: &PrimitiveAddress,
         options: ReplicationOptions,
         new_partitions: &[PartitionRecord],
-        since: Revision,
+        context: &ApplyContext,
     ) -> Outcome {
+        let since = context.revision;
         let PrimitiveAddress { partition_group, kind, name } = address;
         check_not_reserved("partition_group", partition_group)?;
         validate::name("kind", kind)?;
@@ -42,6 +44,9 @@ impl ClusterRegistry {
             if !recorded.is_deleted {
                 return Ok(Reply::Primitive(recorded));
             }
+            // The record keeps its set, so it must not become ordinary.
+            let keeps_options = context.version >= version::V8 && options == ReplicationOptions::default();
+            let options = if keeps_options { recorded.options } else { options };
             let record = PrimitiveRecord { since, options, is_deleted: false, ..recorded };
             self.primitives.insert(address.clone(), record);
             return Ok(Reply::Primitive(record));
@@ -93,15 +98,43 @@ impl ClusterRegistry {
         Ok(u32::try_from(self.partition_groups[name].extra_sets.len()).expect("bounded by EXTRA_PARTITION_SETS_MAX"))
     }
 
-    pub(super) fn forget_primitive(&mut self, address: &PrimitiveAddress) {
-        let is_in_memory = |group: &PartitionGroupRecord| group.protocol == Protocol::PrimaryBackup;
-        match self.primitives.get(address).copied() {
-            // Keep a tombstone. Other sidecars may not know of the deletion yet, and terms and tokens must keep rising.
-            Some(record) if self.partition_groups.get(&address.partition_group).is_some_and(is_in_memory) => {
-                self.primitives.insert(address.clone(), PrimitiveRecord { is_deleted: true, ..record });
+    /// Gives options to the records that have none and live outside their default set, so that none is taken for
+    /// ordinary. Below machine version 8, a name that is deleted and used again gets such a record.
+    pub(in crate::machine) fn complete_options(&mut self) {
+        let records = self.primitives.clone();
+        for (address, record) in records.iter().filter(|(address, record)| record.is_ordinary(address)) {
+            let Some(group) = self.partition_groups.get(&address.partition_group) else { continue };
+            if record.set != record.options.set_index(group, &address.kind)
+                && let Some(PartitionSet { backups, is_asynchronous }) = group.sets().nth(record.set as usize)
+            {
+                let options = ReplicationOptions { backups, is_asynchronous: Some(is_asynchronous) };
+                self.primitives.insert(address.clone(), PrimitiveRecord { options, ..*record });
             }
-            Some(_) => self.primitives.remove(address),
-            None => {}
+        }
+    }
+
+    pub(super) fn evict_primitives(&mut self, addresses: &[PrimitiveAddress], as_of: Revision, context: &ApplyContext) {
+        for address in addresses {
+            if self.primitives.get(address).is_some_and(|record| record.since <= as_of && record.is_ordinary(address)) {
+                self.primitives.remove(address);
+                self.primitives.set_watermark(&address.partition_group, context.revision);
+            }
+        }
+    }
+
+    pub(super) fn forget_primitive(&mut self, address: &PrimitiveAddress, context: &ApplyContext) {
+        let Some(record) = self.primitives.get(address).copied().filter(|_| !address.is_watermark()) else { return };
+        let name = &address.partition_group;
+        if self.partition_groups.get(name).is_some_and(|group| group.protocol == Protocol::PrimaryBackup) {
+            // Keep a tombstone. Other sidecars may not know of the deletion yet, and terms and tokens must keep rising.
+            self.primitives.insert(address.clone(), PrimitiveRecord { is_deleted: true, ..record });
+        } else {
+            self.primitives.remove(address);
+        }
+
+        // The partition group can be deleted as empty, so no client may go on writing under a cached record.
+        if context.version >= version::V8 && !record.is_deleted && self.primitive_count(name) == 0 {
+            self.primitives.set_watermark(name, context.revision);
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::limits::{EXTRA_PARTITION_SETS_MAX, PARTITION_GROUPS_MAX, PARTITIONS_M
 use crate::machine::Machine;
 use crate::registry::{ClusterRegistry, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
 use crate::timeline::Timeline;
-use crate::validate;
+use crate::{validate, version};
 
 impl Machine {
     pub(super) fn restore(&mut self, op: &RestoreOp) -> Outcome {
@@ -27,6 +27,9 @@ impl Machine {
             }
             RestoreOp::Finish(plan) => {
                 self.registry.finish_restore(plan)?;
+                if self.version >= version::V8 {
+                    self.registry.complete_options();
+                }
                 self.revision = self.revision.max(Timeline::of_generation(plan.generation).first_revision());
                 Ok(Reply::Done)
             }
@@ -65,7 +68,8 @@ impl ClusterRegistry {
         since: Revision,
     ) -> Outcome {
         self.check_is_restoring(generation)?;
-        validate::in_range("primitives", self.primitives.len() + primitives.len(), 0..=PRIMITIVES_MAX, "")?;
+        let added = primitives.iter().filter(|(address, _)| !address.is_watermark()).count();
+        validate::in_range("primitives", self.primitives.name_count() + added, 0..=PRIMITIVES_MAX, "")?;
         for (address, record) in primitives {
             self.primitives.insert(address.clone(), PrimitiveRecord { since, ..*record });
         }

@@ -75,6 +75,7 @@ impl Machine {
         for (name, members) in members {
             let group = self.groups.get_mut(&name).expect("memberships are of groups that exist");
             Arc::make_mut(group).remove(context, &members, reason);
+            self.empty_groups.extend(group.empty_key());
             self.members_left(&name, members.iter().copied());
         }
         let reason = match reason {

@@ -91,6 +91,7 @@ impl Machine {
             sessions,
             groups,
             releasing: _,
+            empty_groups: _,
             maps,
             locks,
             reserved_locks,

@@ -111,7 +111,7 @@ impl Restorer {
             (Part::Member(member), OpenRecord::Group(group)) => {
                 let (id, session) = (member.view.id, member.view.session);
                 machine.sessions.restore_resource(session, SessionResource::Member(group.name.clone(), id))?;
-                group.members.push(id, member.into_owned()).then_some(())
+                group.push_member(member.into_owned()).then_some(())
             }
             (Part::Result(request, stored), OpenRecord::Client(_, client)) => {
                 client.restore(request, stored.into_owned())
@@ -274,6 +274,7 @@ fn finish_record(open: OpenRecord, machine: &mut Machine) -> Option<()> {
             if let Some(release) = group.pending_release() {
                 machine.releasing.insert(group.name.clone(), release);
             }
+            machine.empty_groups.extend(group.empty_key());
             machine.groups.push(group.name.clone(), Arc::new(group)).then_some(())
         }
         OpenRecord::Client(id, client) => machine.dedup.restore(id, client),

@@ -21,6 +21,7 @@ mod corruption;
 mod dedup;
 mod default_group;
 mod elections;
+mod fleet;
 mod groups;
 mod limits;
 mod lock_records;
@@ -37,6 +38,7 @@ mod sessions;
 mod shares;
 mod snapshots;
 mod transactions;
+mod unused_names;
 mod versions;
 mod witness;
 
@@ -85,6 +87,12 @@ impl Partition {
 
     fn send(&mut self, command: Command) -> Applied {
         self.apply(&Envelope { request: None, command })
+    }
+
+    /// Applies a command without the witness, which would check every primitive after each of many commands.
+    fn unwitnessed(&mut self, request: Option<RequestId>, command: Command) -> Outcome {
+        let revision = Revision(self.machine.revision().0 + 1);
+        self.machine.apply(revision, self.now_ms, &Envelope { request, command }).unwrap().outcome
     }
 
     fn ok(&mut self, command: Command) -> Reply {

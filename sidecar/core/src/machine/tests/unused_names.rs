@@ -1,0 +1,149 @@
+//! Names that hold nothing, and the records that client sidecars do without.
+
+use super::registry::{ONE_BACKUP, first_use, of_one_replica, record_primitive};
+use super::*;
+use crate::command::{Fence, FenceSource, NameUsage, QueueOp};
+use crate::limits::{EMPTY_GROUPS_KEPT, GROUPS_MAX, MAPS_MAX};
+
+const RAISE: Command = Command::RaiseVersion(version::V8);
+
+fn address(name: &str) -> PrimitiveAddress {
+    PrimitiveAddress { partition_group: "data".into(), kind: "group".to_owned(), name: name.to_owned() }
+}
+
+fn forget(name: &str) -> Command {
+    registry(RegistryOp::ForgetPrimitive(address(name)))
+}
+
+fn sent_to_clients(management: &Partition) -> Vec<String> {
+    management.machine.registry().primitives.for_clients().keys().map(|address| address.name.clone()).collect()
+}
+
+fn configured(name: &str) -> Command {
+    op(name, GroupOp::Create { config: Some(GroupConfig { max_members: 3, ..GroupConfig::default() }) })
+}
+
+#[test]
+fn empty_groups_never_reach_the_limit_and_the_terms_of_an_evicted_one_rise() {
+    let (mut partition, [session, ..]) = queues::partition();
+    partition.ok(RAISE);
+    let task = partition.submit(queues::submission("waits"));
+    partition.ok(configured("configured"));
+    let member = partition.join("oldest", session);
+    let (term, _) = partition.leader("oldest");
+    partition.ok(leave("oldest", member));
+
+    for number in 1..EMPTY_GROUPS_KEPT {
+        partition.unwitnessed(None, create(&format!("job-{number:06}"))).unwrap();
+    }
+    assert_eq!(partition.machine.group(&"oldest".into()), None);
+    assert_eq!(partition.view("job-000001").members, []);
+    assert_eq!(partition.view("configured").config.max_members, 3);
+    assert_eq!(partition.task(task), crate::command::TaskStatus::Ready);
+
+    partition.unwitnessed(None, join("oldest", session)).unwrap();
+    assert!(partition.leader("oldest").0 > term);
+    partition.assert_restorable();
+}
+
+#[test]
+fn groups_with_settings_reach_the_limit() {
+    let mut partition = Partition::newest();
+    for number in 0..GROUPS_MAX {
+        partition.unwitnessed(None, configured(&format!("group-{number:06}"))).unwrap();
+    }
+    assert_eq!(partition.unwitnessed(None, create("more")).unwrap_err().code, ErrorCode::LimitReached);
+}
+
+#[test]
+fn an_emptied_map_makes_room_unless_it_has_a_fence() {
+    let mut partition = Partition::newest();
+    let mut apply = |command| partition.unwitnessed(None, command).map(drop).map_err(|rejection| rejection.code);
+    for number in 0..MAPS_MAX {
+        apply(put(&format!("map-{number:06}"), "k", "v")).unwrap();
+    }
+
+    let source = FenceSource { partition_group: "data".into(), primitive: (&GroupName::from("g")).into(), task: None };
+    apply(Command::FencedMap { name: "map-000000".into(), fence: Fence { source, token: 1 }, op: MapOp::Drop })
+        .unwrap();
+    assert_eq!(apply(put("more", "k", "v")), Err(ErrorCode::LimitReached));
+
+    apply(delete("map-000001", "k", Condition::Always)).unwrap();
+    assert_eq!(apply(put("more", "k", "v")), Ok(()));
+}
+
+#[test]
+fn a_group_is_in_use_while_it_has_a_task_or_a_member() {
+    let (mut partition, [session, ..]) = queues::partition();
+    partition.ok(RAISE);
+    let name = queues::id().group;
+    let usage = |partition: &Partition| partition.machine.usage(&(&name).into());
+    assert_eq!(usage(&partition), NameUsage::Unused);
+
+    partition.join(name.as_str(), session);
+    assert_eq!(usage(&partition), NameUsage::InUse);
+    partition.ok(Command::CloseSession(session));
+    assert_eq!(usage(&partition), NameUsage::Unused);
+
+    partition.ok(queues::queue(QueueOp::Submit(queues::submission("waits"))));
+    assert_eq!(usage(&partition), NameUsage::InUse);
+}
+
+#[test]
+fn names_continue_from_the_groups_into_the_maps() {
+    let mut partition = Partition::newest();
+    for command in [create("b"), create("c"), put("a", "k", "v"), put("c", "k", "v")] {
+        partition.ok(command);
+    }
+
+    let all: Vec<_> = partition.machine.names_after(None).collect();
+    assert_eq!(all.len(), 4);
+    for (at, name) in all.iter().enumerate() {
+        assert_eq!(partition.machine.names_after(Some(name)).collect::<Vec<_>>(), all[at + 1..]);
+    }
+}
+
+#[test]
+fn clients_get_only_the_records_that_move_a_name_or_look_like_another() {
+    let (mut management, new_partitions) = of_one_replica();
+    management.ok(first_use("data", "plain"));
+    management.ok(record_primitive("group", "data", "moved", ONE_BACKUP, &new_partitions));
+    management.ok(forget("moved"));
+    management.ok(first_use("data", "moved"));
+    management.ok(RAISE);
+    assert_eq!(sent_to_clients(&management), ["moved"]);
+
+    management.ok(forget("moved"));
+    for name in ["moved", "u\u{308}", "\u{fc}"] {
+        management.ok(first_use("data", name));
+    }
+    assert_eq!(sent_to_clients(&management), ["moved", "u\u{308}", "\u{fc}"]);
+    management.assert_restorable();
+}
+
+#[test]
+fn an_eviction_spares_later_records_and_those_with_settings() {
+    let (mut management, new_partitions) = of_one_replica();
+    management.ok(RAISE);
+    management.ok(first_use("data", "old"));
+    management.ok(record_primitive("group", "data", "moved", ONE_BACKUP, &new_partitions));
+    let as_of = management.machine.revision();
+    management.ok(first_use("data", "new"));
+
+    let addresses = ["old", "moved", "new"].map(address);
+    management.ok(registry(RegistryOp::EvictPrimitives { addresses: addresses.to_vec(), as_of }));
+    let primitives = &management.machine.registry().primitives;
+    assert_eq!(addresses.map(|address| primitives.contains_key(&address)), [false, true, true]);
+    assert_eq!(primitives.for_clients().watermark(&"data".into()), Some(management.machine.revision()));
+    management.assert_restorable();
+}
+
+#[test]
+fn a_group_that_moves_in_continues_above_its_former_terms() {
+    let mut partition = Partition::newest();
+    let (session, former) = (partition.session("pod-1"), Term((3 << TERM_BITS) + 7));
+    partition.ok(Command::RaiseTerms(former));
+    partition.ok(Command::RaiseTerms(Term(1)));
+    partition.unwitnessed(None, join("moved", session)).unwrap();
+    assert!(partition.leader("moved").0 > former);
+}
