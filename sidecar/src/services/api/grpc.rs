@@ -9,6 +9,7 @@ use coterie_proto::v1::locks_server::{Locks, LocksServer};
 use coterie_proto::v1::maps_server::{Maps, MapsServer};
 use coterie_proto::v1::messages_server::{Messages, MessagesServer};
 use coterie_proto::v1::tasks_server::{Tasks, TasksServer};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt as _};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
@@ -91,12 +92,27 @@ struct Services {
     ops: Ops,
 }
 
-/// Calls a unary operation with the request's metadata and message.
-macro_rules! unary {
-    ($ops:expr, $request:ident, $op:ident) => {{
-        let (call, message) = split($request);
-        $ops.$op(call, message).await.map(Response::new).map_err(to_status)
-    }};
+/// Implements a unary or a streaming method by an operation of [`Ops`].
+///
+/// The future is built in a function of its own. Under the lifetime bounds of `async_trait`, rustc proves anew for each
+/// method that the whole sidecar is `Send`, which takes longer than checking the rest of the crate.
+macro_rules! method {
+    ($name:ident($request:ident) -> $response:ident = $operation:ident) => {
+        method!(@ $name, $request, v1::$response, $operation, Response::new);
+    };
+    ($name:ident($request:ident) -> $stream:ident<$item:ident> = $operation:ident, $respond:expr) => {
+        type $stream = BoxStream<'static, Result<v1::$item, Status>>;
+        method!(@ $name, $request, BoxStream<'static, Result<v1::$item, Status>>, $operation, $respond);
+    };
+    (@ $name:ident, $request:ident, $response:ty, $operation:ident, $respond:expr) => {
+        fn $name<'s: 'f, 'f>(&'s self, request: Request<v1::$request>) -> BoxFuture<'f, RpcResult<$response>> {
+            fn run(ops: Ops, request: Request<v1::$request>) -> BoxFuture<'static, RpcResult<$response>> {
+                let (call, message) = split(request);
+                Box::pin(async move { ops.$operation(call, message).await.map($respond).map_err(to_status) })
+            }
+            run(self.ops.clone(), request)
+        }
+    };
 }
 
 fn split<T>(request: Request<T>) -> (ParsedMetadata, T) {
@@ -110,261 +126,75 @@ fn respond_with_stream<T: Send + 'static>(
     Response::new(messages.map(Ok).boxed())
 }
 
-#[tonic::async_trait]
 impl Groups for Services {
-    async fn create(&self, request: Request<v1::CreateGroupRequest>) -> RpcResult<v1::Group> {
-        unary!(self.ops, request, create)
-    }
-
-    async fn get(&self, request: Request<v1::GetGroupRequest>) -> RpcResult<v1::Group> {
-        unary!(self.ops, request, get)
-    }
-
-    async fn list(&self, request: Request<v1::ListGroupsRequest>) -> RpcResult<v1::ListGroupsResponse> {
-        unary!(self.ops, request, list)
-    }
-
-    async fn configure(&self, request: Request<v1::ConfigureGroupRequest>) -> RpcResult<v1::Group> {
-        unary!(self.ops, request, configure)
-    }
-
-    async fn delete(&self, request: Request<v1::DeleteGroupRequest>) -> RpcResult<v1::DeleteGroupResponse> {
-        unary!(self.ops, request, delete)
-    }
-
-    async fn join(&self, request: Request<v1::JoinRequest>) -> RpcResult<v1::JoinResponse> {
-        unary!(self.ops, request, join)
-    }
-
-    type JoinStreamStream = BoxStream<'static, Result<v1::JoinStreamResponse, Status>>;
-
-    async fn join_stream(&self, request: Request<v1::JoinRequest>) -> RpcResult<Self::JoinStreamStream> {
-        let (call, message) = split(request);
-        self.ops.join_stream(call, message).await.map(first_frame::respond).map_err(to_status)
-    }
-
-    async fn renew(&self, request: Request<v1::RenewRequest>) -> RpcResult<v1::RenewResponse> {
-        unary!(self.ops, request, renew)
-    }
-
-    async fn leave(&self, request: Request<v1::LeaveRequest>) -> RpcResult<v1::LeaveResponse> {
-        unary!(self.ops, request, leave)
-    }
-
-    async fn set_metadata(&self, request: Request<v1::SetMetadataRequest>) -> RpcResult<v1::Member> {
-        unary!(self.ops, request, set_metadata)
-    }
-
-    async fn step_down(&self, request: Request<v1::StepDownRequest>) -> RpcResult<v1::Group> {
-        unary!(self.ops, request, step_down)
-    }
-
-    async fn release(&self, request: Request<v1::ReleaseRequest>) -> RpcResult<v1::Group> {
-        unary!(self.ops, request, release)
-    }
-
-    async fn promote(&self, request: Request<v1::PromoteRequest>) -> RpcResult<v1::Group> {
-        unary!(self.ops, request, promote)
-    }
-
-    async fn evict(&self, request: Request<v1::EvictRequest>) -> RpcResult<v1::Group> {
-        unary!(self.ops, request, evict)
-    }
-
-    async fn set_candidate(&self, request: Request<v1::SetCandidateRequest>) -> RpcResult<v1::Member> {
-        unary!(self.ops, request, set_candidate)
-    }
-
-    type WatchStream = BoxStream<'static, Result<v1::GroupEvent, Status>>;
-
-    async fn watch(&self, request: Request<v1::WatchRequest>) -> RpcResult<Self::WatchStream> {
-        let (call, message) = split(request);
-        self.ops.watch(call, message).await.map(first_frame::respond).map_err(to_status)
-    }
-
-    async fn self_(&self, request: Request<v1::SelfRequest>) -> RpcResult<v1::SelfResponse> {
-        unary!(self.ops, request, self_state)
-    }
+    method!(create(CreateGroupRequest) -> Group = create);
+    method!(get(GetGroupRequest) -> Group = get);
+    method!(list(ListGroupsRequest) -> ListGroupsResponse = list);
+    method!(configure(ConfigureGroupRequest) -> Group = configure);
+    method!(delete(DeleteGroupRequest) -> DeleteGroupResponse = delete);
+    method!(join(JoinRequest) -> JoinResponse = join);
+    method!(join_stream(JoinRequest) -> JoinStreamStream<JoinStreamResponse> = join_stream, first_frame::respond);
+    method!(renew(RenewRequest) -> RenewResponse = renew);
+    method!(leave(LeaveRequest) -> LeaveResponse = leave);
+    method!(set_metadata(SetMetadataRequest) -> Member = set_metadata);
+    method!(step_down(StepDownRequest) -> Group = step_down);
+    method!(release(ReleaseRequest) -> Group = release);
+    method!(promote(PromoteRequest) -> Group = promote);
+    method!(evict(EvictRequest) -> Group = evict);
+    method!(set_candidate(SetCandidateRequest) -> Member = set_candidate);
+    method!(watch(WatchRequest) -> WatchStream<GroupEvent> = watch, first_frame::respond);
+    method!(self_(SelfRequest) -> SelfResponse = self_state);
 }
 
-#[tonic::async_trait]
 impl Maps for Services {
-    async fn create(&self, request: Request<v1::CreateMapRequest>) -> RpcResult<v1::CreateMapResponse> {
-        unary!(self.ops, request, create_map)
-    }
-
-    async fn put(&self, request: Request<v1::PutRequest>) -> RpcResult<v1::PutResponse> {
-        unary!(self.ops, request, put_entry)
-    }
-
-    async fn get(&self, request: Request<v1::GetEntryRequest>) -> RpcResult<v1::GetEntryResponse> {
-        unary!(self.ops, request, get_entry)
-    }
-
-    async fn delete(&self, request: Request<v1::DeleteEntryRequest>) -> RpcResult<v1::DeleteEntryResponse> {
-        unary!(self.ops, request, write_entry)
-    }
-
-    async fn list(&self, request: Request<v1::ListEntriesRequest>) -> RpcResult<v1::ListEntriesResponse> {
-        unary!(self.ops, request, list_entries)
-    }
-
-    type WatchStream = BoxStream<'static, Result<v1::MapEvent, Status>>;
-
-    async fn watch(&self, request: Request<v1::WatchMapRequest>) -> RpcResult<Self::WatchStream> {
-        let (call, message) = split(request);
-        self.ops.watch_map(call, message).await.map(respond_with_stream).map_err(to_status)
-    }
-
-    async fn drop(&self, request: Request<v1::DropMapRequest>) -> RpcResult<v1::DropMapResponse> {
-        unary!(self.ops, request, drop_map)
-    }
-
-    async fn list_maps(&self, request: Request<v1::ListMapsRequest>) -> RpcResult<v1::ListMapsResponse> {
-        unary!(self.ops, request, list_maps)
-    }
-
-    async fn touch(&self, request: Request<v1::TouchRequest>) -> RpcResult<v1::TouchResponse> {
-        unary!(self.ops, request, touch)
-    }
-
-    async fn add(&self, request: Request<v1::AddRequest>) -> RpcResult<v1::AddResponse> {
-        unary!(self.ops, request, add)
-    }
-
-    async fn transact(&self, request: Request<v1::TransactRequest>) -> RpcResult<v1::TransactResponse> {
-        unary!(self.ops, request, transact)
-    }
+    method!(create(CreateMapRequest) -> CreateMapResponse = create_map);
+    method!(put(PutRequest) -> PutResponse = put_entry);
+    method!(get(GetEntryRequest) -> GetEntryResponse = get_entry);
+    method!(delete(DeleteEntryRequest) -> DeleteEntryResponse = write_entry);
+    method!(list(ListEntriesRequest) -> ListEntriesResponse = list_entries);
+    method!(watch(WatchMapRequest) -> WatchStream<MapEvent> = watch_map, respond_with_stream);
+    method!(drop(DropMapRequest) -> DropMapResponse = drop_map);
+    method!(list_maps(ListMapsRequest) -> ListMapsResponse = list_maps);
+    method!(touch(TouchRequest) -> TouchResponse = touch);
+    method!(add(AddRequest) -> AddResponse = add);
+    method!(transact(TransactRequest) -> TransactResponse = transact);
 }
 
-#[tonic::async_trait]
 impl Locks for Services {
-    async fn create(&self, request: Request<v1::CreateLockRequest>) -> RpcResult<v1::CreateLockResponse> {
-        unary!(self.ops, request, create_lock)
-    }
-
-    async fn acquire(&self, request: Request<v1::AcquireRequest>) -> RpcResult<v1::AcquireResponse> {
-        unary!(self.ops, request, acquire)
-    }
-
-    async fn renew(&self, request: Request<v1::RenewLockRequest>) -> RpcResult<v1::RenewLockResponse> {
-        unary!(self.ops, request, renew_lock)
-    }
-
-    async fn release(&self, request: Request<v1::ReleaseLockRequest>) -> RpcResult<v1::ReleaseLockResponse> {
-        unary!(self.ops, request, release_lock)
-    }
-
-    async fn get(&self, request: Request<v1::GetLockRequest>) -> RpcResult<v1::Lock> {
-        unary!(self.ops, request, get_lock)
-    }
-
-    async fn list_locks(&self, request: Request<v1::ListLocksRequest>) -> RpcResult<v1::ListLocksResponse> {
-        unary!(self.ops, request, list_locks)
-    }
+    method!(create(CreateLockRequest) -> CreateLockResponse = create_lock);
+    method!(acquire(AcquireRequest) -> AcquireResponse = acquire);
+    method!(renew(RenewLockRequest) -> RenewLockResponse = renew_lock);
+    method!(release(ReleaseLockRequest) -> ReleaseLockResponse = release_lock);
+    method!(get(GetLockRequest) -> Lock = get_lock);
+    method!(list_locks(ListLocksRequest) -> ListLocksResponse = list_locks);
 }
 
-#[tonic::async_trait]
 impl Tasks for Services {
-    async fn submit(&self, request: Request<v1::SubmitRequest>) -> RpcResult<v1::TaskState> {
-        unary!(self.ops.clone(), request, submit)
-    }
-
-    async fn wait(&self, request: Request<v1::WaitTaskRequest>) -> RpcResult<v1::TaskState> {
-        unary!(self.ops.clone(), request, wait_task)
-    }
-
-    type ConsumeStream = BoxStream<'static, Result<v1::ConsumeResponse, Status>>;
-
-    async fn consume(&self, request: Request<v1::ConsumeRequest>) -> RpcResult<Self::ConsumeStream> {
-        let (call, message) = split(request);
-        self.ops.consume(call, message).await.map(respond_with_stream).map_err(to_status)
-    }
-
-    async fn ack(&self, request: Request<v1::AckRequest>) -> RpcResult<v1::SettleResponse> {
-        unary!(self.ops, request, ack)
-    }
-
-    async fn fail(&self, request: Request<v1::FailRequest>) -> RpcResult<v1::SettleResponse> {
-        unary!(self.ops, request, fail)
-    }
-
-    async fn requeue(&self, request: Request<v1::RequeueRequest>) -> RpcResult<v1::SettleResponse> {
-        unary!(self.ops, request, requeue)
-    }
-
-    async fn extend(&self, request: Request<v1::ExtendRequest>) -> RpcResult<v1::SettleResponse> {
-        unary!(self.ops, request, extend)
-    }
-
-    async fn get(&self, request: Request<v1::GetQueueRequest>) -> RpcResult<v1::Queue> {
-        unary!(self.ops, request, get_queue)
-    }
-
-    async fn list_queues(&self, request: Request<v1::ListQueuesRequest>) -> RpcResult<v1::ListQueuesResponse> {
-        unary!(self.ops, request, list_queues)
-    }
-
-    async fn list_dead(&self, request: Request<v1::ListDeadRequest>) -> RpcResult<v1::ListDeadResponse> {
-        unary!(self.ops, request, list_dead)
-    }
-
-    async fn redrive(&self, request: Request<v1::DeadRequest>) -> RpcResult<v1::DeadResponse> {
-        unary!(self.ops, request, redrive)
-    }
-
-    async fn purge(&self, request: Request<v1::DeadRequest>) -> RpcResult<v1::DeadResponse> {
-        unary!(self.ops, request, purge)
-    }
-
-    async fn list_waiting(&self, request: Request<v1::ListWaitingRequest>) -> RpcResult<v1::ListWaitingResponse> {
-        unary!(self.ops, request, list_waiting)
-    }
-
-    async fn cancel_task(&self, request: Request<v1::CancelTaskRequest>) -> RpcResult<v1::CancelTasksResponse> {
-        unary!(self.ops, request, cancel_task)
-    }
-
-    async fn purge_waiting(&self, request: Request<v1::PurgeWaitingRequest>) -> RpcResult<v1::CancelTasksResponse> {
-        unary!(self.ops, request, purge_waiting)
-    }
-
-    async fn drain(&self, request: Request<v1::DrainRequest>) -> RpcResult<v1::DrainResponse> {
-        unary!(self.ops, request, drain_consumers)
-    }
-
-    async fn set_schedule(&self, request: Request<v1::SetScheduleRequest>) -> RpcResult<v1::Schedule> {
-        unary!(self.ops, request, set_schedule)
-    }
-
-    async fn delete_schedule(
-        &self,
-        request: Request<v1::DeleteScheduleRequest>,
-    ) -> RpcResult<v1::DeleteScheduleResponse> {
-        unary!(self.ops, request, delete_schedule)
-    }
-
-    async fn list_schedules(&self, request: Request<v1::ListSchedulesRequest>) -> RpcResult<v1::ListSchedulesResponse> {
-        unary!(self.ops, request, list_schedules)
-    }
+    method!(submit(SubmitRequest) -> TaskState = submit);
+    method!(wait(WaitTaskRequest) -> TaskState = wait_task);
+    method!(consume(ConsumeRequest) -> ConsumeStream<ConsumeResponse> = consume, respond_with_stream);
+    method!(ack(AckRequest) -> SettleResponse = ack);
+    method!(fail(FailRequest) -> SettleResponse = fail);
+    method!(requeue(RequeueRequest) -> SettleResponse = requeue);
+    method!(extend(ExtendRequest) -> SettleResponse = extend);
+    method!(get(GetQueueRequest) -> Queue = get_queue);
+    method!(list_queues(ListQueuesRequest) -> ListQueuesResponse = list_queues);
+    method!(list_dead(ListDeadRequest) -> ListDeadResponse = list_dead);
+    method!(redrive(DeadRequest) -> DeadResponse = redrive);
+    method!(purge(DeadRequest) -> DeadResponse = purge);
+    method!(list_waiting(ListWaitingRequest) -> ListWaitingResponse = list_waiting);
+    method!(cancel_task(CancelTaskRequest) -> CancelTasksResponse = cancel_task);
+    method!(purge_waiting(PurgeWaitingRequest) -> CancelTasksResponse = purge_waiting);
+    method!(drain(DrainRequest) -> DrainResponse = drain_consumers);
+    method!(set_schedule(SetScheduleRequest) -> Schedule = set_schedule);
+    method!(delete_schedule(DeleteScheduleRequest) -> DeleteScheduleResponse = delete_schedule);
+    method!(list_schedules(ListSchedulesRequest) -> ListSchedulesResponse = list_schedules);
 }
 
-#[tonic::async_trait]
 impl Messages for Services {
-    async fn send(&self, request: Request<v1::SendRequest>) -> RpcResult<v1::SendResponse> {
-        unary!(self.ops, request, send)
-    }
-
-    type ReceiveStream = BoxStream<'static, Result<v1::ReceiveResponse, Status>>;
-
-    async fn receive(&self, request: Request<v1::ReceiveRequest>) -> RpcResult<Self::ReceiveStream> {
-        let (call, message) = split(request);
-        self.ops.receive(call, message).await.map(respond_with_stream).map_err(to_status)
-    }
-
-    async fn reply(&self, request: Request<v1::ReplyRequest>) -> RpcResult<v1::ReplyResponse> {
-        unary!(self.ops, request, reply)
-    }
+    method!(send(SendRequest) -> SendResponse = send);
+    method!(receive(ReceiveRequest) -> ReceiveStream<ReceiveResponse> = receive, respond_with_stream);
+    method!(reply(ReplyRequest) -> ReplyResponse = reply);
 }
 
 #[tonic::async_trait]
