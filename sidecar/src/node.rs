@@ -100,8 +100,8 @@ impl Node {
             }
         }
         node.listen(api_socket, api_token.as_deref()).await?;
-        if let Some(issued) = &context.0.issued {
-            context.spawn("certificate", Arc::clone(issued).run(context.stopping()));
+        if let (Some(issued), Some(tls)) = (&context.0.issued, &node.0.tls) {
+            context.spawn("certificate", Arc::clone(issued).run(Arc::clone(tls), context.stopping()));
         }
         match refusal {
             Some(rejection) => context.peer_monitor().refuse_self(rejection),

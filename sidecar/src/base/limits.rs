@@ -50,6 +50,8 @@ pub const STARTS_BETWEEN_COPIES_MAX: u64 = 128;
 pub const CERTIFICATE_REQUEST_MS_MAX: u64 = 30_000;
 /// The first backoff between certificate requests.
 pub const CERTIFICATE_RETRY_MS_MIN: u64 = 1_000;
+/// The first window within which a sidecar asks for new certificates when it does not trust a member's.
+pub const CERTIFICATE_SPREAD_MS_MIN: u64 = 4_000;
 /// The longest backoff between certificate requests.
 pub const CERTIFICATE_RETRY_MS_MAX: u64 = 30_000;
 /// Concurrent TLS handshakes.

@@ -108,7 +108,9 @@ async fn poll_peer(
     }
     if context.cluster_view().view().is_ok_and(|view| view.cluster_id != cluster_id) {
         // Sessions, terms and addresses of the former cluster mean nothing in this one, so the process must restart.
-        context.fail(format!("the cluster was re-created: {member} has the cluster ID {cluster_id:032x}"));
+        // It does so in place, because the kubelet's backoff after an exit grows to five minutes.
+        tracing::warn!(%member, cluster_id = format!("{cluster_id:032x}"), "cluster was re-created, restarting");
+        context.restart("the cluster was re-created");
         return Ok(());
     }
     let (revision, machine_version) = (Revision(answer.revision), answer.machine_version);

@@ -386,7 +386,8 @@ impl Peers {
         };
         let connector = tokio_rustls::TlsConnector::from(tls.current().client);
         let stream = self.dial(to, monitor).await?;
-        Ok(Box::new(connector.connect(tls::server_name(), stream).await?))
+        let handshake = connector.connect(tls::server_name(), stream).await;
+        Ok(Box::new(handshake.inspect_err(|error| tls.note_failed_handshake(address, error))?))
     }
 }
 

@@ -7,6 +7,9 @@
 //! The certificate is stored in the data directory, so a member can restart while no operator runs. The sidecar asks
 //! again every few minutes, however long the certificate is valid. So the operator may be down for nearly the whole
 //! validity, and a change of authority spreads quickly.
+//!
+//! A re-created Cluster has a new authority at once. So the sidecar also asks when it does not trust a member's
+//! certificate. A whole fleet does that at the same moment, so each waits for a random part of a growing window.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -118,17 +121,26 @@ impl IssuedCertificate {
                 tracing::warn!(why, "first certificate request failed, retrying");
             }
             last_failure = Some(why);
-            sleep(Duration::from_millis(limits::CERTIFICATE_RETRY_MS_MIN)).await;
+            sleep(Duration::from_millis(self.spread_ms(2 * limits::CERTIFICATE_RETRY_MS_MIN))).await;
         }
         Ok(())
     }
 
     /// Renews the certificate until the process stops.
-    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn run(self: Arc<Self>, tls: Arc<Tls>, stop: CancellationToken) {
         let mut retry_ms = limits::CERTIFICATE_RETRY_MS_MIN;
+        let mut window_ms = limits::CERTIFICATE_SPREAD_MS_MIN;
         loop {
+            let authorities = self.env.disk.read(&self.files().ca).ok();
             let pause_ms = match self.renew().await {
                 Ok(pause_ms) => {
+                    tls.reload();
+                    if self.env.disk.read(&self.files().ca).ok() != authorities {
+                        tracing::info!(
+                            "certificate authority changed: the Cluster was re-created, or its CA is being replaced"
+                        );
+                        window_ms = limits::CERTIFICATE_SPREAD_MS_MIN;
+                    }
                     retry_ms = limits::CERTIFICATE_RETRY_MS_MIN;
                     // Add jitter, because sidecars may have started together.
                     pause_ms - self.env.random.next_u64() % (pause_ms / 4).max(1)
@@ -137,14 +149,28 @@ impl IssuedCertificate {
                     let expires_s = self.expires_s();
                     tracing::warn!(why, expires_s, "certificate renewal failed, retrying");
                     retry_ms = (retry_ms * 2).min(limits::CERTIFICATE_RETRY_MS_MAX);
-                    retry_ms
+                    // No answer has shown that asking is in vain.
+                    window_ms = window_ms.min(2 * limits::CERTIFICATE_SPREAD_MS_MIN);
+                    self.spread_ms(retry_ms)
                 }
             };
-            tokio::select! {
-                () = sleep(Duration::from_millis(pause_ms)) => {}
+
+            let distrusted = async {
+                let why = tls.next_distrust().await;
+                tracing::warn!(why, "member's certificate is not trusted, asking the operator for new certificates");
+                sleep(Duration::from_millis(self.spread_ms(window_ms))).await;
+            };
+            window_ms = tokio::select! {
+                () = sleep(Duration::from_millis(pause_ms)) => limits::CERTIFICATE_SPREAD_MS_MIN,
+                () = distrusted => (window_ms * 2).min(limits::CERTIFICATE_RETRY_MS_MAX),
                 () = stop.cancelled() => return,
-            }
+            };
         }
+    }
+
+    /// Returns a random pause of at least an eighth of the window, and at most all of it.
+    fn spread_ms(&self, window_ms: u64) -> u64 {
+        window_ms - self.env.random.next_u64() % (window_ms - window_ms / 8)
     }
 
     /// Requests a certificate and stores it. Returns the milliseconds until the next request.

@@ -11,6 +11,7 @@ use coterie_env::Env;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use tokio::sync::watch;
 
 /// The name in certificates of members.
 pub const MEMBER_NAME: &str = "member.coterie.internal";
@@ -76,6 +77,8 @@ pub struct Tls {
     env: Env,
     files: Files,
     cached: Mutex<CachedConfigs>,
+    /// The cause of the last handshake that failed over a certificate.
+    distrust: watch::Sender<String>,
 }
 
 impl Tls {
@@ -95,14 +98,36 @@ impl Tls {
     pub fn open(env: &Env, files: Files) -> io::Result<Self> {
         let (read_ms, bytes) = (env.clock.monotonic_ms(), files.read(env)?);
         let cached = Mutex::new(CachedConfigs { read_ms, configs: configs(&bytes)?, bytes });
-        Ok(Self { env: env.clone(), files, cached })
+        Ok(Self { env: env.clone(), files, cached, distrust: watch::Sender::default() })
     }
 
     /// Returns the current configurations, or the last valid ones while the files are broken.
     pub fn current(&self) -> TlsConfigs {
+        self.read_within(REREAD_MS)
+    }
+
+    /// Reads the files at once, because this process has replaced them.
+    pub(super) fn reload(&self) {
+        self.read_within(0);
+    }
+
+    /// Notes a failed handshake with a member. If its certificate is not trusted, this process's may be outdated.
+    pub(super) fn note_failed_handshake(&self, address: &str, error: &io::Error) {
+        if let Some(rustls::Error::InvalidCertificate(_)) = error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            self.distrust.send_replace(format!("{address}: {error}"));
+        }
+    }
+
+    /// Waits for the next handshake in which a member's certificate is not trusted, and returns the cause.
+    pub(super) async fn next_distrust(&self) -> String {
+        self.distrust.subscribe().changed().await.expect("this value holds the sender");
+        self.distrust.borrow().clone()
+    }
+
+    fn read_within(&self, age_ms: u64) -> TlsConfigs {
         let now_ms = self.env.clock.monotonic_ms();
         let mut cached = self.cached.lock().expect("no panic while the lock is held");
-        if now_ms >= cached.read_ms + REREAD_MS {
+        if now_ms >= cached.read_ms + age_ms {
             cached.read_ms = now_ms;
             match self.files.read(&self.env) {
                 Ok(bytes) if bytes == cached.bytes => {}
