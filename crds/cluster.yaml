@@ -175,6 +175,23 @@ spec:
                   Which pods of other workloads may be clients. They get a sidecar through the
                   label `coterie.dev/inject`.
                 properties:
+                  imagePullSecrets:
+                    description: |-
+                      Pull secrets for the sidecar's image, which injected pods get besides their own. The Secrets must be in each
+                      pod's namespace.
+                    items:
+                      description: A Secret with the credentials of an image registry.
+                      properties:
+                        name:
+                          description: The Secret's name.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 16
+                    type: array
                   namespaces:
                     description: |-
                       Namespaces besides the Cluster's own whose pods may be clients; `*` allows all. Such a pod names the Cluster's
@@ -185,6 +202,31 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                  resources:
+                    description: |-
+                      Requests and limits of injected sidecars. Without this field, `spec.sidecar.resources` applies. A request above
+                      its limit counts as the limit. A pod overrides single amounts with annotations such as
+                      `coterie.dev/sidecar-memory-limit`.
+                    nullable: true
+                    properties:
+                      limits:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        default:
+                          memory: 512Mi
+                        description: The resources that the container may use at most.
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        default:
+                          cpu: 50m
+                          memory: 64Mi
+                        description: The resources that the scheduler reserves for the container.
+                        maxProperties: 16
+                        type: object
+                    type: object
                 type: object
               dataMembers:
                 description: |-
@@ -708,6 +750,13 @@ spec:
             description: The observed state of a Cluster.
             nullable: true
             properties:
+              assignedIds:
+                description: "The IDs that the operator leaves to the platform, which refuses pods with 65532: User or UserAndFsGroup."
+                enum:
+                - User
+                - UserAndFsGroup
+                nullable: true
+                type: string
               authorityExpires:
                 description: When the Cluster's certificate authority, in the Secret `CLUSTER-ca`, expires.
                 format: date-time

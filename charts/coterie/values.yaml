@@ -27,6 +27,7 @@ watchNamespace: ""
 injection:
   # Whether pods with the label `coterie.dev/inject: CLUSTER` get a client sidecar. This needs a cluster-wide
   # MutatingWebhookConfiguration, and an API server that can reach port 9443 of the operator's pods.
+  # Its second webhook lets a drain evict members whose application is not ready.
   enabled: true
 
 crds:
@@ -77,6 +78,7 @@ resources:
 
 podAnnotations: {}
 podLabels: {}
+podSecurityContext: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}

@@ -6,7 +6,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::status::{ClusterStatus, Member, PodProblem};
+pub use self::status::{AssignedIds, ClusterStatus, Member, PodProblem};
 use crate::bootstrap::Bootstrap;
 use crate::maintenance::MaintenanceWindow;
 use crate::opaque::{Amounts, ClaimTemplate, PodTemplate};
@@ -346,6 +346,24 @@ pub struct Clients {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 63)))]
     pub namespaces: Vec<String>,
+    /// Requests and limits of injected sidecars. Without this field, `spec.sidecar.resources` applies. A request above
+    /// its limit counts as the limit. A pod overrides single amounts with annotations such as
+    /// `coterie.dev/sidecar-memory-limit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<Resources>,
+    /// Pull secrets for the sidecar's image, which injected pods get besides their own. The Secrets must be in each
+    /// pod's namespace.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub image_pull_secrets: Vec<PullSecret>,
+}
+
+/// A Secret with the credentials of an image registry.
+#[derive(Clone, Debug, PartialEq, Eq, KubeSchema, Serialize, Deserialize)]
+pub struct PullSecret {
+    /// The Secret's name.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
 }
 
 /// A group whose leader is published as Kubernetes objects.

@@ -45,6 +45,8 @@ named_enum! {
         CertificatesExpiring => "Certificates expire soon and are not being renewed.",
         Warning => "Something should be changed. This does not affect Ready. The message lists every warning with its fix.",
         PodsNotInjected => "Pods of other workloads request a client sidecar and have none.",
+        ClientsNotReady => "Pods of other workloads have a client sidecar that does not become ready. This does not affect Ready.",
+        EvictionsBlocked => "The operator's PodDisruptionBudget keeps pods from being evicted, so a drain of their nodes waits.",
         Upgraded => "No upgrade to the operator's sidecar image is pending or in progress.",
         Hibernated => "The Cluster is hibernated, and all its pods are gone.",
         DataAtRisk => "A partition's acknowledged writes are in the memory of at most one member.",
@@ -163,6 +165,8 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     Cluster CertificatesExpiring: true [&[AuthorityExpires, NotRenewed]] false [&[Renewed]];
     Cluster Warning: true [WARNINGS] false [&[NothingToSay]];
     Cluster PodsNotInjected: true [&[PodsNotInjected]] false [&[AllInjected]];
+    Cluster ClientsNotReady: true [&[ClientSidecarsFail, ClientsUnschedulable]] false [&[ClientsStart]];
+    Cluster EvictionsBlocked: true [&[EvictionUnsafe]] false [&[EvictionsAllowed]];
     Cluster Upgraded: true [&[UpToDate, ImagePinned]] false [&[UpgradePending, Upgrading]];
     Cluster Hibernated: true [&[Hibernated]] false [&[NotHibernated, Hibernating, Resuming]];
     Cluster Restored: true [&[Restored, DataPresent]] false [&[Restoring, RestoreFailed]];

@@ -27,6 +27,8 @@ reasons! {
     Ready => "Every desired pod runs the current spec and is ready, and every partition is healthy.", NOTHING;
     PartitionsServe => "Every partition has a leader with a quorum.", NOTHING;
     Settled => "No change is in progress.", NOTHING;
+    ClientsStart => "No client sidecar is known to keep its pod from starting.", NOTHING;
+    EvictionsAllowed => "The operator blocks no eviction of a single pod.", NOTHING;
     AsWanted => "No failure is known.", NOTHING;
     NotAsked => "Nothing blocks a scale-down or a deletion.", NOTHING;
     NotPaused => "The operator applies changes of the spec.", NOTHING;
@@ -112,6 +114,12 @@ reasons! {
         "Apply the fix in the message, for example `maxUnavailable: 1`.";
     PodsNotInjected => "Pods with the label `coterie.dev/inject` were created while the webhook was not registered.",
         "Install the operator with `injection.enabled`, then delete those pods.";
+    ClientSidecarsFail => "Client sidecars cannot start, have failed, or are not ready after a minute.",
+        "Apply the fix in the message. `kubectl describe pod` and the log of the container `coterie` have the details.";
+    ClientsUnschedulable => "Pods with a client sidecar have found no node for a minute.",
+        "Add nodes, or lower the requests of the pods or in `spec.clients.resources`.";
+    EvictionUnsafe => "Evicting the named pods would take down a second replica, or a second pod of the application.",
+        "Wait for the pods that the message names as down or not ready, or repair them.";
 
     // Failures of members and partitions.
     NoMemberAnswers => "No sidecar responds to the operator.",

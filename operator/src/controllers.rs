@@ -21,6 +21,7 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::client_pods::ClientPods;
 use crate::health::Readiness;
 use crate::identity::OperatorIdentity;
 use crate::leaders::LeaderTasks;
@@ -92,7 +93,11 @@ async fn clusters(
     let leaders = LeaderTasks::new(client.clone(), Arc::clone(identity));
     let (identity, settings) = (Arc::clone(identity), settings.clone());
     let upgrades = cluster::UpgradeQueue::new(store.clone());
-    let dependencies = cluster::Dependencies { client: client.clone(), identity, settings, leaders, upgrades };
+    let client_pods = ClientPods::default();
+    // A task of its own, so that parsing a long list delays no renewal of the Lease.
+    tokio::spawn(client_pods.clone().watch(api(client, namespace)));
+    let dependencies =
+        cluster::Dependencies { client: client.clone(), identity, settings, leaders, upgrades, client_pods };
     let ready = async {
         if store.wait_until_ready().await.is_ok() {
             readiness.set();

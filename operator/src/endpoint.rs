@@ -28,10 +28,10 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff after a failure to accept a connection.
 const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
 /// A connection's lifetime, the grace period for its requests in flight, and the connection limit. The API server keeps
-/// a few connections, and each sidecar opens one briefly.
+/// a few connections, and each sidecar opens one briefly. The limit bounds memory when a whole fleet connects at once.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
-const CONNECTIONS_MAX: usize = 4096;
+const CONNECTIONS_MAX: usize = 1024;
 
 /// Serves until the process exits.
 pub(crate) async fn serve(
@@ -44,11 +44,12 @@ pub(crate) async fn serve(
     let mut tls = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
-        .with_cert_resolver(identity);
+        .with_cert_resolver(identity.clone());
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let tls = TlsAcceptor::from(Arc::new(tls));
-    let issuer = IssuerServer::new(IssuerService { client: client.clone() });
-    let routes = tonic::service::Routes::new(issuer).into_axum_router().merge(webhook::routes(client, settings));
+    let issuer = IssuerServer::new(IssuerService::new(client.clone()));
+    let routes =
+        tonic::service::Routes::new(issuer).into_axum_router().merge(webhook::routes(client, identity, settings));
     let listener = crate::health::listen(address).await.context("listen for the API server and sidecars")?;
     Ok(accept(listener, tls, routes).await)
 }

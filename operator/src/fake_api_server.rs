@@ -22,6 +22,10 @@ struct State {
     next: BTreeMap<String, Value>,
     /// Requests for this path fail.
     broken: Option<String>,
+    /// A dry run of an object with this text is refused.
+    forbidden: Option<String>,
+    /// The paths of all requests.
+    requests: Vec<String>,
 }
 
 impl Server {
@@ -45,6 +49,16 @@ impl Server {
     /// Makes requests for this path, and no other, fail with 500.
     pub(crate) fn break_path(&self, path: Option<&str>) {
         self.state().broken = path.map(str::to_owned);
+    }
+
+    /// Refuses dry runs of objects whose JSON has this text, as an admission policy would.
+    pub(crate) fn forbid(&self, text: &str) {
+        self.state().forbidden = Some(text.to_owned());
+    }
+
+    /// Returns the number of requests for this path so far.
+    pub(crate) fn requests(&self, path: &str) -> usize {
+        self.state().requests.iter().filter(|requested| *requested == path).count()
     }
 
     /// Deletes an object.
@@ -103,6 +117,7 @@ impl State {
 
     fn handle(&mut self, method: &Method, uri: &Uri, body: Value) -> Result<Value, StatusCode> {
         let path = uri.path();
+        self.requests.push(path.to_owned());
         if self.broken.as_deref() == Some(path) {
             return Err(StatusCode::INTERNAL_SERVER_ERROR);
         }
@@ -133,6 +148,10 @@ impl State {
                 let status = json!({"authenticated": true, "audiences": body["spec"]["audiences"], "user": user});
                 Ok(json!({"metadata": {}, "spec": body["spec"], "status": status}))
             }
+            "POST" if uri.query().is_some_and(|query| query.contains("dryRun")) => {
+                let is_forbidden = self.forbidden.as_ref().is_some_and(|text| body.to_string().contains(text));
+                if is_forbidden { Err(StatusCode::FORBIDDEN) } else { Ok(body) }
+            }
             "POST" => {
                 let path = format!("{path}/{}", body["metadata"]["name"].as_str().unwrap_or_default());
                 if self.objects.contains_key(&path) { Err(StatusCode::CONFLICT) } else { Ok(self.put(&path, body)) }
@@ -145,6 +164,12 @@ impl State {
                 let path = path.trim_end_matches("/status");
                 let mut object = self.objects.get(path).cloned().ok_or(StatusCode::NOT_FOUND)?;
                 object["status"] = body["status"].clone();
+                Ok(self.put(path, object))
+            }
+            // Only an apply names the kind.
+            "PATCH" if body["kind"].is_null() => {
+                let mut object = existing.ok_or(StatusCode::NOT_FOUND)?;
+                merge(&mut object, body);
                 Ok(self.put(path, object))
             }
             "PATCH" => {
@@ -164,6 +189,17 @@ impl State {
             "DELETE" => self.objects.remove(path).ok_or(StatusCode::NOT_FOUND),
             _ => Err(StatusCode::METHOD_NOT_ALLOWED),
         }
+    }
+}
+
+/// Applies a JSON merge patch.
+fn merge(target: &mut Value, patch: Value) {
+    let Value::Object(fields) = patch else { return *target = patch };
+    for (key, value) in fields {
+        merge(&mut target[key], value);
+    }
+    if let Value::Object(fields) = target {
+        fields.retain(|_, value| !value.is_null());
     }
 }
 

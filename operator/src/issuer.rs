@@ -4,6 +4,10 @@
 //!  sidecar ── public key, pod token ──▶ TokenReview ─▶ the pod and its owner ─▶ the Cluster's CA signs
 //! ```
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
 use coterie_crds::Cluster;
 use coterie_operator_core::certificate::{RotationPhase, Validity, renewal_interval};
 use coterie_operator_core::issue::{self, IssuePolicy, Requester, SidecarIdentity};
@@ -15,23 +19,51 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::{ApiResource, DynamicObject, ListParams, PostParams};
+use kube::api::{ApiResource, DynamicObject, ListParams, ObjectMeta, PostParams};
 use kube::{Api, Client};
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::certificates;
+use crate::certificates::{self, Certificates};
 use crate::kube_api::ClientExt as _;
 
 /// The size limit of a token or a key. Real tokens have a few thousand bytes, and keys about a hundred.
 const BYTES_MAX: usize = 16 * 1024;
 
+/// How many requests are served at a time. Each takes a connection to the API server.
+const IN_FLIGHT_MAX: usize = 64;
+/// How many requests may be in flight or wait. Further ones are refused at once, so that sidecars do not occupy the
+/// connections that the webhooks need.
+const ADMITTED_MAX: usize = 768;
+/// How long client sidecars share one reading of their Cluster and its CA.
+const SHARED_FOR: Duration = Duration::from_secs(1);
+
+/// What issuing needs of a Cluster.
+struct IssuingCluster {
+    object: DynamicObject,
+    certificates: Result<Certificates, Status>,
+}
+
+/// One reading of a Cluster, which the first request makes and the others wait for.
+type SharedReading = Arc<OnceCell<Result<Arc<IssuingCluster>, Status>>>;
+
 /// The gRPC service `Issuer`.
 pub(crate) struct IssuerService {
-    /// The Kubernetes client.
-    pub(crate) client: Client,
+    client: Client,
+    admitted: Semaphore,
+    in_flight: Semaphore,
+    /// The recent readings with their start, by the Cluster's namespace and name.
+    readings: Mutex<BTreeMap<(String, String), (Instant, SharedReading)>>,
 }
 
 impl IssuerService {
+    /// Creates the service.
+    pub(crate) fn new(client: Client) -> Self {
+        let (admitted, in_flight) = (Semaphore::new(ADMITTED_MAX), Semaphore::new(IN_FLIGHT_MAX));
+        Self { client, admitted, in_flight, readings: Mutex::default() }
+    }
+
     async fn requester(&self, token: String) -> Result<Requester, Status> {
         let audiences = Some(vec![names::AUDIENCE.to_owned()]);
         let spec = TokenReviewSpec { token: Some(token), audiences };
@@ -40,14 +72,27 @@ impl IssuerService {
         Requester::from_review(&review.map_err(api_failure("review the token"))?).map_err(Status::unauthenticated)
     }
 
-    /// Returns a Cluster untyped, because its spec may be invalid.
-    async fn cluster(&self, namespace: &str, name: &str) -> Result<DynamicObject, Status> {
+    /// Reads a Cluster and its CA. The Cluster stays untyped, because its spec may be invalid.
+    async fn cluster(&self, namespace: &str, name: &str) -> Result<Arc<IssuingCluster>, Status> {
         let resource = ApiResource::erase::<Cluster>(&());
         let clusters = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &resource);
         let cluster = clusters.get_opt(name).await.map_err(api_failure("read the Cluster"))?;
-        cluster.ok_or_else(|| {
+        let object = cluster.ok_or_else(|| {
             Status::not_found(format!("there is no Cluster `{name}` in the namespace `{namespace}`: create it first"))
-        })
+        })?;
+        let certificates = certificates::read(&self.client, &Owner::from(&object.metadata)).await.map_err(unavailable);
+        Ok(Arc::new(IssuingCluster { object, certificates }))
+    }
+
+    /// Like [`Self::cluster`], but shares the reading with the other requests of the same moment.
+    async fn recent_cluster(&self, namespace: &str, name: &str) -> Result<Arc<IssuingCluster>, Status> {
+        let reading = {
+            let mut readings = self.readings.lock().expect("no panic while the lock is held");
+            readings.retain(|_, (started, _)| started.elapsed() < SHARED_FOR);
+            let entry = readings.entry((namespace.to_owned(), name.to_owned()));
+            Arc::clone(&entry.or_insert_with(|| (Instant::now(), Arc::default())).1)
+        };
+        reading.get_or_init(|| self.cluster(namespace, name)).await.clone()
     }
 
     /// Returns the UID of a member's data claim, or nothing if it has none. A restored claim has a new UID.
@@ -58,25 +103,17 @@ impl IssuerService {
         Ok(claims.into_iter().find_map(|claim| claim.metadata.uid).unwrap_or_default())
     }
 
-    async fn identify(
-        &self,
-        owner: &Owner,
-        issue_policy: &IssuePolicy,
-        requester: &Requester,
-    ) -> Result<SidecarIdentity, Status> {
+    async fn pod(&self, requester: &Requester) -> Result<ObjectMeta, Status> {
         let Requester { namespace, pod: name, uid: _ } = requester;
         let pod =
             self.client.api::<Pod>(namespace).get_metadata_opt(name).await.map_err(api_failure("read the pod"))?;
-        let pod = pod.ok_or_else(|| Status::not_found(format!("there is no pod {namespace}/{name}")))?.metadata;
-        let set = match issue::stateful_set_owner(&pod) {
-            Some(set) => {
-                let sets = self.client.api::<StatefulSet>(namespace);
-                sets.get_metadata_opt(&set.name).await.map_err(api_failure("read the StatefulSet"))?
-            }
-            None => None,
-        };
-        let set = set.map(|set| set.metadata);
-        issue::identify(owner, issue_policy, requester, &pod, set.as_ref()).map_err(Status::permission_denied)
+        Ok(pod.ok_or_else(|| Status::not_found(format!("there is no pod {namespace}/{name}")))?.metadata)
+    }
+
+    async fn stateful_set(&self, namespace: &str, pod: &ObjectMeta) -> Result<Option<ObjectMeta>, Status> {
+        let Some(set) = issue::stateful_set_owner(pod) else { return Ok(None) };
+        let set = self.client.api::<StatefulSet>(namespace).get_metadata_opt(&set.name).await;
+        Ok(set.map_err(api_failure("read the StatefulSet"))?.map(|set| set.metadata))
     }
 }
 
@@ -87,13 +124,26 @@ impl Issuer for IssuerService {
         if token.len() > BYTES_MAX || public_key.len() > BYTES_MAX {
             return Err(Status::invalid_argument(format!("the token or the key has more than {BYTES_MAX} bytes")));
         }
-        let (requester, found) = tokio::join!(self.requester(token), self.cluster(&namespace, &cluster));
-        let (requester, found) = (requester?, found?);
-        let (spec, status) = (&found.data["spec"], &found.data["status"]);
-        let (owner, issue_policy) = (Owner::from(&found.metadata), IssuePolicy::from_spec(spec));
-        let certificates = async { certificates::read(&self.client, &owner).await.map_err(unavailable) };
-        let (identity, certificates) = tokio::join!(self.identify(&owner, &issue_policy, &requester), certificates);
-        let (SidecarIdentity { role, member }, certificates) = (identity?, certificates?);
+        let _admitted = self
+            .admitted
+            .try_acquire()
+            .map_err(|_| Status::unavailable("the operator is busy with other sidecars' requests"))?;
+        let _in_flight = self.in_flight.acquire().await;
+
+        let requester = self.requester(token).await?;
+        let pod = self.pod(&requester).await?;
+        let role = pod.labels.as_ref().and_then(|labels| labels.get(names::ROLE_LABEL));
+        // A member may form the Cluster with the voters in the response, so it never gets an earlier reading.
+        let (found, set) = match role.is_some_and(|role| role == names::MEMBER_ROLE) {
+            true => (self.cluster(&namespace, &cluster).await?, self.stateful_set(&requester.namespace, &pod).await?),
+            false => (self.recent_cluster(&namespace, &cluster).await?, None),
+        };
+        let (spec, status) = (&found.object.data["spec"], &found.object.data["status"]);
+        let (owner, issue_policy) = (Owner::from(&found.object.metadata), IssuePolicy::from_spec(spec));
+        let SidecarIdentity { role, member } = issue::identify(&owner, &issue_policy, &requester, &pod, set.as_ref())
+            .map_err(Status::permission_denied)?;
+
+        let certificates = found.certificates.as_ref().map_err(Status::clone)?;
         let now = Timestamp::now().as_second();
         let Some((authority, phase)) = certificates.signer(now) else {
             return Err(Status::unavailable("the Cluster has no CA yet, or its new CA is not in the trust bundle yet"));

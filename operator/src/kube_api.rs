@@ -8,6 +8,9 @@ use kube::core::DeserializeGuard;
 use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
+/// How many pods are read at a time. A parsed pod takes about 100 kB.
+pub(crate) const POD_PAGE: u32 = 100;
+
 /// Shorthands for a Kubernetes client.
 pub(crate) trait ClientExt {
     /// Returns the API of one kind in one namespace.

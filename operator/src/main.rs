@@ -9,7 +9,8 @@
 //! | `controllers`, `endpoint`, `election`, `options` | watches, the TLS endpoint, the active replica's Lease, flags |
 //! | `cluster`, `group`, `recovery`, `backup`, `scheduled_backup`, `issuer`, `webhook`, `health` | reconcilers and request handlers |
 //! | `leaders`, `pod_set`, `reconcile_error` | publishing leaders, applying a StatefulSet, the reconcilers' error |
-//! | `observe`, `job` | reading a Cluster's state, running a backup's Job |
+//! | `eviction` | exempting a pod from the PodDisruptionBudget |
+//! | `observe`, `client_pods`, `job` | reading a Cluster's state, watching its clients, running a backup's Job |
 //! | `admin`, `certificates`, `status` | the members' client, a Cluster's CA objects, status writes |
 //! | `identity`, `write`, `events` | the operator's CA, writes of owned objects, events |
 //! | `authority`, `kube_api`, `metrics` | signing, client helpers, metrics |
@@ -23,11 +24,13 @@ mod admin;
 mod authority;
 mod backup;
 mod certificates;
+mod client_pods;
 mod cluster;
 mod controllers;
 mod election;
 mod endpoint;
 mod events;
+mod eviction;
 #[cfg(test)]
 mod fake_api_server;
 mod group;

@@ -18,6 +18,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::admin::MembersClient;
+use crate::eviction;
 use crate::kube_api::{ClientExt as _, ignore_status, is_status, same_uid};
 use crate::status::causes;
 use crate::write::{WriteFailure, delete, failure, write};
@@ -61,7 +62,10 @@ pub(crate) async fn apply(
     if timeout(TRANSFERS_TIMEOUT, transfers).await.is_err() {
         tracing::info!("leadership transfers before eviction timed out");
     }
-    match write_objects(client, cluster, observed, set).await {
+    if let Err(error) = eviction::maintain(client, &cluster.namespace, observed).await {
+        tracing::warn!(cluster = cluster.name, %error, "updating the metadata of pods failed, will retry");
+    }
+    match write_objects(client, cluster, observed, set, members_client).await {
         Ok(done) => {
             update_members(observed, set, members_client).await;
             done
@@ -75,6 +79,7 @@ async fn write_objects(
     cluster: &ValidatedCluster,
     observed: &mut ObservedState,
     set: &DesiredPodSet,
+    members_client: Option<&MembersClient>,
 ) -> Result<ApplyResult, WriteFailure> {
     let DesiredPodSet {
         configuration,
@@ -109,7 +114,7 @@ async fn write_objects(
     // Every eviction is attempted even if one fails: without a quorum, the replaced pods may wait for the others.
     let mut evicted = Ok(());
     for pod in evict {
-        evicted = evicted.and(self::evict(client, cluster, observed, pod).await);
+        evicted = evicted.and(self::evict(client, cluster, observed, pod, members_client).await);
     }
     evicted?;
     observed.stateful_set = Some((&written).into());
@@ -255,7 +260,16 @@ async fn evict(
     cluster: &ValidatedCluster,
     observed: &ObservedState,
     pod: &str,
+    members_client: Option<&MembersClient>,
 ) -> Result<(), WriteFailure> {
+    match Box::pin(exempt_if_unready(client, cluster, observed, pod, members_client)).await {
+        Ok(()) => {}
+        Err(eviction::Error::Unsafe(_)) => return Ok(()),
+        Err(error) => {
+            return Err(WriteFailure::Blocked(ApplyResult::Failed(format!("evict {pod}: {}", causes(&error)))));
+        }
+    }
+
     let uid = observed.pods.get(pod).map(|pod| pod.uid.as_str()).unwrap_or_default();
     let delete_options = Some(DeleteParams::default().preconditions(same_uid(uid)));
     let params = EvictParams { delete_options, ..EvictParams::default() };
@@ -267,5 +281,22 @@ async fn evict(
         // The pod is gone or was replaced, or the budget denies the eviction for now.
         Err(error) if is_status(&error, &[404, 409, 429]) => Ok(()),
         Err(error) => Err(failure(format!("eviction of {pod}"), error)),
+    }
+}
+
+/// Exempts an outdated pod that is not ready from the operator's budget, because its replacement may be the fix.
+async fn exempt_if_unready(
+    client: &Client,
+    cluster: &ValidatedCluster,
+    observed: &ObservedState,
+    name: &str,
+    members_client: Option<&MembersClient>,
+) -> Result<(), eviction::Error> {
+    let Some(pod) = observed.pods.get(name).filter(|pod| !pod.is_ready) else { return Ok(()) };
+    let Some(budget) = eviction::budget(client, &cluster.namespace, &cluster.set_name()).await? else { return Ok(()) };
+    match members_client.filter(|_| pod.is_sidecar_ready) {
+        Some(members) => eviction::exempt_if_safe(client, &cluster.owner(), members, &budget, name, false).await,
+        // The member counts as down already, so no drain gets the turn for one of its peers.
+        None => Ok(eviction::set_exempt(client, &cluster.namespace, name, pod, true).await?),
     }
 }

@@ -35,6 +35,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         sidecar_image: options.sidecar_image,
         is_sidecar_pinned: options.sidecar_pinned,
         concurrent_upgrades_max: options.max_concurrent_upgrades,
+        has_webhooks: webhook.is_some(),
         issuer: identity.issuer(),
         version: env!("CARGO_PKG_VERSION"),
         namespace: options.namespace.filter(|namespace| !namespace.is_empty()),

@@ -30,12 +30,9 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
+      # The image names its user, and a platform may assign another.
+      {{- $restricted := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
+      securityContext: {{- toYaml (merge (dict) (.Values.podSecurityContext | default dict) $restricted) | nindent 8 }}
       containers:
         - name: operator
           image: {{ include "coterie.image" . | quote }}

@@ -73,11 +73,16 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, create, patch, delete]
-  # list: the pods' addresses and state. get: to identify a pod that requests a certificate. patch: the label of a leader's pod.
+  # list: the pods' addresses and state. get: to identify a pod that requests a certificate. patch: labels for leaders and evictions.
   # delete: a member that a Recovery discards, or a pod whose unbound claim is recreated.
+  # watch: the pods with a client sidecar. create: only dry runs, which show whether the platform assigns user IDs.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get, list, patch, delete]
+    verbs: [get, list, watch, create, patch, delete]
+  # Names the fix when a client sidecar does not fit its namespace's limits.
+  - apiGroups: [""]
+    resources: [limitranges]
+    verbs: [list]
   # Replaces pods of an earlier spec one by one, within the PodDisruptionBudget.
   - apiGroups: [""]
     resources: [pods/eviction]

@@ -111,9 +111,14 @@ async fn resources(kubectl: &Kubectl, observed: &ObservedCluster) -> Resources {
     let mut lists =
         vec![("cluster", Ok(vec![cluster.clone()])), ("coterie", fetch::referring(kubectl, cluster, "coterie").await)];
     for resource in LABELED {
-        // A ConfigMap of the user's may have the Cluster's label too, and anything in it.
-        let manager = if resource == "configmaps" { ",app.kubernetes.io/managed-by=coterie-operator" } else { "" };
-        lists.push((resource, kubectl.list(resource, &[&format!("{selector}{manager}")]).await));
+        let filter = match resource {
+            // A ConfigMap of the user's may have the Cluster's label too, and anything in it.
+            "configmaps" => ",app.kubernetes.io/managed-by=coterie-operator",
+            // There may be thousands of clients. The Cluster's status names those with a problem.
+            "pods" => ",coterie.dev/role!=client",
+            _ => "",
+        };
+        lists.push((resource, kubectl.list(resource, &[&format!("{selector}{filter}")]).await));
     }
     let objects: Vec<_> = lists.iter().flat_map(|(_, objects)| objects).flatten().collect();
     let events = kubectl.list("events", &[]).await.map(|events| select::events(events, &objects));

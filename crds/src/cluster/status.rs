@@ -11,6 +11,15 @@ use crate::opaque;
 use crate::reason::Reason;
 use crate::upgrade::{OutdatedClients, SidecarStatus};
 
+/// The IDs that the operator leaves to the platform, which refuses pods with 65532: User or UserAndFsGroup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, schemars::JsonSchema, Serialize, Deserialize)]
+pub enum AssignedIds {
+    /// `runAsUser` and `runAsGroup`.
+    User,
+    /// Also `fsGroup`.
+    UserAndFsGroup,
+}
+
 /// The observed state of a Cluster.
 #[derive(Clone, Debug, Default, PartialEq, KubeSchema, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -65,6 +74,9 @@ pub struct ClusterStatus {
     /// The image that the Cluster's sidecars get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sidecar: Option<SidecarStatus>,
+    /// The IDs that the operator leaves to the platform, which refuses pods with 65532: User or UserAndFsGroup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assigned_ids: Option<AssignedIds>,
     /// The client sidecars that run another image than `sidecar.image`. Recreate their pods to upgrade them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outdated_clients: Option<OutdatedClients>,

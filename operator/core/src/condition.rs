@@ -49,6 +49,18 @@ pub const MESSAGE_BYTES_MAX: usize = 32_768;
 /// The API server's limit for an event's note.
 pub const NOTE_BYTES_MAX: usize = 1_024;
 
+/// How many objects a message names. There may be thousands, and a status must stay small.
+const LISTED_MAX: usize = 10;
+
+/// Joins the first few items for a message, and counts the others.
+pub(crate) fn list_some(items: &[String], separator: &str) -> String {
+    let (listed, others) = items.split_at(items.len().min(LISTED_MAX));
+    match others.len() {
+        0 => listed.join(separator),
+        more => format!("{}{separator}and {more} more", listed.join(separator)),
+    }
+}
+
 /// Turns updates into conditions. A condition whose status is unchanged keeps its transition time.
 pub fn conditions(
     updates: Vec<ConditionUpdate>,
@@ -146,7 +158,7 @@ pub fn changes(previous: &[Condition], next: &[Condition]) -> Vec<Event> {
     events
 }
 
-fn truncate(mut text: String, bytes: usize) -> String {
+pub(crate) fn truncate(mut text: String, bytes: usize) -> String {
     text.truncate(text.floor_char_boundary(bytes));
     text
 }

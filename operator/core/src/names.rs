@@ -69,6 +69,12 @@ pub const SPEC_ANNOTATION: &str = "coterie.dev/spec-hash";
 pub const LEAD_PROBES_ANNOTATION: &str = "coterie.dev/lead-probes";
 /// The Cluster annotation that names a partition group to become the default although the current one holds data.
 pub const FORCE_DEFAULT_ANNOTATION: &str = "coterie.dev/force-default-partition-group";
+/// The label that exempts a pod from the operator's PodDisruptionBudget. Its value says since when, in Unix seconds.
+pub const EVICTABLE_LABEL: &str = "coterie.dev/evictable";
+/// The annotation of the operator's PodDisruptionBudget that names the last exempted pod: `UID UNIX_SECONDS`.
+pub const EVICTION_ANNOTATION: &str = "coterie.dev/eviction";
+/// The pod annotation with the `emptyDir` volumes that do not keep the Cluster Autoscaler from removing a node.
+pub const DISPOSABLE_VOLUMES_ANNOTATION: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 /// The finalizer of a PartitionGroup.
 pub const FINALIZER: &str = "coterie.dev/partition-group";
 /// The labels of the operator's own pod, as the chart sets them.

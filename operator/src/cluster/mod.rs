@@ -27,6 +27,7 @@ use kube::runtime::controller::Action;
 
 pub(crate) use self::upgrade_queue::UpgradeQueue;
 use crate::certificates;
+use crate::client_pods::ClientPods;
 use crate::identity::OperatorIdentity;
 use crate::leaders::LeaderTasks;
 use crate::observe::{self, Observation};
@@ -49,6 +50,8 @@ pub(crate) struct Dependencies {
     pub(crate) leaders: LeaderTasks,
     /// The turns of upgrades.
     pub(crate) upgrades: UpgradeQueue,
+    /// The pods that request a client sidecar.
+    pub(crate) client_pods: ClientPods,
 }
 
 /// Moves a Cluster one step towards its spec, and reports its status.
@@ -56,7 +59,7 @@ pub(crate) async fn reconcile(
     object: Arc<DeserializeGuard<Cluster>>,
     dependencies: Arc<Dependencies>,
 ) -> Result<Action, Error> {
-    let Dependencies { client, identity, settings, leaders, upgrades } = dependencies.as_ref();
+    let Dependencies { client, identity, settings, leaders, upgrades, client_pods } = dependencies.as_ref();
     let cluster = match &object.0 {
         Ok(cluster) => cluster,
         Err(invalid) => {
@@ -79,7 +82,8 @@ pub(crate) async fn reconcile(
     let validated = match validate(cluster, settings) {
         Ok(validated) => observe::hold_image(client, cluster, validated).await?,
         Err(error) => {
-            let observed = maintain_certificates(client, identity, &owner).await?;
+            let mut observed = maintain_certificates(client, identity, &owner).await?;
+            client_pods.add_to(&mut observed, &owner, &cluster.spec.clients.namespaces);
             let next = status::invalid(&error, generation, &observed, &previous, Timestamp::now());
             write_status(client, cluster, &previous, next, &observed).await?;
             return Ok(Action::requeue(REQUEUE_LONG));
@@ -107,6 +111,7 @@ pub(crate) async fn reconcile(
     if let Err(error) = Box::pin(restore::apply(client, &validated, &observed, &previous)).await {
         apply_result = ApplyResult::Failed(crate::status::causes(&error));
     }
+    client_pods.add_to(&mut observed, &owner, &cluster.spec.clients.namespaces);
     let input = StatusInput {
         cluster: &validated,
         generation,

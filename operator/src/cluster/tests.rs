@@ -1,5 +1,7 @@
 //! Tests whole reconciliations against an in-memory API server.
 
+mod fleet;
+
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::LazyLock;
@@ -51,11 +53,19 @@ fn dependencies(server: &Server) -> Arc<Dependencies> {
         issuer: identity.issuer(),
         version: "0.1.0",
         namespace: None,
+        has_webhooks: true,
     };
     let leaders = LeaderTasks::new(server.client(), Arc::clone(&identity));
     // The cache stays empty, which is as stale as it can be.
     let upgrades = UpgradeQueue::new(kube::runtime::reflector::store().0);
-    Arc::new(Dependencies { client: server.client(), identity, settings, leaders, upgrades })
+    Arc::new(Dependencies {
+        client: server.client(),
+        identity,
+        settings,
+        leaders,
+        upgrades,
+        client_pods: ClientPods::default(),
+    })
 }
 
 /// Reconciles once, and returns the reason and message of the condition Ready.
@@ -117,7 +127,7 @@ async fn request_certificate(server: &Server, token: &str, held_until_s: u64) ->
         public_key: key.subject_public_key_info().into(),
         held_until_s,
     };
-    let issued = IssuerService { client: server.client() }.issue(tonic::Request::new(request)).await;
+    let issued = IssuerService::new(server.client()).issue(tonic::Request::new(request)).await;
     match existing {
         Some(existing) => server.put(POD, existing),
         None => server.delete(POD),

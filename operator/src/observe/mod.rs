@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use coterie_crds::Cluster;
 use coterie_operator_core::apply_result::ApplyResult;
 use coterie_operator_core::cluster::observed::{Pod, StatefulSet, VolumeClaim};
-use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, inject, upgrade};
+use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, upgrade};
 use coterie_operator_core::names;
 use coterie_operator_core::ownership::Owner;
 use jiff::Timestamp;
@@ -21,7 +21,7 @@ use kube::{Api, Client, ResourceExt as _};
 use crate::admin::{self, MembersClient};
 use crate::certificates::{self, Certificates};
 use crate::identity::OperatorIdentity;
-use crate::kube_api::ClientExt as _;
+use crate::kube_api::{ClientExt as _, POD_PAGE};
 
 /// Which part could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -87,49 +87,10 @@ pub(crate) async fn observe(
     let owner = &cluster.owner();
     let Observation { observed, certificates, members_client } = running(client, identity, owner).await?;
     let mut observed = pod_set(client, owner, &owner.name, observed).await?;
-    for (pod, image) in client_pods(client, owner, &cluster.issue_policy.namespaces).await? {
-        match image {
-            Some(image) => drop(observed.clients.insert(pod, image)),
-            None => observed.uninjected_pods.push(pod),
-        }
-    }
+    observed.assigned_ids = surroundings::assigned_ids(client, cluster, &observed).await;
     observed.nodes = surroundings::spare_nodes(client, cluster, &observed).await;
     observed.oldest_group = surroundings::oldest_group(client, cluster, &observed.view).await.map_err(Error::Groups)?;
     Ok(Observation { observed, certificates, members_client })
-}
-
-/// Returns the pods that request a client sidecar, each with the sidecar's image unless it was created without one.
-async fn client_pods(
-    client: &Client,
-    owner: &Owner,
-    namespaces: &[String],
-) -> Result<BTreeMap<String, Option<String>>, Error> {
-    let requesting = |namespace| {
-        ListParams::default().labels(&format!("{}={}", names::INJECT_LABEL, inject::label(owner, namespace)))
-    };
-    let own = client.api::<PodObject>(&owner.namespace).list(&requesting(&owner.namespace)).await;
-    let mut pods = own.map_err(Error::Pods)?.items;
-    for namespace in namespaces.iter().filter(|namespace| **namespace != owner.namespace) {
-        let api = match namespace.as_str() {
-            "*" => Api::all(client.clone()),
-            namespace => client.api::<PodObject>(namespace),
-        };
-        // An operator that is limited to one namespace may not list pods there.
-        pods.extend(api.list(&requesting(namespace)).await.map(|pods| pods.items).unwrap_or_default());
-    }
-    let phase = |pod: &PodObject| pod.status.as_ref().and_then(|status| status.phase.clone()).unwrap_or_default();
-    let is_finished = |pod: &PodObject| {
-        pod.metadata.deletion_timestamp.is_some() || ["Succeeded", "Failed"].contains(&phase(pod).as_str())
-    };
-    let image = |pod: &PodObject| {
-        let init = pod.spec.iter().flat_map(|spec| &spec.init_containers).flatten();
-        init.into_iter().find(|container| container.name == names::CONTAINER)?.image.clone()
-    };
-    let name = |pod: &PodObject| match pod.namespace().filter(|namespace| *namespace != owner.namespace) {
-        Some(namespace) => format!("{namespace}/{}", pod.name_any()),
-        None => pod.name_any(),
-    };
-    Ok(pods.iter().filter(|pod| !is_finished(pod)).map(|pod| (name(pod), image(pod))).collect())
 }
 
 /// Adds the owner's StatefulSet `name`, its claims and the users' budgets to `running`.
@@ -210,17 +171,25 @@ pub(crate) async fn running(client: &Client, identity: &OperatorIdentity, owner:
     Ok(observation)
 }
 
-async fn pods(client: &Client, owner: &Owner) -> Result<BTreeMap<String, Pod>, Error> {
-    let selected = ListParams::default().labels(&names::selector_text(&owner.name));
-    let pods = client.api::<PodObject>(&owner.namespace).list(&selected).await.map_err(Error::Pods)?;
+/// Reads the pods of all members.
+pub(crate) async fn pods(client: &Client, owner: &Owner) -> Result<BTreeMap<String, Pod>, Error> {
     let is_member = |pod: &&PodObject| {
         let group = pod.labels().get(names::DEDICATED_LABEL);
         let set = group.map_or_else(|| owner.name.clone(), |group| names::dedicated(&owner.name, group));
         pod.metadata.name.as_ref().is_some_and(|name| names::index(&set, name).is_some())
     };
-    let own = pods.items.iter().filter(is_member);
-    let mut own: BTreeMap<String, Pod> =
-        own.filter_map(|pod| Some((pod.metadata.name.clone()?, Pod::from(pod)))).collect();
+
+    let mut selected = ListParams::default().labels(&names::selector_text(&owner.name)).limit(POD_PAGE);
+    let mut own = BTreeMap::new();
+    loop {
+        let page = client.api::<PodObject>(&owner.namespace).list(&selected).await.map_err(Error::Pods)?;
+        own.extend(page.iter().filter(is_member).map(|pod| (pod.name_any(), Pod::from(pod))));
+        selected.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if selected.continue_token.is_none() {
+            break;
+        }
+    }
+
     surroundings::add_nodes(client, &mut own).await;
     Ok(own)
 }

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 
 use coterie_crds::PartitionGroup;
+use coterie_crds::cluster::AssignedIds;
 use coterie_operator_core::cluster::observed::{Pod, UserBudget};
-use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, default_group, placement};
+use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, default_group, placement, pod};
 use coterie_operator_core::group::group_name;
 use coterie_operator_core::members::MembersView;
 use coterie_operator_core::ownership::{self, Owner, Ownership};
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Pod as PodObject};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::ListParams;
+use kube::api::{ApiResource, DynamicObject, ListParams, PostParams};
 use kube::core::{DeserializeGuard, Selector, SelectorExt as _};
 use kube::{Api, Client, ResourceExt as _};
 
-use crate::kube_api::ClientExt as _;
+use crate::kube_api::{ClientExt as _, is_status};
 
 /// How many nodes are read to find one that could take a voter. Node objects are large, and there may be thousands.
 const CANDIDATES_MAX: u32 = 50;
@@ -82,4 +83,37 @@ pub(super) async fn oldest_group(
         .filter_map(|group| group.0.as_ref().ok())
         .filter(|group| group.spec.cluster_ref.name == cluster.name && view.group(group_name(group)).is_some());
     Ok(own.min_by_key(|group| group.creation_timestamp()).map(|group| group_name(group).to_owned()))
+}
+
+/// Finds out by dry runs which IDs a pod must leave to the platform, while Kubernetes does not create the Cluster's pods.
+pub(super) async fn assigned_ids(
+    client: &Client,
+    cluster: &ValidatedCluster,
+    observed: &ObservedState,
+) -> Option<AssignedIds> {
+    if cluster.hibernated || cluster.paused || (!observed.pods.is_empty() && observed.pod_create_error.is_none()) {
+        return None;
+    }
+    let pods = Api::<DynamicObject>::namespaced_with(
+        client.clone(),
+        &cluster.namespace,
+        &ApiResource::erase::<PodObject>(&()),
+    );
+    let is_admitted = async |pod: &serde_json::Value| {
+        let dry_run = PostParams { dry_run: true, field_manager: None };
+        match pods.create(&dry_run, &serde_json::from_value(pod.clone()).ok()?).await {
+            Ok(_) => Some(true),
+            Err(error) => is_status(&error, &[400, 403, 422]).then_some(false),
+        }
+    };
+
+    let mut refused = None;
+    for (ids, pod) in pod::admission_trials(cluster) {
+        if is_admitted(&pod).await? {
+            // Another obstacle, such as a quota, may have ended between the two requests.
+            return if is_admitted(&refused?).await? { None } else { ids };
+        }
+        refused = Some(pod);
+    }
+    None
 }

@@ -31,6 +31,7 @@ fn cluster(json: &[u8]) {
         issuer: Default::default(),
         version: "0.1.0",
         namespace: None,
+        has_webhooks: true,
     };
     let validated = match validate(&cluster, &defaults) {
         Ok(validated) => validated,

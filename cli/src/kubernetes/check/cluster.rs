@@ -16,9 +16,11 @@ const MEMORY_WARNING: f64 = 0.8;
 const VOLUME_WARNING: f64 = 0.5;
 
 /// The conditions beside readiness: the check's ID, the type, and the status that is a problem.
-const CONDITIONS: [(&str, &str, &str, Outcome); 8] = [
+const CONDITIONS: [(&str, &str, &str, Outcome); 10] = [
     ("certificates", "CertificatesExpiring", "True", Failed),
     ("injection", "PodsNotInjected", "True", Failed),
+    ("client-pods", "ClientsNotReady", "True", Failed),
+    ("evictions", "EvictionsBlocked", "True", Warning),
     ("scale-down", "ScaleDownBlocked", "True", Warning),
     ("paused", "ReconciliationPaused", "True", Warning),
     ("upgraded", "Upgraded", "False", Warning),
@@ -214,6 +216,8 @@ fn ready(id: &'static str, object: &Value) -> Finding {
 fn conditions(object: &Value) -> impl Iterator<Item = Finding> {
     CONDITIONS.into_iter().filter_map(|(id, kind, bad, outcome)| {
         let condition = object::condition(object, kind);
+        // Batch workloads wait for nodes as a matter of course.
+        let outcome = if condition["reason"] == "ClientsUnschedulable" { Warning } else { outcome };
         match condition["status"].as_str()? {
             status if status == bad => Some(condition_problem(id, outcome, condition)),
             "Unknown" => None,

@@ -102,3 +102,16 @@ fn an_installation_wants_three_untainted_nodes_and_a_default_storage_class() {
     assert_eq!(platform::nodes(&Ok(nodes)).outcome, Warning);
     assert_eq!(platform::storage_class(&Ok(vec![json!({"metadata": {"name": "fast"}})])).outcome, Warning);
 }
+
+#[test]
+fn failing_client_sidecars_fail_and_waiting_pods_and_drains_warn() {
+    for (kind, reason, expected) in [
+        ("ClientsNotReady", "ClientSidecarsFail", ("client-pods", Failed)),
+        ("ClientsNotReady", "ClientsUnschedulable", ("client-pods", Warning)),
+        ("EvictionsBlocked", "EvictionUnsafe", ("evictions", Warning)),
+    ] {
+        let mut observed = fixtures::cluster(&[0, 1, 2]);
+        set_condition(&mut observed.cluster, kind, "True", reason);
+        assert_eq!(problems(&cluster::running(&observed)), [expected]);
+    }
+}

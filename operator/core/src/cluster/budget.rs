@@ -4,6 +4,7 @@ use coterie_crds::cluster::DisruptionBudget;
 use coterie_crds::reason::Reason;
 use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::observed::{ObservedState, UserBudget};
@@ -24,26 +25,33 @@ fn is_covered(observed: &ObservedState) -> bool {
 }
 
 /// Builds the operator's budget. It allows one eviction while every partition has all its replicas, and none otherwise.
-/// An unready pod counts too, because its sidecar may vote while its application is down. Unready pods can always be
-/// evicted only
-/// - if no sidecar runs in any of them, so that a crash loop does not block a node drain;
-/// - while the rollout replaces one of them, because the replacement may be the fix.
-pub(super) fn build(cluster: &ValidatedCluster, observed: &ObservedState, evict: &[String]) -> PodDisruptionBudget {
+/// An unready pod counts too, because its sidecar may vote while its application is down. So unready pods can all be
+/// evicted only if no sidecar runs in any of them. Otherwise `eviction` exempts them one by one.
+pub(super) fn build(cluster: &ValidatedCluster, observed: &ObservedState) -> PodDisruptionBudget {
     let allowed = if observed.view.is_healthy() { 1 } else { 0 };
-    let unready: Vec<_> = observed.pods.iter().filter(|(_, pod)| !pod.is_ready).collect();
-    let is_nothing_lost = !unready.is_empty() && unready.iter().all(|(_, pod)| !pod.is_sidecar_running);
-    let is_being_replaced = unready.iter().any(|(name, _)| evict.contains(name));
-    let policy = if is_nothing_lost || is_being_replaced { "AlwaysAllow" } else { "IfHealthyBudget" };
+    let policy = if allows_all_unready(observed) { "AlwaysAllow" } else { "IfHealthyBudget" };
+    let mut selector = cluster.selector();
+    selector.match_expressions.get_or_insert_default().push(LabelSelectorRequirement {
+        key: names::EVICTABLE_LABEL.to_owned(),
+        operator: "DoesNotExist".to_owned(),
+        values: None,
+    });
     PodDisruptionBudget {
         metadata: metadata(&cluster.owner(), names::disruption_budget(&cluster.set_name())),
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(allowed)),
-            selector: Some(cluster.selector()),
+            selector: Some(selector),
             unhealthy_pod_eviction_policy: Some(policy.to_owned()),
             ..PodDisruptionBudgetSpec::default()
         }),
         status: None,
     }
+}
+
+/// Returns whether there are unready pods, and no sidecar runs in any of them.
+pub(super) fn allows_all_unready(observed: &ObservedState) -> bool {
+    let mut unready = observed.pods.values().filter(|pod| !pod.is_ready).peekable();
+    unready.peek().is_some() && unready.all(|pod| !pod.is_sidecar_running)
 }
 
 /// Returns whether more than one budget selects this pod.

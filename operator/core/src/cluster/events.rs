@@ -27,6 +27,8 @@ pub fn events(previous: &ClusterStatus, next: &ClusterStatus) -> Vec<Event> {
         }
         Some(ConditionType::Upgraded) => condition.status == "True",
         Some(ConditionType::Hibernated) => false,
+        // Every rollout blocks evictions while it replaces a pod.
+        Some(ConditionType::EvictionsBlocked) => false,
         Some(ConditionType::Restored) => condition.reason != Reason::Restoring,
         _ => true,
     };

@@ -3,11 +3,11 @@
 //! names a Cluster in another namespace, which must allow the pod's namespace.
 
 use coterie_crds::opaque::PodTemplate;
+use k8s_openapi::api::core::v1::LimitRange;
 use serde_json::{Value, json};
 
-use super::validate::{self, ValidatedCluster};
-use super::{configuration, pod};
-use crate::ownership::Owner;
+use super::validate::{self, Template, ValidatedCluster};
+use super::{client_resources, configuration, pod};
 use crate::{issue, names};
 
 /// Returns the name and namespace of the Cluster that the pod's label requests, if it has the label.
@@ -16,23 +16,23 @@ pub fn requested_cluster<'a>(namespace: &'a str, pod: &'a Value) -> Option<(&'a 
     Some(wanted.split_once('.').unwrap_or((wanted, namespace)))
 }
 
-/// Returns the label value with which pods of `namespace` request a client sidecar of the Cluster.
-pub fn label(owner: &Owner, namespace: &str) -> String {
-    let Owner { name, namespace: own, uid: _ } = owner;
-    if namespace == own { name.clone() } else { format!("{name}.{own}") }
-}
-
 /// Returns whether a pod has a sidecar.
 pub fn is_injected(pod: &Value) -> bool {
     let init = pod["spec"]["initContainers"].as_array().into_iter().flatten();
     init.into_iter().any(|container| container["name"] == names::CONTAINER)
 }
 
-/// Returns the JSON patch that adds a client sidecar to a pod. The patch is empty if the pod has one.
+/// Returns the JSON patch that adds a client sidecar to a pod. The patch is empty if the pod has one. `ranges` are
+/// those of the pod's namespace.
 ///
 /// # Errors
 /// Why the pod cannot get a sidecar, and the fix.
-pub fn patch(cluster: &ValidatedCluster, namespace: &str, pod: &Value) -> Result<Vec<Value>, String> {
+pub fn patch(
+    cluster: &ValidatedCluster,
+    namespace: &str,
+    pod: &Value,
+    ranges: &[LimitRange],
+) -> Result<Vec<Value>, String> {
     if is_injected(pod) {
         return Ok(Vec::new());
     }
@@ -45,20 +45,80 @@ pub fn patch(cluster: &ValidatedCluster, namespace: &str, pod: &Value) -> Result
         // The problems name template fields, but the user wrote a pod.
         return Err(problems.join("; ").replace("spec.template.", ""));
     };
+    check_name(cluster, namespace, &pod["metadata"])?;
+    check_conflicts(&template)?;
+    let resources = client_resources::resolve(cluster, &pod["metadata"]["annotations"], ranges)?;
+
     let mut labels = pod["metadata"]["labels"].as_object().cloned().unwrap_or_default();
     labels.insert(names::CLUSTER_LABEL.to_owned(), cluster.name.clone().into());
     labels.insert(names::ROLE_LABEL.to_owned(), names::CLIENT_ROLE.into());
-    let mut changes = vec![
-        json!({"op": "add", "path": "/metadata/labels", "value": labels}),
-        json!({"op": "add", "path": "/spec", "value": pod::client(cluster, namespace, &template)}),
-    ];
+
+    let mut annotations = pod["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+    let listed = annotations.get(names::DISPOSABLE_VOLUMES_ANNOTATION).and_then(Value::as_str).unwrap_or_default();
+    let disposable = pod::disposable_volumes(listed, &[names::RUN_VOLUME, names::DATA_VOLUME]);
+    annotations.insert(names::DISPOSABLE_VOLUMES_ANNOTATION.to_owned(), disposable.into());
     if namespace != cluster.namespace {
-        let mut annotations = pod["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
         let file = configuration::client(cluster).to_yaml();
         annotations.insert(names::CONFIGURATION_TEXT_ANNOTATION.to_owned(), file.into());
         let authority = cluster.issuer.authority.clone();
         annotations.insert(names::OPERATOR_AUTHORITY_ANNOTATION.to_owned(), authority.into());
-        changes.push(json!({"op": "add", "path": "/metadata/annotations", "value": annotations}));
     }
-    Ok(changes)
+
+    Ok(vec![
+        json!({"op": "add", "path": "/metadata/labels", "value": labels}),
+        json!({"op": "add", "path": "/spec", "value": pod::client(cluster, namespace, &template, resources)}),
+        json!({"op": "add", "path": "/metadata/annotations", "value": annotations}),
+    ])
+}
+
+/// Checks that the pod's name can be its sidecar's, which is one label of a DNS name in its certificate.
+fn check_name(cluster: &ValidatedCluster, namespace: &str, metadata: &Value) -> Result<(), String> {
+    const LABEL_BYTES_MAX: usize = 63;
+    /// Kubernetes shortens `generateName` to this, and adds five characters.
+    const PREFIX_BYTES_MAX: usize = 58;
+
+    let prefix = metadata["generateName"].as_str().unwrap_or_default();
+    let name = metadata["name"].as_str().filter(|name| !name.is_empty());
+    let name = name.unwrap_or(prefix.get(..PREFIX_BYTES_MAX).unwrap_or(prefix));
+    let is_voter = names::index(&cluster.name, name).is_some_and(|index| index < cluster.voters);
+    let cause = if name.contains('.') {
+        "has a dot"
+    } else if name.len() > LABEL_BYTES_MAX {
+        "has more than 63 characters"
+    } else if is_voter && namespace == cluster.namespace {
+        "is that of a member of the Cluster"
+    } else {
+        return Ok(());
+    };
+    Err(format!("the pod's name `{name}` {cause}, so it cannot name a client sidecar: rename the pod or its workload"))
+}
+
+/// Checks that the pod leaves the sidecar what it needs.
+fn check_conflicts(template: &Template) -> Result<(), String> {
+    if template.spec.get("os").is_some_and(|os| os["name"] == "windows") {
+        return Err(format!(
+            "spec.os.name is windows, and the sidecar needs Linux: remove the label {}",
+            names::INJECT_LABEL
+        ));
+    }
+    for container in template.init_containers.iter().chain(&template.containers) {
+        let name = container.get("name").and_then(Value::as_str).unwrap_or_default();
+        let list = |key: &str| container.get(key).and_then(Value::as_array).into_iter().flatten();
+
+        let tcp_ports = list("ports").filter(|port| port["protocol"].as_str().is_none_or(|it| it == "TCP"));
+        let mut numbers = tcp_ports.map(|port| &port["containerPort"]);
+        if let Some(port) = numbers.find(|port| **port == names::API_PORT || **port == names::HEALTH_PORT) {
+            return Err(format!(
+                "the container `{name}` has the port {port}, on which the sidecar listens: choose another port"
+            ));
+        }
+
+        let mut paths = list("volumeMounts").filter_map(|mount| mount["mountPath"].as_str());
+        if let Some(path) = paths.find(|path| path.trim_end_matches('/') == names::RUN_DIRECTORY) {
+            return Err(format!(
+                "the container `{name}` mounts a volume at {path}, where it gets the sidecar's socket: choose another path"
+            ));
+        }
+    }
+    Ok(())
 }

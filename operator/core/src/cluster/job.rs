@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::observed::ObservedState;
 use super::validate::ValidatedCluster;
-use super::{configuration, pod};
+use super::{configuration, user_ids};
 use crate::names;
 use crate::ownership::{self, Owner};
 
@@ -117,12 +117,13 @@ fn pod_spec(cluster: &ValidatedCluster, request: &JobRequest<'_>) -> Value {
     // Kubernetes expands `$(NAME)` in arguments, which would copy a Secret's value into a file name or a message.
     let args: Vec<String> = args.iter().map(|arg| arg.replace('$', "$$")).collect();
     let variables: Vec<Value> = credentials_secret.iter().map(|name| json!({"secretRef": {"name": name}})).collect();
+    let mut inherited = cluster.inherited_pod_fields();
+    user_ids::add_fs_group(cluster.assigned_ids, &mut inherited);
     let mut spec = json!({
         "restartPolicy": "Never",
         "serviceAccountName": service_account_name.clone().unwrap_or_else(|| names::service_account(&cluster.name)),
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
-        "securityContext": {"fsGroup": names::USER, "fsGroupChangePolicy": "OnRootMismatch"},
         "volumes": volumes,
         "containers": [{
             "name": names::BACKUP_ROLE,
@@ -132,12 +133,12 @@ fn pod_spec(cluster: &ValidatedCluster, request: &JobRequest<'_>) -> Value {
             "args": args,
             "envFrom": variables,
             "resources": cluster.sidecar.resources,
-            "securityContext": pod::restricted_context(),
+            "securityContext": user_ids::container_context(cluster.assigned_ids.is_none(), &inherited, &[]),
             "volumeMounts": mounts,
             "terminationMessagePolicy": "FallbackToLogsOnError",
         }],
     });
-    for (field, value) in cluster.inherited_pod_fields() {
+    for (field, value) in inherited {
         spec[field] = value;
     }
     spec

@@ -97,6 +97,10 @@ fn spec_hash(cluster: &ValidatedCluster, observed: &ObservedState) -> String {
     if let Some(endpoint) = traces_endpoint {
         fields = json!([fields, {"traces": endpoint.to_string()}]);
     }
+    // Kubernetes does not create pods of the former template, so this change waits for no window.
+    if let Some(ids) = cluster.assigned_ids {
+        fields = json!([fields, {"assignedIds": ids}]);
+    }
     fields.sort_all_objects();
     configuration::hash(&fields.to_string())
 }

@@ -2,9 +2,12 @@
 //! [`plan`](plan::plan) (with [`pod`] and [`rollout`]), [`status`](status::status) and [`events`](events::events).
 
 mod budget;
+pub mod client_pods;
+mod client_resources;
 pub mod configuration;
 pub mod default_group;
 pub mod events;
+pub mod eviction;
 pub mod expiry;
 pub mod health;
 pub mod hibernation;
@@ -26,6 +29,7 @@ pub mod status;
 pub mod status_input;
 pub mod upgrade;
 pub mod upgrade_order;
+mod user_ids;
 pub mod validate;
 pub mod volumes;
 mod warnings;

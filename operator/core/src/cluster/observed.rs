@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_crds::cluster::PodProblem;
+use coterie_crds::cluster::{AssignedIds, PodProblem};
 use coterie_crds::reason::Reason;
 use coterie_crds::{Backup, PartitionGroup};
 use jiff::Timestamp;
@@ -53,6 +53,12 @@ pub struct ObservedState {
     pub uninjected_pods: Vec<String>,
     /// The images of this Cluster's client sidecars, by pod.
     pub clients: BTreeMap<String, String>,
+    /// The pods whose client sidecar does not become ready.
+    pub stalled_clients: BTreeMap<String, PodProblem>,
+    /// Whether the client pods have not been read yet, as just after the operator's start.
+    pub are_clients_unknown: bool,
+    /// The IDs that a pod had to leave to the platform to pass a dry run.
+    pub assigned_ids: Option<AssignedIds>,
     /// The users' PodDisruptionBudgets that select pods of the Cluster.
     pub budgets: Vec<UserBudget>,
     /// Nodes that voters might move to. `None` unless voters share a node or zone and the operator may list nodes.
@@ -168,6 +174,8 @@ pub struct Pod {
     pub cpu_limit: Option<String>,
     /// Its labels.
     pub labels: BTreeMap<String, String>,
+    /// The value of [`names::DISPOSABLE_VOLUMES_ANNOTATION`].
+    pub disposable_volumes: String,
     /// Whether the sidecar's last run was killed for using too much memory.
     pub was_out_of_memory: bool,
     /// The pod's node.
@@ -262,6 +270,7 @@ impl From<&core::Pod> for Pod {
         let status = object.status.as_ref();
         let sidecar = container_statuses(object).find(|container| container.name == names::CONTAINER);
         let label = |name| object.metadata.labels.as_ref().and_then(|labels| labels.get(name)).cloned();
+        let annotation = |name| object.metadata.annotations.as_ref()?.get(name).cloned();
         let deleted = object.metadata.deletion_timestamp.as_ref();
         let is_ready = pod_condition(object, "Ready", "True").is_some();
         Self {
@@ -279,6 +288,7 @@ impl From<&core::Pod> for Pod {
             has_restarted: container_statuses(object).any(|it| !it.ready && it.restart_count > 0),
             cpu_limit: object.spec.as_ref().and_then(cpu_limit),
             labels: object.metadata.labels.clone().unwrap_or_default(),
+            disposable_volumes: annotation(names::DISPOSABLE_VOLUMES_ANNOTATION).unwrap_or_default(),
             was_out_of_memory: sidecar
                 .and_then(|sidecar| sidecar.last_state.as_ref()?.terminated.as_ref()?.reason.as_deref())
                 .is_some_and(|reason| reason == "OOMKilled"),
@@ -305,12 +315,12 @@ pub(super) fn is_node_ready(node: &core::Node) -> bool {
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-fn pod_condition<'a>(pod: &'a core::Pod, kind: &str, status: &str) -> Option<&'a core::PodCondition> {
+pub(super) fn pod_condition<'a>(pod: &'a core::Pod, kind: &str, status: &str) -> Option<&'a core::PodCondition> {
     pod.status.as_ref()?.conditions.as_ref()?.iter().find(|it| it.type_ == kind && it.status == status)
 }
 
 /// Returns the statuses of a pod's containers, init containers first.
-fn container_statuses(pod: &core::Pod) -> impl Iterator<Item = &core::ContainerStatus> {
+pub(super) fn container_statuses(pod: &core::Pod) -> impl Iterator<Item = &core::ContainerStatus> {
     pod.status.iter().flat_map(|it| it.init_container_statuses.iter().chain(&it.container_statuses)).flatten()
 }
 

@@ -116,7 +116,7 @@ pub fn pod_set(cluster: &ValidatedCluster, observed: &ObservedState) -> DesiredP
     evict.retain(|pod| !budget::has_conflict(cluster, observed, pod));
     DesiredPodSet {
         configuration: config_map(cluster, names::configuration(&cluster.set_name()), configuration::file(cluster)),
-        disruption_budget: budget::is_managed(cluster, observed).then(|| budget::build(cluster, observed, &evict)),
+        disruption_budget: budget::is_managed(cluster, observed).then(|| budget::build(cluster, observed)),
         retire: retire(cluster, observed),
         replica_changes: replica_changes(cluster, observed),
         zone_changes: zone_changes(observed),

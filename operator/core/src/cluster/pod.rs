@@ -3,11 +3,12 @@
 //!
 //! Any change of the output replaces every pod when the operator is upgraded.
 
+use coterie_crds::cluster::AssignedIds;
 use serde_json::{Map, Value, json};
 
 use super::json::{array, object};
 use super::validate::{Template, ValidatedCluster};
-use super::{configuration, probes};
+use super::{configuration, probes, user_ids};
 use crate::names;
 
 /// Returns the pod template of the StatefulSet.
@@ -23,6 +24,34 @@ pub fn template(cluster: &ValidatedCluster) -> Value {
         }
     };
     json!({"metadata": self::metadata(cluster, metadata), "spec": spec})
+}
+
+/// Returns the pods to submit in a dry run when Kubernetes does not create the Cluster's: first the current one, then
+/// those that leave more IDs to the platform. The first that is admitted decides `status.assignedIds`.
+pub fn admission_trials(cluster: &ValidatedCluster) -> Vec<(Option<AssignedIds>, Value)> {
+    let trial = |assigned_ids| {
+        let mut pod = template(&ValidatedCluster { assigned_ids, ..cluster.clone() });
+        pod["metadata"]["generateName"] = format!("{}-", cluster.name).into();
+        (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
+
+        // The StatefulSet controller adds a volume for each claim template.
+        let claims = cluster.claim_templates.iter().filter_map(|claim| claim.0["metadata"]["name"].as_str());
+        if let Some(volumes) = pod["spec"]["volumes"].as_array_mut() {
+            for name in claims.chain([names::DATA_VOLUME]) {
+                volumes.retain(|volume| volume["name"] != name);
+                volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
+            }
+        }
+        (assigned_ids, pod)
+    };
+    let all = [None, Some(AssignedIds::User), Some(AssignedIds::UserAndFsGroup)];
+    all.into_iter().filter(|ids| *ids >= cluster.assigned_ids).map(trial).collect()
+}
+
+/// Returns the value of [`names::DISPOSABLE_VOLUMES_ANNOTATION`] with these volumes added.
+pub fn disposable_volumes(listed: &str, added: &[&str]) -> String {
+    let others = listed.split(',').map(str::trim).filter(|name| !name.is_empty() && !added.contains(name));
+    others.chain(added.iter().copied()).collect::<Vec<_>>().join(",")
 }
 
 fn metadata(cluster: &ValidatedCluster, mut metadata: Map<String, Value>) -> Value {
@@ -49,12 +78,14 @@ fn with_application(cluster: &ValidatedCluster, template: &Template) -> Value {
 
 /// Returns the spec of another workload's pod with a client sidecar. The pod's user, service account and scheduling
 /// stay.
-pub fn client(cluster: &ValidatedCluster, namespace: &str, template: &Template) -> Value {
+pub fn client(cluster: &ValidatedCluster, namespace: &str, template: &Template, resources: Value) -> Value {
     // The members' limit is enough to hold the machine version. A client that had one would be refused once it is
     // lifted, because only members are replaced then.
     let mut cluster = cluster.clone();
     cluster.sidecar.max_machine_version = None;
     cluster.bootstrap = None;
+    cluster.sidecar.resources = resources;
+    cluster.assigned_ids = Some(AssignedIds::UserAndFsGroup);
     let cluster = &cluster;
     let is_own = namespace == cluster.namespace;
     // Pods of the same name in two namespaces are two members.
@@ -73,6 +104,12 @@ pub fn client(cluster: &ValidatedCluster, namespace: &str, template: &Template) 
     };
     volumes(&mut spec, configuration);
     array(&mut spec, "volumes").push(json!({"name": names::DATA_VOLUME, "emptyDir": {}}));
+    for secret in &cluster.client_pull_secrets {
+        let secrets = array(&mut spec, "imagePullSecrets");
+        if !secrets.iter().any(|own| own["name"] == secret.name) {
+            secrets.push(json!(secret));
+        }
+    }
     Value::Object(spec)
 }
 
@@ -80,7 +117,7 @@ pub fn client(cluster: &ValidatedCluster, namespace: &str, template: &Template) 
 fn add_sidecar(cluster: &ValidatedCluster, template: &Template, member: &str) -> Map<String, Value> {
     let Template { metadata: _, spec, containers, init_containers } = template;
     let mut spec = spec.clone();
-    let mut sidecar = sidecar(cluster, member);
+    let mut sidecar = sidecar(cluster, member, &spec, containers);
     // A native sidecar starts before the pod's other containers and stops after them.
     sidecar.insert("restartPolicy".to_owned(), "Always".into());
     let mut init = vec![Value::Object(sidecar)];
@@ -94,12 +131,13 @@ fn add_sidecar(cluster: &ValidatedCluster, template: &Template, member: &str) ->
 fn without_application(cluster: &ValidatedCluster, mut spec: Map<String, Value>) -> Value {
     spec.entry("automountServiceAccountToken").or_insert(false.into());
     spec.entry("enableServiceLinks").or_insert(false.into());
-    let context = json!({
-        "runAsNonRoot": true, "runAsUser": names::USER, "runAsGroup": names::USER,
-        "seccompProfile": {"type": "RuntimeDefault"},
-    });
+    let mut context = json!({"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}});
+    if cluster.assigned_ids.is_none() {
+        (context["runAsUser"], context["runAsGroup"]) = (names::USER.into(), names::USER.into());
+    }
     spec.entry("securityContext").or_insert(context);
-    spec.insert("containers".to_owned(), json!([sidecar(cluster, MEMBER)]));
+    let sidecar = sidecar(cluster, MEMBER, &spec, &[]);
+    spec.insert("containers".to_owned(), json!([sidecar]));
     add_pod_settings(cluster, &mut spec);
     Value::Object(spec)
 }
@@ -109,10 +147,7 @@ fn add_pod_settings(cluster: &ValidatedCluster, spec: &mut Map<String, Value>) {
     if !spec.contains_key("serviceAccountName") && !spec.contains_key("serviceAccount") {
         spec.insert("serviceAccountName".to_owned(), names::service_account(&cluster.name).into());
     }
-    let context = object(spec, "securityContext");
-    // The sidecar writes to its volume and reads its token through this group.
-    context.entry("fsGroup").or_insert(names::USER.into());
-    context.entry("fsGroupChangePolicy").or_insert("OnRootMismatch".into());
+    user_ids::add_fs_group(cluster.assigned_ids, spec);
     let spread = |key: &str| {
         json!({
             "maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway",
@@ -166,17 +201,13 @@ const MEMBER: &str = "$(POD_NAME)";
 /// The lifetime of the projected token. The kubelet renews it.
 const TOKEN_SECONDS: u32 = 3600;
 
-/// Returns the security context with which a container meets the `restricted` Pod Security level.
-pub(super) fn restricted_context() -> Value {
-    json!({
-        "runAsNonRoot": true, "runAsUser": names::USER, "runAsGroup": names::USER,
-        "allowPrivilegeEscalation": false, "privileged": false, "readOnlyRootFilesystem": true,
-        "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"},
-    })
-}
-
 /// Builds the sidecar's container. It meets the `restricted` Pod Security level whatever the pod's settings are.
-fn sidecar(cluster: &ValidatedCluster, member: &str) -> Map<String, Value> {
+fn sidecar(
+    cluster: &ValidatedCluster,
+    member: &str,
+    spec: &Map<String, Value>,
+    containers: &[Map<String, Value>],
+) -> Map<String, Value> {
     let configuration = format!("{}/{}", names::CONFIGURATION_DIRECTORY, names::CONFIGURATION_FILE);
     let zone = format!("metadata.labels['{}']", names::ZONE_LABEL);
     let probe = |path: &str, period: u32, failures: u32| {
@@ -213,7 +244,7 @@ fn sidecar(cluster: &ValidatedCluster, member: &str) -> Map<String, Value> {
         // Runs when termination begins, in parallel with the application's hook, so leadership moves before the
         // application stops.
         "lifecycle": {"preStop": {"exec": {"command": ["/coterie-sidecar", "drain", "--socket", names::SOCKET]}}},
-        "securityContext": restricted_context(),
+        "securityContext": user_ids::container_context(cluster.assigned_ids.is_none(), spec, containers),
         "volumeMounts": [
             {"name": names::RUN_VOLUME, "mountPath": names::RUN_DIRECTORY},
             {"name": names::DATA_VOLUME, "mountPath": names::DATA_DIRECTORY},

@@ -11,7 +11,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use super::observed::ObservedState;
 use super::status_input::StatusInput;
 use super::validate::{self, ValidatedCluster};
-use super::{expiry, health, hibernation, maintenance, plan, progress, restore, upgrade, warnings};
+use super::{
+    client_pods, eviction, expiry, health, hibernation, maintenance, plan, progress, restore, upgrade, warnings,
+};
 use crate::condition::{self, ConditionUpdate};
 use crate::members::{Group, SYSTEM};
 use crate::names;
@@ -48,10 +50,11 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         paused(cluster.paused),
         expiry::condition(observed, cluster.issue_policy.certificate_seconds, now),
         warnings::condition(cluster, observed),
-        not_injected(&observed.uninjected_pods),
+        eviction::condition(cluster, observed),
         upgraded,
         hibernated,
     ];
+    updates.extend(client_pods::conditions(observed, previous));
     updates.extend(restored);
     let conditions = condition::conditions(updates, &previous.conditions, generation, now);
     let phase = phase(cluster, observed, &conditions, previous);
@@ -73,7 +76,11 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         machine_version: observed.view.machine_version().map(i64::from).or(previous.machine_version),
         timeline: observed.view.timeline().map(i64::from).max(previous.timeline),
         sidecar: Some(upgrade::sidecar_status(cluster, previous)),
-        outdated_clients: upgrade::outdated_clients(cluster, observed),
+        assigned_ids: cluster.assigned_ids.max(observed.assigned_ids),
+        outdated_clients: match observed.are_clients_unknown {
+            true => previous.outdated_clients.clone(),
+            false => upgrade::outdated_clients(cluster, observed),
+        },
         maintenance: maintenance::status(cluster, observed, now),
         restore: restore.flatten(),
         members: members(cluster, observed, wanted, &previous.members),
@@ -102,6 +109,7 @@ pub fn invalid(
             .unwrap_or_else(|| ConditionUpdate::new(ConditionType::Progressing, false, Reason::InvalidSpec, &message)),
         ConditionUpdate::new(ConditionType::Degraded, true, Reason::InvalidSpec, message),
     ];
+    updates.extend(client_pods::conditions(observed, previous));
     if !previous.members.is_empty() {
         updates.push(available(observed, previous));
     }
@@ -194,16 +202,6 @@ fn scale_down_blocked(cluster: &ValidatedCluster, observed: &ObservedState, want
         group.most_replicas()
     );
     ConditionUpdate::new(ConditionType::ScaleDownBlocked, true, Reason::TooFewMembers, message)
-}
-
-fn not_injected(pods: &[String]) -> ConditionUpdate {
-    if pods.is_empty() {
-        let message = "every pod that requests a client sidecar has one";
-        return ConditionUpdate::new(ConditionType::PodsNotInjected, false, Reason::AllInjected, message);
-    }
-    let cause = "pods request a client sidecar but were created while the webhook was not registered";
-    let message = format!("{cause} ({}): delete them once the operator runs with `injection.enabled`", pods.join(", "));
-    ConditionUpdate::new(ConditionType::PodsNotInjected, true, Reason::PodsNotInjected, message)
 }
 
 fn paused(is_paused: bool) -> ConditionUpdate {

@@ -20,9 +20,9 @@ use coterie_crds::upgrade::{ClientPod, LISTED_CLIENTS_MAX, OutdatedClients, Side
 use k8s_openapi::api::apps::v1::StatefulSet;
 
 use super::observed::{self, ObservedState};
-use super::probes;
 use super::status_input::StatusInput;
 use super::validate::ValidatedCluster;
+use super::{probes, user_ids};
 use crate::apply_result::ApplyResult;
 use crate::condition::{self, ConditionUpdate};
 
@@ -68,9 +68,11 @@ pub fn hold_image(
     status: &ClusterStatus,
     set: Option<&StatefulSet>,
 ) -> ValidatedCluster {
+    let set = set.filter(|set| cluster.owner().owns(&set.metadata));
+    let pod = set.and_then(|set| set.spec.as_ref()?.template.spec.as_ref());
+    cluster.assigned_ids = cluster.assigned_ids.or_else(|| user_ids::assigned_in(pod?));
     let of_set = || {
-        let set = set.filter(|set| cluster.owner().owns(&set.metadata))?;
-        let pod = set.spec.as_ref()?.template.spec.as_ref()?;
+        let pod = pod?;
         let image = observed::sidecar_image(pod)?;
         Some(SidecarStatus { image, wraps_probes: probes::are_wrapped(pod), ..SidecarStatus::default() })
     };

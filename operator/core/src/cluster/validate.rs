@@ -7,16 +7,16 @@ use std::ops::Range;
 use coterie_core::config;
 use coterie_crds::bootstrap::BackupSource;
 use coterie_crds::cluster::{
-    Clients, Cluster, ClusterSpec, DisruptionBudget, Leader, Profile, Resources, Retention, STORAGE_SIZE_MIN, Security,
-    Sidecar, Storage, Timing,
+    AssignedIds, Clients, Cluster, ClusterSpec, DisruptionBudget, Leader, Profile, PullSecret, Resources, Retention,
+    STORAGE_SIZE_MIN, Security, Sidecar, Storage, Timing,
 };
 use coterie_crds::opaque::{Amounts, ClaimTemplate, PodTemplate};
 use coterie_crds::partition_group::{self, DEDICATED_MEMBERS_MAX};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use serde_json::{Map, Value};
 
-use super::hibernation;
 use super::windows::MaintenanceWindows;
+use super::{hibernation, user_ids};
 use crate::issue::IssuePolicy;
 use crate::ownership::Owner;
 use crate::{names, quantity};
@@ -36,6 +36,8 @@ pub struct OperatorSettings {
     pub version: &'static str,
     /// The only namespace that the operator watches, if it is limited to one.
     pub namespace: Option<String>,
+    /// Whether the API server calls the operator's webhooks.
+    pub has_webhooks: bool,
 }
 
 /// The endpoint at which sidecars request certificates from this operator.
@@ -95,6 +97,12 @@ pub struct ValidatedCluster {
     pub retention: Retention,
     /// The sidecar's container.
     pub sidecar: Container,
+    /// The requests and limits of injected sidecars, if they differ from the members'.
+    pub client_resources: Option<Value>,
+    /// The pull secrets that injected pods get.
+    pub client_pull_secrets: Vec<PullSecret>,
+    /// The IDs that the Cluster's pods leave to the platform.
+    pub assigned_ids: Option<AssignedIds>,
     /// The members' timing profile.
     pub timing: config::Timing,
     /// Whether there is a NetworkPolicy.
@@ -111,6 +119,8 @@ pub struct ValidatedCluster {
     pub operator_version: &'static str,
     /// Whether the operator watches only one namespace.
     pub is_namespace_scoped: bool,
+    /// Whether the API server calls the operator's webhooks.
+    pub has_webhooks: bool,
     /// Whether the Cluster is paused.
     pub paused: bool,
     /// Whether the Cluster should have no pods.
@@ -211,7 +221,7 @@ impl ValidatedCluster {
         }
     }
 
-    /// Returns the scheduling and image pull fields for the Cluster's pods without the application.
+    /// Returns the scheduling, image pull and user fields for the Cluster's pods without the application.
     pub(super) fn inherited_pod_fields(&self) -> Map<String, Value> {
         let of_pod = self.template.iter().flat_map(|template| &template.spec);
         let inherited = of_pod.filter(|(key, _)| INHERITED.contains(&key.as_str()));
@@ -221,6 +231,9 @@ impl ValidatedCluster {
         if let Some(nodes) = without_application.and_then(|template| template.spec.get("affinity")?.get("nodeAffinity"))
         {
             spec.insert("affinity".to_owned(), serde_json::json!({"nodeAffinity": nodes}));
+        }
+        if let Some(template) = self.template.as_ref().filter(|_| self.assigned_ids.is_some()) {
+            spec.insert("securityContext".to_owned(), user_ids::inherited(&template.spec, &template.containers));
         }
         spec
     }
@@ -277,6 +290,18 @@ impl ValidatedCluster {
 /// # Errors
 /// All problems at once.
 pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<ValidatedCluster, Error> {
+    let (validated, problems) = read(cluster, settings);
+    if problems.is_empty() { Ok(validated) } else { Err(Error { problems }) }
+}
+
+/// Returns the Cluster for building client sidecars, and for nothing else. The members keep serving while the spec is
+/// invalid, so a mistake in it must not stop the pods of other workloads.
+pub fn for_clients(cluster: &Cluster, settings: &OperatorSettings) -> ValidatedCluster {
+    read(cluster, settings).0
+}
+
+/// Reads a spec, with a default in place of each invalid field. Also returns the problems.
+fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Vec<String>) {
     let mut problems = Vec::new();
     // Destructured without `..`, so that a new field cannot be forgotten.
     let ClusterSpec {
@@ -303,7 +328,7 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
     let data_members = cluster.spec.data_members();
     let founders = cluster.status.as_ref().and_then(|status| status.founding_voters);
     let Security { network_policy, certificate_minutes, api_token_secret } = security;
-    let Clients { namespaces } = clients;
+    let Clients { namespaces, resources: client_resources, image_pull_secrets } = clients;
     let name = cluster.metadata.name.clone().unwrap_or_default();
     if name.is_empty() || name.len() > 48 || name.contains('.') {
         problems.push("metadata.name must have 1 to 48 characters and no `.`: choose another name".to_owned());
@@ -337,12 +362,9 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
     let windows = MaintenanceWindows::parse(maintenance_windows, &mut problems);
     let timing = timing(sidecar.timing);
     let sidecar = container(sidecar, settings, &mut problems);
-    if !problems.is_empty() {
-        return Err(Error { problems });
-    }
     let data_members = positive(data_members).unwrap_or(1);
     let forced = cluster.metadata.annotations.as_ref().and_then(|all| all.get(names::FORCE_DEFAULT_ANNOTATION));
-    Ok(ValidatedCluster {
+    let validated = ValidatedCluster {
         name,
         namespace: cluster.metadata.namespace.clone().unwrap_or_default(),
         uid: cluster.metadata.uid.clone().unwrap_or_default(),
@@ -363,6 +385,9 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
         retention: storage.retention,
         bootstrap: bootstrap.as_ref().map(|bootstrap| bootstrap.backup.clone()),
         sidecar,
+        client_resources: client_resources.as_ref().map(amounts),
+        client_pull_secrets: image_pull_secrets.clone(),
+        assigned_ids: cluster.status.as_ref().and_then(|status| status.assigned_ids),
         timing,
         network_policy: *network_policy,
         api_token_secret: api_token_secret.clone(),
@@ -374,12 +399,14 @@ pub fn validate(cluster: &Cluster, settings: &OperatorSettings) -> Result<Valida
         leaders: leaders.clone(),
         operator_version: settings.version,
         is_namespace_scoped: settings.namespace.is_some(),
+        has_webhooks: settings.has_webhooks,
         paused: *paused,
         hibernated: hibernation::is_wanted(cluster),
         is_resuming: hibernation::is_resuming(cluster),
         windows,
         dedicated: None,
-    })
+    };
+    (validated, problems)
 }
 
 /// Validates the storage settings at `field`.

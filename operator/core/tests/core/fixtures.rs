@@ -32,6 +32,7 @@ pub fn settings() -> OperatorSettings {
         issuer,
         version: "0.1.0",
         namespace: None,
+        has_webhooks: true,
     }
 }
 
@@ -189,4 +190,8 @@ pub fn refused(pod: &str, reason: &str) -> BTreeMap<String, Result<MemberReport,
     };
     reports.insert(pod.to_owned(), Ok(own));
     reports
+}
+
+pub fn message<'a>(status: &'a ClusterStatus, kind: &str) -> &'a str {
+    &status.conditions.iter().find(|condition| condition.type_ == kind).unwrap().message
 }

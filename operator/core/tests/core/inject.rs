@@ -20,7 +20,7 @@ fn injected(spec: Value) -> Result<Value, String> {
 /// Injects a sidecar of the Cluster `orders` in the namespace `shop`, which allows the namespace `web`.
 fn injected_in(namespace: &str, spec: Value) -> Result<Value, String> {
     let mut pod = pod(spec);
-    for change in inject::patch(&validated(json!({"clients": {"namespaces": ["web"]}})), namespace, &pod)? {
+    for change in inject::patch(&validated(json!({"clients": {"namespaces": ["web"]}})), namespace, &pod, &[])? {
         let path: Vec<&str> = change["path"].as_str().unwrap().split('/').skip(1).collect();
         let (last, parents) = path.split_last().unwrap();
         let at = parents.iter().fold(&mut pod, |at, key| &mut at[*key]);
@@ -80,15 +80,13 @@ fn a_label_names_a_cluster_and_its_namespace_if_that_is_another_one() {
     assert_eq!(inject::requested_cluster("web", &labelled("orders")), Some(("orders", "web")));
     assert_eq!(inject::requested_cluster("web", &labelled("orders.shop")), Some(("orders", "shop")));
     assert_eq!(inject::requested_cluster("web", &json!({})), None);
-    let owner = validated(json!({})).owner();
-    assert_eq!(["shop", "web"].map(|namespace| inject::label(&owner, namespace)), ["orders", "orders.shop"]);
 }
 
 #[test]
 fn a_pod_that_has_a_sidecar_is_not_patched() {
     let pod = injected(json!({"containers": [{"name": "report"}]})).unwrap();
     assert!(inject::is_injected(&pod));
-    assert_eq!(inject::patch(&validated(json!({})), "shop", &pod), Ok(Vec::new()));
+    assert_eq!(inject::patch(&validated(json!({})), "shop", &pod, &[]), Ok(Vec::new()));
 }
 
 #[test]
@@ -97,6 +95,12 @@ fn a_pod_that_cannot_get_a_sidecar_is_rejected_with_the_fix() {
         (json!({"containers": [{"name": "a"}], "hostNetwork": true}), "localhost would be the node's"),
         (json!({"containers": [{"name": "coterie"}]}), "give the container another name"),
         (json!({"containers": [{"name": "a"}], "volumes": [{"name": "coterie-run"}]}), "give it another name"),
+        (json!({"containers": [{"name": "a", "ports": [{"containerPort": 7302}]}]}), "choose another port"),
+        (
+            json!({"containers": [{"name": "a", "volumeMounts": [{"mountPath": "/run/coterie/"}]}]}),
+            "choose another path",
+        ),
+        (json!({"containers": [{"name": "a"}], "os": {"name": "windows"}}), "needs Linux"),
     ] {
         let cause = injected(spec).unwrap_err();
         assert!(cause.contains(expected_message), "{cause}");
@@ -111,4 +115,66 @@ fn s127_the_client_configuration_declares_an_ephemeral_member_with_seeds() {
     assert!(config.partition_groups.is_empty());
     let config_map = plan(&cluster, &nothing()).client_configuration;
     assert_eq!(config_map.metadata.name, Some(names::client_configuration("orders")));
+}
+
+/// Returns the patch for a pod with this metadata and one pull secret.
+fn patch_with(spec: Value, metadata: Value) -> Result<Vec<Value>, String> {
+    let pod =
+        json!({"metadata": metadata, "spec": {"containers": [{"name": "a"}], "imagePullSecrets": [{"name": "own"}]}});
+    inject::patch(&validated(spec), "shop", &pod, &[])
+}
+
+#[test]
+fn a_pod_whose_name_fits_no_certificate_is_rejected() {
+    for metadata in [json!({"generateName": "v1.2-"}), json!({"name": "a".repeat(64)}), json!({"name": "orders-0"})] {
+        assert!(patch_with(json!({}), metadata).unwrap_err().contains("rename the pod"));
+    }
+    assert!(patch_with(json!({}), json!({"generateName": "a".repeat(100)})).is_ok());
+}
+
+#[test]
+fn the_pod_then_the_clients_then_the_members_decide_the_sidecars_resources() {
+    let memory = |clients: &Value, request: &str, limit: &str| {
+        let spec = json!({"sidecar": {"resources": {"limits": {"memory": "1Gi"}}}, "clients": clients});
+        let annotations =
+            json!({"coterie.dev/sidecar-memory-request": request, "coterie.dev/sidecar-memory-limit": limit});
+        let patch = patch_with(spec, json!({"annotations": annotations}))?;
+        let resources = &patch[1]["value"]["initContainers"][0]["resources"];
+        Ok::<_, String>(json!([resources["requests"]["memory"], resources["limits"]["memory"]]))
+    };
+    let sized = json!({"resources": {"limits": {"memory": "128Mi"}}});
+
+    assert_eq!(memory(&json!({}), "", ""), Ok(json!(["64Mi", "1Gi"])));
+    assert_eq!(memory(&sized, "", ""), Ok(json!(["64Mi", "128Mi"])));
+    assert_eq!(memory(&sized, "", " 48Mi"), Ok(json!(["48Mi", "48Mi"])));
+    assert_eq!(memory(&sized, "200Mi", ""), Ok(json!(["200Mi", "200Mi"])));
+    for (request, limit) in [("2Gi", "1Gi"), ("", "128MB"), ("", "128m")] {
+        assert!(memory(&sized, request, limit).unwrap_err().contains("coterie.dev/sidecar-memory-limit"), "{limit}");
+    }
+}
+
+#[test]
+fn settings_for_clients_replace_no_member() {
+    let clients = json!({"resources": {"limits": {"memory": "128Mi"}}, "imagePullSecrets": [{"name": "registry"}]});
+    assert_eq!(plan(&validated(json!({"clients": clients})), &nothing()), plan(&validated(json!({})), &nothing()));
+}
+
+#[test]
+fn pull_secrets_and_disposable_volumes_are_added_to_the_pods_own() {
+    let key = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
+    let spec = json!({"clients": {"imagePullSecrets": [{"name": "registry"}, {"name": "own"}]}});
+    let patch = patch_with(spec, json!({"annotations": {key: "cache"}})).unwrap();
+    assert_eq!(patch[1]["value"]["imagePullSecrets"], json!([{"name": "own"}, {"name": "registry"}]));
+    assert_eq!(patch[2]["value"][key], "cache,coterie-run,coterie-data");
+}
+
+#[test]
+fn a_client_sidecar_runs_as_the_applications_user_but_never_as_root() {
+    for (of_pod, of_container, expected) in
+        [(None, None, None), (Some(7), None, Some(7)), (None, Some(8), Some(8)), (Some(0), None, Some(65532))]
+    {
+        let container = json!({"name": "a", "securityContext": {"runAsUser": of_container}});
+        let pod = injected(json!({"containers": [container], "securityContext": {"runAsUser": of_pod}})).unwrap();
+        assert_eq!(pod["spec"]["initContainers"][0]["securityContext"]["runAsUser"].as_i64(), expected);
+    }
 }

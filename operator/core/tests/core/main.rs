@@ -3,7 +3,9 @@
 
 mod any_spec;
 mod backup;
+mod client_pods;
 mod dedicated;
+mod eviction;
 mod fixtures;
 mod group;
 mod hibernation;
@@ -19,4 +21,5 @@ mod samples;
 mod status;
 mod traces;
 mod upgrade;
+mod user_ids;
 mod warnings;

@@ -207,7 +207,7 @@ fn no_pod_may_be_evicted_until_every_partition_has_all_its_replicas() {
 }
 
 #[test]
-fn an_unready_pod_is_always_evictable_only_if_its_sidecar_is_down_or_it_is_being_replaced() {
+fn an_unready_pod_is_always_evictable_only_if_its_sidecar_is_down() {
     let policy = |modify: &dyn Fn(&mut ObservedState)| {
         let mut observed = observed();
         modify(&mut observed);
@@ -234,7 +234,7 @@ fn an_unready_pod_is_always_evictable_only_if_its_sidecar_is_down_or_it_is_being
             observed.pods.get_mut(&names::pod("orders", index)).unwrap().revision = "old".to_owned();
         }
     };
-    assert_eq!(policy(&corrected), "AlwaysAllow");
+    assert_eq!(policy(&corrected), "IfHealthyBudget", "a drain must not take the other voters meanwhile");
 }
 
 #[test]

@@ -1,0 +1,75 @@
+//! What a Cluster's status says about the pods of other workloads.
+
+use coterie_crds::ClusterStatus;
+use coterie_operator_core::cluster::ObservedState;
+use coterie_operator_core::cluster::client_pods::ClientSummary;
+use serde_json::{Value, json};
+
+use crate::fixtures::{condition, message, observed, status_after, time, validated};
+
+/// Returns the Cluster's status at this second, beside `count` client pods with this status.
+fn status_with(count: usize, of_pod: &Value, second: i64) -> ClusterStatus {
+    let (mut observed, owner) = (observed(), validated(json!({})).owner());
+    for index in 0..count {
+        let pod = json!({
+            "metadata": {"name": format!("a-{index}"), "namespace": "web", "labels": {"coterie.dev/inject": "orders.shop"}},
+            "spec": {"initContainers": [{"name": "coterie", "image": "old"}]},
+            "status": of_pod,
+        });
+        let summary = ClientSummary::of(&serde_json::from_value(pod).unwrap()).unwrap();
+        summary.add_to(&mut observed, &owner, &["web".to_owned()], time(second));
+    }
+    status_after(&ClusterStatus::default(), json!({}), &observed, second)
+}
+
+fn sidecar_in(state: Value) -> Value {
+    json!({
+        "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": "1970-01-01T00:00:00Z"}],
+        "initContainerStatuses": [{"name": "coterie", "ready": false, "state": state}],
+    })
+}
+
+#[test]
+fn a_sidecar_that_cannot_start_is_named_with_the_fix_and_the_cluster_stays_ready() {
+    for (state, fix) in [
+        (json!({"waiting": {"reason": "ImagePullBackOff"}}), "spec.clients.imagePullSecrets"),
+        (json!({"waiting": {"reason": "CreateContainerConfigError", "message": "secret not found"}}), "apiTokenSecret"),
+        (json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}}), "spec.clients.resources"),
+        (json!({"terminated": {"exitCode": 1, "message": "started\nthe port is taken\n"}}), "1: the port is taken"),
+    ] {
+        let status = status_with(1, &sidecar_in(state), 0);
+        let message = message(&status, "ClientsNotReady");
+        assert!(message.contains("web/a-0") && message.contains(fix), "{message}");
+        assert_eq!(condition(&status, "Ready").0, "True");
+    }
+}
+
+#[test]
+fn a_waiting_pod_is_reported_after_a_minute_unless_it_is_gated() {
+    let unscheduled = |reason| {
+        json!({"conditions": [{
+            "type": "PodScheduled", "status": "False", "reason": reason, "message": "no node",
+            "lastTransitionTime": "1970-01-01T00:00:00Z",
+        }]})
+    };
+    for (pod, expected) in [
+        (sidecar_in(json!({"running": {}})), "ClientSidecarsFail"),
+        (sidecar_in(json!({"waiting": {"reason": "PodInitializing"}})), "ClientSidecarsFail"),
+        (unscheduled("Unschedulable"), "ClientsUnschedulable"),
+        (unscheduled("SchedulingGated"), "ClientsStart"),
+    ] {
+        assert_eq!(condition(&status_with(1, &pod, 59), "ClientsNotReady").1, "ClientsStart");
+        assert_eq!(condition(&status_with(1, &pod, 60), "ClientsNotReady").1, expected);
+    }
+}
+
+#[test]
+fn the_status_of_a_failing_fleet_is_small_and_outlasts_a_restart_of_the_operator() {
+    let failing = sidecar_in(json!({"waiting": {"reason": "ErrImagePull", "message": "x".repeat(2_000)}}));
+    let before = status_with(10_000, &failing, 0);
+    assert!(message(&before, "ClientsNotReady").contains("and 9990 more"));
+    assert!(json!(before).to_string().len() < 16_000);
+
+    let after = status_after(&before, json!({}), &ObservedState { are_clients_unknown: true, ..observed() }, 0);
+    assert_eq!((after.conditions, after.outdated_clients), (before.conditions, before.outdated_clients));
+}
