@@ -80,6 +80,9 @@ impl<'a> Context<'a> {
         let delete = |kinds: &str| self.kube.run(&["delete", kinds, "--all", "--timeout=60s"]);
         delete(PARTITION_GROUPS)?;
         delete(&format!("{CLUSTERS},deployments,statefulsets,jobs"))?;
+        // One request, because kubectl would delete thousands of pods one by one.
+        let clients = format!("/api/v1/namespaces/{}/pods?labelSelector=coterie.dev/inject", self.kube.namespace());
+        poll::until("the client pods to be deleted", seconds(300), || self.kube.run(&["delete", "--raw", &clients]))?;
         poll::until("every pod to be gone", seconds(60), || {
             let pods = self.kube.pods("")?;
             ensure!(pods.is_empty(), "there are still {pods:?}");

@@ -76,3 +76,25 @@ pub(crate) fn partition_group(name: &str, cluster: &str) -> Value {
         "spec": {"clusterRef": {"name": cluster}, "type": "Raft", "partitions": 1, "replicas": 3},
     })
 }
+
+/// Returns a Cluster of one sidecar with the default profile.
+pub(crate) fn single_member(name: &str) -> Value {
+    let mut cluster = sidecars_alone(name);
+    cluster["spec"] = json!({"replicas": 1, "managementVoters": 1});
+    cluster
+}
+
+/// Returns a pod of the example application that requests a client sidecar of [`CLUSTER`], and names no user.
+pub(crate) fn client_pod(name: &str, image: &str) -> Value {
+    let context = json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
+    json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"coterie.dev/inject": CLUSTER}},
+        "spec": {
+            "securityContext": {"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}},
+            "terminationGracePeriodSeconds": 2,
+            "containers": [{"name": CONTAINER, "image": image, "command": ["/worker"], "securityContext": context}],
+        },
+    })
+}

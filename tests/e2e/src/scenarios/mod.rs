@@ -2,6 +2,7 @@
 
 mod backups;
 mod changes;
+mod clients;
 mod conditions;
 mod copies;
 mod data;
@@ -21,6 +22,7 @@ mod migration;
 mod monitoring;
 mod nodes;
 mod outages;
+mod platform;
 mod plugin;
 mod release;
 mod reporting;
@@ -508,6 +510,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         restore::restored_elsewhere,
         "a backup to S3 under load outlives all volumes; another namespace refuses it damaged, and restores it whole",
     ),
+    clients::CLIENT_ADMISSION,
+    clients::CLIENTS_AFTER_RESTORE,
+    clients::FORCED_RELEASE,
+    clients::OPERATOR_MEMORY,
+    platform::ASSIGNED_USER,
+    platform::CRASH_LOOP_DRAIN,
     scenario(
         "kubectl_plugin",
         false,

@@ -1,0 +1,207 @@
+//! Pods of other workloads, with an injected client sidecar.
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+
+use super::entry::{Needs, Scenario, scenario};
+use crate::api::Api;
+use crate::context::Context;
+use crate::fixture::{self, BACKUPS, CLUSTERS, READY_TIMEOUT, patch_spec, wait_ready, wait_reason};
+use crate::manifests::{self, CLUSTER};
+use crate::page::Page;
+use crate::poll::{self, seconds};
+use crate::process;
+
+pub(super) const CLIENT_ADMISSION: Scenario = scenario(
+    "client_admission",
+    false,
+    70,
+    Needs::Operator,
+    client_admission,
+    "more memory for members and an invalid spec stop no client pod; what does stop one is reported with its fix",
+);
+
+pub(super) const CLIENTS_AFTER_RESTORE: Scenario = scenario(
+    "clients_after_restore",
+    false,
+    90,
+    Needs::Operator,
+    clients_after_restore,
+    "a running client follows its Cluster through a restore and two re-creations, and logs why",
+);
+
+pub(super) const FORCED_RELEASE: Scenario = scenario(
+    "forced_release",
+    false,
+    30,
+    Needs::Operator,
+    forced_release,
+    "a lock that an injected pod holds is released by force, and its command is stopped",
+);
+
+pub(super) const OPERATOR_MEMORY: Scenario = scenario(
+    "operator_memory",
+    false,
+    120,
+    Needs::Operator,
+    operator_memory,
+    "the operator counts 2,000 client pods within its default memory limit",
+);
+
+fn create_cluster(context: &Context<'_>) -> Result<()> {
+    context.kube.apply(&manifests::single_member(CLUSTER).to_string())?;
+    wait_ready(context)
+}
+
+fn client_pod(context: &Context<'_>, name: &str) -> Value {
+    manifests::client_pod(name, context.installation.image())
+}
+
+/// Creates a pod, and waits until it is ready.
+pub(super) fn start(context: &Context<'_>, pod: &Value) -> Result<()> {
+    context.kube.apply(&pod.to_string())?;
+    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+    context.kube.wait_condition(("pod", name), "Ready", "True", READY_TIMEOUT).map(drop)
+}
+
+/// Writes an entry through a pod's sidecar.
+pub(super) fn put(context: &Context<'_>, pod: &str) -> Result<()> {
+    context.kube.run(&["exec", pod, "-c", "coterie", "--", "/coterie", "map", "put", "m", "k", "v"]).map(drop)
+}
+
+/// Takes the Backup `saved` to a new claim.
+pub(super) fn back_up(context: &Context<'_>) -> Result<()> {
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    });
+    let backup = json!({
+        "apiVersion": "coterie.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "saved"},
+        "spec": {"clusterRef": {"name": CLUSTER}, "storage": {"claimName": "backups"}},
+    });
+    context.kube.apply(&format!("{claim}\n{backup}"))?;
+    context.kube.wait_condition((BACKUPS, "saved"), "Complete", "True", READY_TIMEOUT).map(drop)
+}
+
+fn client_admission(context: &Context<'_>) -> Result<()> {
+    let kube = &context.kube;
+    create_cluster(context)?;
+    Page::read("docs/operations/capacity.md")?.run(context, "Raise the memory limit")?;
+    let limits = json!({"limits": [{"type": "Container", "max": {"memory": "512Mi"}}]});
+    kube.apply(
+        &json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "team"}, "spec": limits}).to_string(),
+    )?;
+    let window = json!({"schedule": "0 2 * * SAT", "durationMinutes": 60, "timeZone": "Europe/Munich"});
+    patch_spec(context, json!({"maintenanceWindows": [window]}))?;
+    wait_reason(context, "Ready", "InvalidSpec")?;
+    start(context, &client_pod(context, "web"))?;
+    put(context, "web")?;
+
+    let mut large = client_pod(context, "large");
+    large["metadata"]["annotations"] = json!({"coterie.dev/sidecar-memory-limit": "2Gi"});
+    let refusal = kube.apply(&large.to_string()).err().context("a sidecar beyond the LimitRange is admitted")?;
+    ensure!(format!("{refusal:#}").contains("spec.clients.resources"), "{refusal:#}");
+
+    patch_spec(context, json!({"security": {"apiTokenSecret": "missing"}}))?;
+    kube.apply(&client_pod(context, "stuck").to_string())?;
+    let message = wait_reason(context, "ClientsNotReady", "ClientSidecarsFail")?;
+    ensure!(message.contains("stuck") && message.contains("apiTokenSecret"), "{message}");
+    let check = process::output(&mut context.environment.shell(kube.namespace(), "kubectl coterie check"), None)?;
+    ensure!(String::from_utf8_lossy(&check.stdout).contains("FAIL  client-pods"), "{check:?}");
+
+    kube.run(&["delete", "pod", "stuck"])?;
+    kube.wait_condition((CLUSTERS, CLUSTER), "ClientsNotReady", "False", READY_TIMEOUT).map(drop)
+}
+
+fn clients_after_restore(context: &Context<'_>) -> Result<()> {
+    let kube = &context.kube;
+    create_cluster(context)?;
+    start(context, &client_pod(context, "web"))?;
+    put(context, "web")?;
+    back_up(context)?;
+    let container = fixture::container(kube, "web", "coterie")?;
+
+    let plain = manifests::single_member(CLUSTER);
+    let mut restored = plain.clone();
+    restored["spec"]["bootstrap"] = json!({"backup": {"name": "saved"}});
+    for (what, cluster, keeps_volume) in
+        [("restored", &restored, false), ("on its volume", &plain, true), ("empty", &plain, false)]
+    {
+        kube.run(&["delete", CLUSTERS, CLUSTER, "--cascade=foreground"])?;
+        if !keeps_volume {
+            kube.run(&["delete", "pvc", "--selector=coterie.dev/cluster"])?;
+        }
+        kube.apply(&cluster.to_string())?;
+        kube.wait_condition(("pod", &format!("{CLUSTER}-0")), "Ready", "True", READY_TIMEOUT)?;
+
+        // The next regular renewal is minutes away.
+        let ready = Instant::now();
+        poll::until("the client to write again", seconds(45), || put(context, "web"))?;
+        context.measured(format!(
+            "{what}: the client writes {:.1} s after the member is ready",
+            ready.elapsed().as_secs_f64()
+        ));
+    }
+
+    ensure!(fixture::container(kube, "web", "coterie")? == container, "the sidecar has waited for the kubelet");
+    let log = kube.run(&["logs", "web", "-c", "coterie"])?;
+    for line in ["certificate is not trusted", "certificate authority changed", "cluster was re-created, restarting"] {
+        ensure!(log.contains(line), "the log lacks `{line}`: {log}");
+    }
+    Ok(())
+}
+
+fn forced_release(context: &Context<'_>) -> Result<()> {
+    create_cluster(context)?;
+    let mut holder = client_pod(context, "holder");
+    holder["spec"]["restartPolicy"] = "Never".into();
+    holder["spec"]["containers"][0]["command"] = json!(["/coterie", "lock", "run", "migrate", "--", "/worker"]);
+    start(context, &holder)?;
+
+    let member = Api::open(&context.kube, &format!("{CLUSTER}-0"))?;
+    let token = poll::until("the lock to be held", READY_TIMEOUT, || {
+        let lock = member.request("GET", "/v1/locks/migrate", None)?.ok()?;
+        ensure!(lock["sidecar"] == "holder", "the lock is {lock}");
+        Ok(lock["token"].clone())
+    })?;
+    member.request("POST", "/v1/locks/migrate/release", Some(&json!({"token": token})))?.ok()?;
+
+    poll::until("the former holder's command to be stopped", seconds(60), || {
+        let status = context.kube.get("pod", "holder")?["status"].take();
+        ensure!(status["phase"] == "Failed", "the pod is {}", status["phase"]);
+        Ok(())
+    })
+}
+
+fn operator_memory(context: &Context<'_>) -> Result<()> {
+    const PODS: usize = 2_000;
+    let restarts = || {
+        let counts = "--output=jsonpath={.items[*].status.containerStatuses[*].restartCount}";
+        context.installation.kubectl().run(&["get", "pods", "-l", context.installation.operator_labels(), counts])
+    };
+    create_cluster(context)?;
+    let before = restarts()?;
+
+    let variables: Vec<Value> =
+        (0..30).map(|index| json!({"name": format!("SETTING_{index}"), "value": "on"})).collect();
+    let gated = |index| {
+        let mut pod = client_pod(context, &format!("queued-{index}"));
+        pod["spec"]["schedulingGates"] = json!([{"name": "e2e.coterie.dev/held"}]);
+        pod["spec"]["containers"][0]["env"] = json!(variables);
+        pod
+    };
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": (0..PODS).map(gated).collect::<Vec<_>>()});
+    process::run(&mut context.kube.command(&["create", "--validate=false", "-f", "-"]), Some(&list.to_string()))?;
+
+    // Another image makes the status count the clients.
+    patch_spec(context, json!({"hibernated": true, "sidecar": {"image": "localhost/another"}}))?;
+    poll::until("the status to count every client", READY_TIMEOUT, || {
+        let count = context.kube.get(CLUSTERS, CLUSTER)?["status"]["outdatedClients"]["count"].take();
+        ensure!(count == PODS, "it counts {count}");
+        Ok(())
+    })?;
+    ensure!(restarts()? == before, "the operator was restarted");
+    Ok(())
+}
