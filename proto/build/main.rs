@@ -44,6 +44,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let messages =
         large.iter().fold(messages, |builder, field| builder.boxed(format!(".coterie.v1.Result.response.{field}")));
     messages.compile_fds(descriptors.clone())?;
+    // The peer service again, with small buffers (`src/codec.rs`).
+    let file = descriptors.file.iter().filter(|file| file.package() == "coterie.peer.v1").cloned().collect();
+    let peer = tonic_prost_build::configure().bytes(".").codec_path("crate::codec::SmallBufferCodec");
+    peer.compile_fds(prost_types::FileDescriptorSet { file })?;
     // A second server for `Operations`, whose results share encoded events (`src/shared.rs`).
     for file in &mut descriptors.file {
         file.service.retain(|service| service.name() == "Operations");

@@ -22,6 +22,7 @@ pub mod issuer {
     tonic::include_proto!("coterie.issuer.v1");
 }
 
+mod codec;
 #[cfg(feature = "reflect")]
 pub mod reflect;
 pub mod shared;

@@ -264,6 +264,9 @@ async fn run(run: Run) -> anyhow::Result<()> {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    if let Err(error) = coterie_env::real::raise_open_files_limit() {
+        tracing::warn!(%error, "raising the limit of open files failed");
+    }
     // Install the CLI before the API answers, because the application starts then and may run it at once.
     if let Some(to) = &run.install_cli
         && let Err(error) = install_cli(to)

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use coterie_core::PartitionId;
 use coterie_core::config::Config;
-use coterie_core::registry::MemberKind;
 use coterie_env::Env;
 use coterie_env::spawn::BoxFuture;
 use coterie_proto::v1;
@@ -25,6 +24,7 @@ use crate::base::state::SidecarState;
 use crate::base::versions::Versions;
 use crate::cluster::context::{ClusterContext, ExitReason};
 use crate::cluster::readiness::Probes;
+use crate::cluster::topology::TopologyPublisher;
 use crate::cluster::{self, status, versions};
 use crate::services::api::backend::{Backend, Lifecycle};
 use crate::services::{admin, api, health, peer};
@@ -66,6 +66,7 @@ struct Inner {
     tls: Option<Arc<Tls>>,
     /// Present on a sidecar without an address, which opens reverse links itself.
     reverse_links: Option<ReverseLinks>,
+    topology: TopologyPublisher,
     shutdown: Shutdown,
     draining: tokio::sync::Mutex<bool>,
     stopped: AtomicBool,
@@ -108,7 +109,9 @@ impl Node {
             None => node.join_cluster(),
         }
         context.spawn("refusal", node.clone().watch_refusal());
-        context.spawn("failures", node.clone().watch_failures());
+        if !context.is_client() {
+            context.spawn("failures", node.clone().watch_failures());
+        }
         Ok(node)
     }
 
@@ -143,12 +146,13 @@ impl Node {
 
     fn join_cluster(&self) {
         let context = self.context();
-        context.spawn(
-            "peer-monitor",
-            context.peer_monitor().clone().run(context.peers().clone(), context.ticker().clone(), context.stopping()),
-        );
         if let Some(links) = self.0.reverse_links.clone() {
-            context.spawn("reverse-links", peer::reverse_links::run(self.peer_service(), links));
+            let links = peer::reverse_links::run(self.peer_service(), links);
+            context.peers().spawn_until_stop("reverse-links", Box::pin(links));
+        } else {
+            let (peers, ticker) = (context.peers().clone(), context.ticker().clone());
+            context.spawn("peer-monitor", context.peer_monitor().clone().run(peers, ticker, context.stopping()));
+            context.peers().spawn_until_stop("topology", Box::pin(self.0.topology.clone().run(context.clone())));
         }
         let (management_client, stop) = (context.management_client().clone(), context.stopping());
         context.spawn("confirmations", async move { management_client.run_confirmations(stop).await });
@@ -254,7 +258,7 @@ impl Node {
         tokio::join!(self.0.presences.wait_out(), self.0.locks.wait_out(), self.0.tasks.wait_out());
         let deadline = self.context().attempt_deadline();
         self.0.sessions.close(deadline).await;
-        if self.context().config().local.kind == MemberKind::Ephemeral {
+        if self.context().is_client() {
             cluster::clients::unregister(self.context(), self.context().name().clone(), deadline).await;
         }
         let leaving = self.transferable().map(|(_, partition)| async move { partition.leave().await });
@@ -319,13 +323,13 @@ impl Node {
     }
 
     fn peer_service(&self) -> peer::Service {
-        peer::Service::new(self.context().clone(), self.0.messages.clone())
+        peer::Service::new(self.context().clone(), self.0.messages.clone(), self.0.topology.clone())
     }
 }
 
 impl Lifecycle for Node {
-    fn status(&self) -> v1::StatusResponse {
-        Self::status(self)
+    fn status(&self) -> future::BoxFuture<'_, v1::StatusResponse> {
+        Box::pin(status::collect_with_clients(self.context()))
     }
 
     fn drain(&self) -> BoxFuture {

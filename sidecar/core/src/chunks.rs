@@ -209,6 +209,18 @@ impl<K: Ord + Hash + Clone, V: Clone> ChunkedMap<K, V> {
         self.chunks.get(1..).map_or(0, |later| later.partition_point(|chunk| chunk.lower_bound.borrow() <= key))
     }
 
+    /// Iterates over the keys that `other` lacks or maps to another value. Chunks that both share cost nothing.
+    pub fn keys_differing_from<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a K>
+    where
+        V: PartialEq,
+    {
+        let unshared = self.chunks.iter().map(|chunk| &chunk.items).filter(|items| {
+            let theirs = other.chunks.get(other.chunk_of(&items.pairs[0].0));
+            theirs.is_none_or(|theirs| !Arc::ptr_eq(&theirs.items, items))
+        });
+        unshared.flat_map(|items| &items.pairs).filter(|(key, value)| other.get(key) != Some(value)).map(|(key, _)| key)
+    }
+
     /// Returns the index of the chunk that holds `key`, and the key's index in it.
     fn position_of<Q: Ord + Hash + ?Sized>(&self, key: &Q) -> Option<(usize, usize)>
     where
@@ -458,6 +470,17 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
+    fn the_difference_of_two_maps_names_the_added_changed_and_removed_keys() {
+        let before: ChunkedMap<u32, u32> = (0..2_000).map(|key| (2 * key, 0)).collect();
+        let mut after = before.clone();
+        after.extend([(7, 0), (1_000, 1), (2_000, 0)]);
+        after.remove(&3_998);
+        assert_eq!(Vec::from_iter(after.keys_differing_from(&before)), [&7, &1_000]);
+        assert_eq!(Vec::from_iter(before.keys_differing_from(&after)), [&1_000, &3_998]);
+        assert_eq!(before.keys_differing_from(&ChunkedMap::default()).count(), 2_000);
+    }
+
+    #[test]
         fn a_chunked_map_behaves_like_a_btree_map(
             changes in proptest::collection::vec((0..1_500_u16, 0..4_u8), 0..4_000),
             from in 0..1_600_u16,

@@ -242,8 +242,10 @@ pub const WATCHER_QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 // ## Cluster
 
-/// The members of one cluster, including client sidecars. Exceeded: `limit_reached`.
+/// The members of one cluster. Below machine version 8, client sidecars count too. Exceeded: `limit_reached`.
 pub const CLUSTER_MEMBERS_MAX: usize = 1_000;
+/// The client sidecars of one cluster. One that has crashed counts for ten session timeouts. Exceeded: `limit_reached`.
+pub const CLIENT_SIDECARS_MAX: usize = 50_000;
 /// The partition groups of one cluster. Exceeded: `limit_reached`.
 pub const PARTITION_GROUPS_MAX: usize = 64;
 /// The partitions of one partition group. Each costs CPU on every replica. Exceeded: `invalid_argument`.

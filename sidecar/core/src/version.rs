@@ -70,6 +70,12 @@ pub fn require(feature: &str, needed: u32, current: u32) -> Result<(), Rejection
     Err(Rejection::new(ErrorCode::NotInThisVersion, message))
 }
 
+/// Returns the version that a client sidecar must support while `active` is active. It has no replica, and version 8
+/// sends it nothing that version 7 cannot read.
+pub fn required_of_client(active: u32) -> u32 {
+    if active == V8 { V7 } else { active }
+}
+
 /// Returns the rejection of a member whose binary does not support the active `version`.
 pub fn member_too_old(member: &str, supported: u32, version: u32) -> Rejection {
     let message = format!(

@@ -26,6 +26,14 @@ pub fn real() -> Env {
     }
 }
 
+/// Raises this process's limit of open files as far as it may. A member holds a connection of every client sidecar, and
+/// the usual soft limit is 1,024.
+pub fn raise_open_files_limit() -> std::io::Result<()> {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
+}
+
 /// The machine's clocks.
 struct SystemClock;
 

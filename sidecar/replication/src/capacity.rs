@@ -79,7 +79,13 @@ impl Capacity {
         capacity
     }
 
-    fn refresh(&self, env: &Env) {
+    /// Returns the capacity of a process without replicas. Only [`Capacity::refresh`] updates it.
+    pub fn unmonitored() -> Self {
+        Self(Arc::default())
+    }
+
+    /// Reads the memory limit and usage, and compacts a log that is short of space.
+    pub fn refresh(&self, env: &Env) {
         let (limit_bytes, resident_bytes) = (env.memory.limit_bytes(), env.memory.resident_bytes());
         let mut totals = self.totals();
         totals.memory = MemoryUsage { limit_bytes, resident_bytes, ..totals.memory };

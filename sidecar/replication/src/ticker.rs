@@ -39,6 +39,11 @@ impl Ticker {
         Self { timing, started, ticks }
     }
 
+    /// Returns a timer that never ticks, for a process without replicas.
+    pub fn without_ticks(timing: Timing) -> Self {
+        Self { timing, started: Instant::now(), ticks: watch::channel(0).1 }
+    }
+
     /// Waits until the time since the start is the next multiple of `period`, which takes at most one period.
     pub fn next_multiple(&self, period: Duration) -> Sleep {
         sleep_until(next_multiple(self.started, period))

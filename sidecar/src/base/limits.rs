@@ -21,6 +21,23 @@ pub const PEER_CONNECT_MS_MAX: u64 = 1_000;
 /// The interval and the timeout of HTTP/2 pings. A peer that misses one is dialled again, as its address may have
 /// changed.
 pub const PEER_KEEP_ALIVE_MS: u64 = 2_000;
+/// The interval and the timeout of a member's HTTP/2 pings on the connections that it accepts. They are all that an
+/// unused connection of a client sidecar carries.
+pub const ACCEPTED_KEEP_ALIVE_MS: u64 = 10_000;
+/// The most by which a long session timeout multiplies the timers of a client sidecar's routes.
+pub const ROUTE_TIMERS_FACTOR_MAX: u64 = 6;
+/// Searches for a relay after which a client sidecar closes a silent route.
+pub const RELAY_SEARCHES_MAX: usize = 3;
+/// What each client sidecar adds to the time over which all of them reconnect: about a member's CPU time for that.
+pub const SPREAD_MS_PER_CLIENT: u64 = 1;
+/// The longest time over which client sidecars reconnect.
+pub const SPREAD_MS_MAX: u64 = 8_000;
+/// The least time between two topologies that a member sends to all its subscribers.
+pub const TOPOLOGY_PAUSE_MS: u64 = 50;
+/// How long the status of a client sidecar waits for the list of the others.
+pub const LIST_CLIENTS_MS_MAX: u64 = 300;
+/// Absent client sidecars that are unregistered at once.
+pub const UNREGISTER_BATCH_MAX: usize = 256;
 /// A route that has been silent for this long is pinged. It is longer than the interval between hellos.
 pub const ROUTE_IDLE_MS: u64 = HELLO_INTERVAL_MS + 100;
 /// How long that ping may go unanswered before other routes are tried. With the idle time, it stays far below the
@@ -83,8 +100,8 @@ pub const REGISTRY_POLL_MS: u64 = 500;
 pub const BACKOFF_MS_MIN: u64 = 10;
 /// The longest backoff between retries.
 pub const BACKOFF_MS_MAX: u64 = 100;
-/// The longest backoff before a client sidecar reopens a reverse link. There may be many such sidecars.
-pub const REVERSE_LINK_BACKOFF_MS_MAX: u64 = 2_000;
+/// The longest backoff before a client sidecar reopens a reverse link or a subscription, before jitter.
+pub const RECONNECT_BACKOFF_MS_MAX: u64 = 2_000;
 /// The timeout of one attempt of a forwarded request, so that a dead peer does not use up the whole deadline.
 pub const ATTEMPT_MS_MAX: u64 = 1_000;
 /// How long requests avoid a partition's previous leader. Every member has polled the registry again by then.

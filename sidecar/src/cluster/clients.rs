@@ -1,55 +1,87 @@
 //! The registry's records of ephemeral members. Sidecars that share a name share one record.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use coterie_core::MemberName;
-use coterie_core::command::RegistryOp;
-use coterie_core::registry::{ClusterRegistry, MemberKind};
+use coterie_core::command::{Query, QueryResult, RegistryOp};
+use coterie_core::registry::MemberKind;
+use coterie_core::{MemberName, PartitionId};
+use coterie_replication::ReadKind;
 
+use super::groups;
 use crate::base::deadline::Deadline;
+use crate::base::limits;
 use crate::base::state::SidecarState;
 use crate::cluster::context::ClusterContext;
 
-/// Registers a running client sidecar again if its record is gone. Warns once if another process uses its name.
-pub(super) async fn stay_registered(context: &ClusterContext, has_warned: &mut bool) {
-    let Ok(view) = context.cluster_view().view() else { return };
-    let local = &context.config().local;
-    if local.kind != MemberKind::Ephemeral || *context.state().borrow() != SidecarState::Running {
-        return;
-    }
-    let is_shared = |registry: &ClusterRegistry| {
-        registry.members.get(&local.name).is_some_and(|record| record.run != context.run())
-    };
-    if !view.registry.members.contains_key(&local.name) {
-        if let Err(rejection) = super::registration::register_once(context).await {
-            tracing::debug!(%rejection, "registration failed, retrying");
+/// The session timeouts after which an unreachable client sidecar is unregistered.
+const ABSENT_SESSION_TIMEOUTS: u64 = 10;
+
+/// Runs the duties of a client sidecar whenever its cluster view changes, and repeats those that are not done.
+pub(super) async fn run_duties(context: ClusterContext) {
+    let (mut views, mut has_warned) = (context.cluster_view().subscribe(), false);
+    while *context.state().borrow() == SidecarState::Running {
+        let Some(view) = views.borrow_and_update().clone() else { return };
+        let recorded_run = view.registry.sidecar(context.name()).map(|record| record.run);
+        match recorded_run {
+            None => {
+                if let Err(rejection) = super::registration::register_once(&context).await {
+                    tracing::debug!(%rejection, "registration failed, retrying");
+                }
+            }
+            Some(run) if run != context.run() && !has_warned => has_warned = warn_of_shared_name(&context).await,
+            Some(_) => {}
         }
-    } else if !*has_warned && is_shared(&view.registry) {
-        // After a restart the view may still show the former process.
-        *has_warned = super::registry::read_linearizable(context).await.is_ok_and(|registry| is_shared(&registry));
-        if *has_warned {
-            tracing::warn!(member = %local.name, "another sidecar has the same name; give each its own with --local-member");
+        groups::declare_partition_groups(&context).await;
+
+        let is_registered = recorded_run.is_some_and(|run| run == context.run() || has_warned);
+        if is_registered && groups::uncreated(&context, &view).is_none() {
+            // The sender lives as long as the context.
+            let _ = views.changed().await;
+        } else {
+            let pause = Duration::from_millis(limits::REGISTRY_POLL_MS);
+            tokio::time::sleep(pause + context.peers().jitter(Duration::MAX)).await;
         }
     }
 }
 
-/// Unregisters ephemeral members that have been unreachable for ten session timeouts.
-pub(super) async fn unregister_absent(context: &ClusterContext, absent: &mut BTreeMap<MemberName, u64>) {
-    let Ok(view) = context.cluster_view().view() else { return };
-    let now_ms = context.env().clock.monotonic_ms();
-    let ephemeral = view.registry.members.values().filter(|record| record.kind == MemberKind::Ephemeral);
-    for record in ephemeral {
-        if context.is_up(&record.name) {
-            absent.remove(&record.name);
-            continue;
-        }
-        let since_ms = *absent.entry(record.name.clone()).or_insert(now_ms);
-        if now_ms >= since_ms + 10 * context.config().session_timeout_ms {
-            absent.remove(&record.name);
-            unregister(context, record.name.clone(), context.attempt_deadline()).await;
-        }
+/// Warns, and returns true, if another process has registered under this name.
+async fn warn_of_shared_name(context: &ClusterContext) -> bool {
+    // After a restart the view may still show the former process.
+    let (query, deadline) = (Query::Run(context.name().clone()), context.attempt_deadline());
+    let read = context.router().read(&PartitionId::system(), query, ReadKind::Linearizable, deadline).await;
+    let is_shared = read.is_ok_and(|read| matches!(read.answer, QueryResult::Run(Some(run)) if run.0 != context.run()));
+    if is_shared {
+        tracing::warn!(member = %context.name(), "another sidecar has the same name; give each its own with --local-member");
     }
-    absent.retain(|member, _| view.registry.members.contains_key(member));
+    is_shared
+}
+
+/// The client sidecars that the management group's leader does not reach.
+#[derive(Default)]
+pub(super) struct AbsentClients {
+    since_ms: BTreeMap<MemberName, u64>,
+    next_check_ms: u64,
+}
+
+impl AbsentClients {
+    /// Unregisters those that have been absent for long. A check visits every client, so it runs once a session timeout.
+    pub(super) async fn unregister_overdue(&mut self, context: &ClusterContext) {
+        let (now_ms, timeout_ms) = (context.env().clock.monotonic_ms(), context.config().session_timeout_ms);
+        let Some(view) = context.cluster_view().view().ok().filter(|_| now_ms >= self.next_check_ms) else { return };
+        let clients = view.registry.sidecars().filter(|record| record.kind == MemberKind::Ephemeral);
+        let absent = clients.map(|record| &record.name).filter(|name| !context.is_up(name));
+        self.since_ms = absent.map(|name| (name.clone(), *self.since_ms.get(name).unwrap_or(&now_ms))).collect();
+
+        let is_overdue =
+            |_: &MemberName, since_ms: &mut u64| now_ms >= *since_ms + ABSENT_SESSION_TIMEOUTS * timeout_ms;
+        let overdue: Vec<_> = self.since_ms.extract_if(.., is_overdue).take(limits::UNREGISTER_BATCH_MAX).collect();
+        if overdue.len() < limits::UNREGISTER_BATCH_MAX {
+            self.next_check_ms = now_ms + timeout_ms;
+        }
+        let removals = overdue.into_iter().map(|(name, _)| unregister(context, name, context.attempt_deadline()));
+        futures_util::future::join_all(removals).await;
+    }
 }
 
 /// Removes an ephemeral member from the registry.

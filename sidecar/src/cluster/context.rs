@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use coterie_core::config::Config;
+use coterie_core::registry::MemberKind;
 use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, MemberName, NodeId, PartitionGroupName, PartitionId, Rejection};
 use coterie_env::Env;
@@ -94,6 +95,11 @@ impl ClusterContext {
     /// Returns this member's name.
     pub(crate) fn name(&self) -> &MemberName {
         &self.0.config.local.name
+    }
+
+    /// Returns whether this is a client sidecar.
+    pub(crate) fn is_client(&self) -> bool {
+        self.0.config.local.kind == MemberKind::Ephemeral
     }
 
     /// Returns this member's name and node ID, as the registry lists a replica.
@@ -211,9 +217,9 @@ impl ClusterContext {
         &self.0.peer_monitor
     }
 
-    /// Returns whether `member` is this sidecar or a reachable peer.
+    /// Returns whether `member` is this sidecar, a reachable peer, or a client sidecar that is connected.
     pub(crate) fn is_up(&self, member: &MemberName) -> bool {
-        member == self.name() || self.peer_monitor().reachable(member)
+        member == self.name() || self.peer_monitor().reachable(member) || self.peers().has_reverse_link(member)
     }
 
     /// Returns the client for calls to peers.

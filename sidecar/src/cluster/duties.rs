@@ -1,13 +1,11 @@
 //! The periodic duties of a member.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coterie_core::MemberName;
 use coterie_replication::Partition;
 
 use super::balance::{LeaderBalancer, ReplicaBalancer};
-use super::clients;
+use super::clients::AbsentClients;
 use super::groups::declare_partition_groups;
 use super::registry_sync::learn_addresses;
 use super::replacement::EmptyDirectories;
@@ -17,8 +15,7 @@ use crate::cluster::context::ClusterContext;
 /// What the management group's leader remembers between rounds. It forgets all of it when it stops leading.
 #[derive(Default)]
 struct LeaderState {
-    /// Since when each ephemeral member has been unreachable.
-    absent: BTreeMap<MemberName, u64>,
+    absent: AbsentClients,
     empty_directories: EmptyDirectories,
     moves: ReplicaBalancer,
 }
@@ -27,13 +24,11 @@ struct LeaderState {
 pub(super) async fn run(context: ClusterContext) {
     let stop = context.stopping();
     let mut as_leader = LeaderState::default();
-    let mut has_warned_of_name = false;
     let mut leaders = LeaderBalancer::new(context.env().clock.monotonic_ms());
     loop {
         let led = context.management_replica().filter(Partition::is_leading);
         // The leader's configuration may lack a group that others host (S88), so every member declares its own groups.
         declare_partition_groups(&context).await;
-        clients::stay_registered(&context, &mut has_warned_of_name).await;
         super::copies::record_volume(&context);
         leaders.step(&context).await;
         if let Ok(view) = context.cluster_view().view() {
@@ -41,7 +36,7 @@ pub(super) async fn run(context: ClusterContext) {
         }
         match led {
             Some(management) => {
-                clients::unregister_absent(&context, &mut as_leader.absent).await;
+                as_leader.absent.unregister_overdue(&context).await;
                 as_leader.empty_directories.replace_lost_directories(&context, &management).await;
                 as_leader.moves.step(&context, &management).await;
             }

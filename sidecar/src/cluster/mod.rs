@@ -12,6 +12,7 @@
 //! | `bootstrap`, `voters` | form or open the management group; remember its voters |
 //! | `registration`, `clients` | record this member in the registry; unregister absent client sidecars |
 //! | `registry`, `registry_sync` | keep the cluster view current, from the local replica or from peers |
+//! | `directory`, `topology`, `subscription` | serve the view to other sidecars; push its changes to client sidecars; receive those |
 //! | `replicas`, `cleanup`, `reconfiguration` | open, close, delete and move the replicas that the registry assigns |
 //! | `duties`, `groups`, `default_group`, `balance`, `versions` | periodic work, mostly of the management group's leader |
 //! | `names` | keep the registry's records of groups and maps in step with the partitions |
@@ -32,6 +33,7 @@ pub(crate) mod clients;
 pub mod context;
 pub(crate) mod copies;
 pub(crate) mod default_group;
+pub(crate) mod directory;
 mod duties;
 pub(crate) mod groups;
 pub mod memory_management;
@@ -48,12 +50,17 @@ mod replicas;
 pub(crate) mod restore;
 mod staging;
 pub mod status;
+mod subscription;
+pub(crate) mod topology;
 pub(crate) mod versions;
 pub(crate) mod voters;
 
 /// Runs until the process stops or the data directory is refused. Calls `on_running` once this member has registered.
 pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
-    context.spawn("registry-sync", registry_sync::poll_peers(context.clone()));
+    match context.is_client() {
+        true => context.peers().spawn_until_stop("subscription", Box::pin(subscription::run(context.clone()))),
+        false => context.spawn("registry-sync", registry_sync::poll_peers(context.clone())),
+    }
     if !Box::pin(copies::settle(&context)).await {
         return;
     }
@@ -70,10 +77,13 @@ pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
         return;
     }
     context.set_state(SidecarState::Running);
-    context.spawn("duties", duties::run(context.clone()));
+    match context.is_client() {
+        true => context.peers().spawn_until_stop("duties", Box::pin(clients::run_duties(context.clone()))),
+        false => context.spawn("duties", duties::run(context.clone())),
+    }
     context.peers().spawn_until_stop("default-group", Box::pin(default_group::follow(context.clone())));
     context.peers().spawn_until_stop("quorum", Box::pin(quorum::log_changes(context.clone())));
-    if context.config().local.kind == coterie_core::registry::MemberKind::Persistent {
+    if !context.is_client() {
         context.peers().spawn_until_stop("evict-names", Box::pin(names::evict_unused(context.clone())));
         context.peers().spawn_until_stop("record-names", Box::pin(names::record_used(context.clone())));
     }

@@ -16,6 +16,7 @@ const CHECKS_BEFORE_LOGGING: u32 = 4;
 /// Logs each loss and return of a quorum once.
 pub(crate) async fn log_changes(context: ClusterContext) {
     let mut outage = Outage::default();
+    let (mut peers, mut leaders) = (context.peer_monitor().changes(), context.cluster_view().subscribe_to_leaders());
     while *context.state().borrow() == SidecarState::Running {
         let groups = status::partition_groups(&context);
         let without_quorum = groups.iter().flat_map(|group| {
@@ -35,6 +36,12 @@ pub(crate) async fn log_changes(context: ClusterContext) {
             tracing::info!(partitions = list(restored), "quorum restored");
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
+        if context.is_client() && outage.differing_checks == 0 {
+            tokio::select! {
+                _ = peers.changed() => {}
+                _ = leaders.changed() => {}
+            }
+        }
     }
 }
 

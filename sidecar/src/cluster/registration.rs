@@ -28,7 +28,12 @@ pub(super) async fn register(context: &ClusterContext) -> bool {
             context.set_waiting(SidecarState::WaitingForManagementGroup { reason: String::new() });
         } else if context.cluster_view().view().is_ok() || context.management_replica().is_some() {
             match register_once(context).await {
-                Ok(()) if context.store().is_none() && context.cluster_view().view().is_ok() => return true,
+                Ok(()) if context.store().is_none() && context.cluster_view().view().is_ok() => {
+                    // The record has the zone of group members. It may never show if another process shares the name.
+                    let known = context.cluster_view().wait_for_run(context.name(), context.run());
+                    let _ = tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), known).await;
+                    return true;
+                }
                 // Wait for a view that has this registration: an older one would open and close the wrong replicas.
                 Ok(()) if context.store().is_some() => {
                     let known = context.cluster_view().wait_for_run(context.name(), context.run());
@@ -59,8 +64,11 @@ pub(super) async fn register(context: &ClusterContext) -> bool {
                 },
             }
         }
+        let awaits_view = context.is_client() && context.cluster_view().view().is_err();
+        let pause = Duration::from_millis(limits::BACKOFF_MS_MAX) + context.peers().jitter(Duration::MAX);
         tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(limits::BACKOFF_MS_MAX)) => {}
+            () = tokio::time::sleep(pause) => {}
+            _ = context.cluster_view().wait_for(|_| true), if awaits_view => {}
             () = stop.cancelled() => return false,
         }
     }

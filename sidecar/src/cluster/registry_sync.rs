@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coterie_core::registry::ClusterRegistry;
-use coterie_core::{MemberName, PartitionGroupName, PartitionId, Revision, command};
+use coterie_core::{MemberName, PartitionGroupName, PartitionId, Revision, command, version};
 use coterie_proto::peer;
 
 use super::cleanup::delete_unused_data;
@@ -49,36 +49,64 @@ fn needs_poll(context: &ClusterContext) -> bool {
     !hosts_all || voters::is_awaiting_voters(context) || voters::may_be_removed(context)
 }
 
-async fn poll_peer(
+pub(super) async fn poll_peer(
     context: &ClusterContext,
     member: &MemberName,
     other_fork_since_ms: &mut Option<u64>,
 ) -> Result<(), String> {
     let mut client = context.peers().client(member).map_err(|rejection| rejection.message)?;
-    let call = client.directory(peer::DirectoryRequest {});
+    let known_revision = match context.cluster_view().view() {
+        Ok(_) if voters::is_awaiting_voters(context) || voters::may_be_removed(context) => 0,
+        Ok(_) if has_replica(context) => u64::MAX,
+        Ok(view) if !view.is_partial => view.revision.0,
+        Ok(_) | Err(_) => 0,
+    };
+    let call = client.directory(peer::DirectoryRequest { machine_version: context.versions().machine, known_revision });
     let answer = tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call)
         .await
         .map_err(|_| "timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?
         .into_inner();
-    let has_replica = context.partitions().is_formed(&PartitionId::system())
-        || (is_voter(context) && (is_in_memory(context) || !replacement::is_newcomer(context)));
+    apply(context, member, answer, false, other_fork_since_ms).await
+}
+
+fn has_replica(context: &ClusterContext) -> bool {
+    context.partitions().is_formed(&PartitionId::system())
+        || (is_voter(context) && (is_in_memory(context) || !replacement::is_newcomer(context)))
+}
+
+/// Records the leaders that a peer knows, of the partitions that this sidecar does not host.
+pub(super) fn record_leaders(context: &ClusterContext, leaders: &[peer::Leading]) -> Result<(), String> {
+    for leading in leaders {
+        let id =
+            crate::transport::client::from_wire(leading.partition.clone()).map_err(|rejection| rejection.message)?;
+        // A re-created partition counts its terms from the start.
+        let is_same = context.cluster_view().generation(&id).is_none_or(|generation| generation == leading.generation);
+        if is_same && !context.partitions().is_formed(&id) {
+            let leading = PartitionLeader { member: MemberName(leading.leader.clone()), term: leading.term };
+            context.cluster_view().record_leader(&id, leading);
+        }
+    }
+    Ok(())
+}
+
+/// Takes from a peer's cluster view what this sidecar's own replicas do not know.
+pub(super) async fn apply(
+    context: &ClusterContext,
+    member: &MemberName,
+    answer: peer::DirectoryResponse,
+    is_partial: bool,
+    other_fork_since_ms: &mut Option<u64>,
+) -> Result<(), String> {
+    let has_replica = has_replica(context);
     let is_same_fork = match has_replica {
         true => context.peers().fork().accepts(answer.reign.map_or(0, |leader_epoch| leader_epoch.id)),
         false => memory_management::accepts_fork(context, answer.reign.as_ref(), other_fork_since_ms),
     };
     if !is_same_fork {
-        return Ok(());
+        return Err("it belongs to another fork of the management group".to_owned());
     }
-    for leading in answer.leading {
-        let id = crate::transport::client::from_wire(leading.partition).map_err(|rejection| rejection.message)?;
-        // A re-created partition counts its terms from the start.
-        let is_same = context.cluster_view().generation(&id).is_none_or(|generation| generation == leading.generation);
-        if is_same && !context.partitions().is_formed(&id) {
-            let leading = PartitionLeader { member: MemberName(leading.leader), term: leading.term };
-            context.cluster_view().record_leader(&id, leading);
-        }
-    }
+    record_leaders(context, &answer.leading)?;
     let is_awaiting_voters = voters::is_awaiting_voters(context);
     if has_replica && !is_awaiting_voters && !voters::may_be_removed(context) {
         return Ok(());
@@ -87,9 +115,11 @@ async fn poll_peer(
         context.peer_monitor().refuse_self(rejection);
         return Ok(());
     }
-    let mut registry: ClusterRegistry =
-        command::decode("directory", &answer.directory).map_err(|error| error.to_string())?;
-    registry.default_group = answer.default_partition_group.map(PartitionGroupName);
+    let (registry, revision) = match context.cluster_view().view() {
+        Ok(_) if answer.directory.is_empty() && has_replica => return Ok(()),
+        Ok(view) if answer.directory.is_empty() => (view.registry.clone(), view.revision),
+        Ok(_) | Err(_) => (decode(&answer)?, Revision(answer.revision)),
+    };
     // This member's configuration may not name the leader.
     learn_addresses(context, &registry);
     if is_awaiting_voters {
@@ -113,7 +143,7 @@ async fn poll_peer(
         context.restart("the cluster was re-created");
         return Ok(());
     }
-    let (revision, machine_version) = (Revision(answer.revision), answer.machine_version);
+    let machine_version = answer.machine_version;
     let leader_epoch = answer.reign.map(memory_management::epoch_from_wire);
     context.cluster_view().update(RegistryView {
         registry,
@@ -121,9 +151,20 @@ async fn poll_peer(
         cluster_id,
         machine_version,
         leader_epoch,
-        is_partial: false,
+        is_partial,
     });
-    Ok(())
+    // The view has dropped the leaders of the partitions that were new to it.
+    record_leaders(context, &answer.leading)
+}
+
+fn decode(answer: &peer::DirectoryResponse) -> Result<ClusterRegistry, String> {
+    let mut registry: ClusterRegistry =
+        command::decode("directory", &answer.directory).map_err(|error| error.to_string())?;
+    registry.default_group = answer.default_partition_group.clone().map(PartitionGroupName);
+    if answer.machine_version >= version::V8 {
+        registry.separate_clients();
+    }
+    Ok(registry)
 }
 
 /// Binds the data directory of a non-voter to the cluster that it has found.
@@ -147,7 +188,7 @@ pub(super) async fn apply_views(context: ClusterContext) {
         if let Some(view) = view {
             // A recovery may have lost this member's registration.
             let recovered = std::mem::replace(&mut unknown, view.registry.unknown_generations) != unknown;
-            let record = view.registry.members.get(context.name());
+            let record = view.registry.sidecar(context.name());
             if recovered && record.is_none_or(|record| record.run != context.run()) && !register(&context).await {
                 return;
             }

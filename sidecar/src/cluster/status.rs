@@ -1,12 +1,13 @@
 //! The cluster as this sidecar sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use coterie_core::config::protocol_label;
 use coterie_core::primary_backup::Configuration;
 use coterie_core::registry::{ClusterRegistry, MemberKind, PartitionRecord, Protocol};
 use coterie_core::{MemberName, PartitionGroupName, PartitionId, Run, routing};
-use coterie_proto::v1;
+use coterie_proto::{peer, v1};
 
 use super::{default_group, groups, voters};
 use crate::base::limits;
@@ -43,6 +44,40 @@ pub fn collect(context: &ClusterContext) -> v1::StatusResponse {
     }
 }
 
+/// Builds the status. A client sidecar asks a member for the other client sidecars, and leaves them out without a
+/// response.
+pub(crate) async fn collect_with_clients(context: &ClusterContext) -> v1::StatusResponse {
+    let listed = async {
+        let mut member = context.peers().client(&context.peer_monitor().reporter()?).ok()?;
+        Some(member.list_clients(peer::ListClientsRequest {}).await.ok()?.into_inner().clients)
+    };
+    let listed = tokio::time::timeout(Duration::from_millis(limits::LIST_CLIENTS_MS_MAX), listed).await;
+    let clients = listed.ok().flatten().unwrap_or_default().into_iter().map(|client| {
+        let peer::ClientSidecar { name, zone, version, reachable } = client;
+        let r#type = kind(MemberKind::Ephemeral).to_owned();
+        v1::ClusterMember { name, r#type, zone, version, reachable, ..Default::default() }
+    });
+
+    let mut status = collect(context);
+    status.members.extend(clients);
+    status.members.sort_by(|a, b| a.name.cmp(&b.name));
+    status.members.dedup_by(|a, b| a.name == b.name);
+    status
+}
+
+/// Lists the client sidecars for [`collect_with_clients`].
+pub(crate) fn clients(context: &ClusterContext) -> Vec<peer::ClientSidecar> {
+    let view = context.cluster_view().view();
+    let records = view.iter().flat_map(|view| view.registry.clients.values());
+    let clients = records.map(|record| peer::ClientSidecar {
+        name: record.name.0.clone(),
+        zone: record.zone.clone(),
+        version: record.version.clone(),
+        reachable: context.is_up(&record.name),
+    });
+    clients.collect()
+}
+
 fn members(context: &ClusterContext) -> Vec<v1::ClusterMember> {
     let voters = match voters::management_protocol(context) {
         Protocol::Raft => management_voters(context),
@@ -63,7 +98,8 @@ fn members(context: &ClusterContext) -> Vec<v1::ClusterMember> {
         members.insert(name, describe(name, member.kind, address, &member.zone));
     }
     let view = context.cluster_view().view();
-    for (name, record) in view.iter().flat_map(|view| &view.registry.members) {
+    for record in view.iter().flat_map(|view| view.registry.sidecars()) {
+        let name = &record.name;
         let member = describe(name, record.kind, record.address.clone(), &record.zone);
         let (version, retired) = (record.version.clone(), record.is_retired);
         members.insert(name, v1::ClusterMember { version, retired, ..member });

@@ -81,7 +81,7 @@ fn supported_by_all(registry: &ClusterRegistry, voters: &[&MemberName]) -> u32 {
     if !voters.iter().all(|voter| registry.members.contains_key(*voter)) {
         return version::V1;
     }
-    let counted = registry.members.values().filter(|member| registry.is_active(member));
+    let counted = registry.sidecars().filter(|member| registry.is_active(member));
     counted.map(|member| member.machine_version).min().unwrap_or(version::V1)
 }
 

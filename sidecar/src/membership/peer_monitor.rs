@@ -1,5 +1,5 @@
 //! Exchanges hellos with peers: at the start, for the identity check (D14), and twice a second afterwards, to learn
-//! which peers are reachable.
+//! which peers are reachable. A client sidecar takes that from the report of one member instead.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -42,6 +42,12 @@ pub struct PeerState {
     open: Option<Arc<AtomicBool>>,
 }
 
+/// The members that another member reaches.
+pub(crate) struct ReachabilityReport {
+    pub(crate) reporter: MemberName,
+    pub(crate) reachable: Vec<String>,
+}
+
 /// Tracks the identity and reachability of peers. Cheap to clone.
 #[derive(Clone)]
 pub struct PeerMonitor(Arc<Inner>);
@@ -51,6 +57,7 @@ struct Inner {
     own: LocalMember,
     identity_store: Arc<dyn IdentityStore>,
     peers: Mutex<BTreeMap<MemberName, PeerState>>,
+    report: Mutex<Option<ReachabilityReport>>,
     next_round: Notify,
     rounds: AtomicU64,
     changes: watch::Sender<u64>,
@@ -93,6 +100,7 @@ impl PeerMonitor {
             own,
             identity_store,
             peers: Mutex::default(),
+            report: Mutex::default(),
             next_round: Notify::new(),
             rounds: AtomicU64::new(0),
             changes: watch::Sender::new(0),
@@ -191,10 +199,31 @@ impl PeerMonitor {
         self.lock().clone()
     }
 
-    /// Returns whether a peer was heard from recently and its data directory is accepted.
+    /// Returns whether a peer is reachable, by a member's report or by hellos.
     pub fn reachable(&self, member: &MemberName) -> bool {
+        let reported = self.report().as_ref().map(|report| report.reachable.contains(&member.0));
+        reported.unwrap_or_else(|| self.has_heard_from(member))
+    }
+
+    /// Returns whether a peer was heard from recently and its data directory is accepted.
+    pub(crate) fn has_heard_from(&self, member: &MemberName) -> bool {
         let now_ms = self.0.env.clock.monotonic_ms();
         self.lock().get(member).is_some_and(|state| state.refused.is_none() && state.is_recent(now_ms))
+    }
+
+    /// Lets a member's report, or else this sidecar's own hellos, decide which peers are reachable.
+    pub(crate) fn set_report(&self, report: Option<ReachabilityReport>) {
+        *self.report() = report;
+        self.notify_changed();
+    }
+
+    /// Returns the member whose report is in force.
+    pub(crate) fn reporter(&self) -> Option<MemberName> {
+        self.report().as_ref().map(|report| report.reporter.clone())
+    }
+
+    fn report(&self) -> std::sync::MutexGuard<'_, Option<ReachabilityReport>> {
+        self.0.report.lock().expect("no panic while the lock is held")
     }
 
     /// Returns whether a peer is reachable and not about to stop.
@@ -257,12 +286,8 @@ impl PeerMonitor {
     /// Sends rounds of hellos to all peers that have an address, until the process stops.
     pub async fn run(self, peers: Peers, ticker: Ticker, stop: CancellationToken) {
         loop {
-            let hellos = peers.members().into_iter().map(|member| self.send_hello(peers.clone(), member));
             tokio::select! {
-                _ = futures_util::future::join_all(hellos) => {
-                    self.0.rounds.fetch_add(1, Ordering::AcqRel);
-                    self.notify_changed();
-                }
+                () = self.send_hellos(&peers) => {}
                 () = stop.cancelled() => return,
             }
             tokio::select! {
@@ -271,6 +296,17 @@ impl PeerMonitor {
                 () = stop.cancelled() => return,
             }
         }
+    }
+
+    /// Sends one round of hellos, and forgets the client sidecars that have stopped sending theirs.
+    pub(crate) async fn send_hellos(&self, peers: &Peers) {
+        let hellos = peers.members().into_iter().map(|member| self.send_hello(peers.clone(), member));
+        futures_util::future::join_all(hellos).await;
+
+        let now_ms = self.0.env.clock.monotonic_ms();
+        self.lock().retain(|_, state| state.identity.voter || state.is_recent(now_ms));
+        self.0.rounds.fetch_add(1, Ordering::AcqRel);
+        self.notify_changed();
     }
 
     /// Sends a hello to one peer and checks its response.
@@ -429,6 +465,7 @@ impl PeerMonitor {
         let active = replicas.iter().map(|(_, replica)| replica.machine_version()).max().unwrap_or(version::V1);
         // A peer that reports no version supports the first one.
         let known = from.machine_version.max(version::V1);
+        let active = if from.voter { active } else { version::required_of_client(active) };
         if known >= active { Ok(()) } else { Err(version::member_too_old(&from.member, known, active)) }
     }
 

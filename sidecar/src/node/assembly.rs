@@ -29,6 +29,7 @@ use crate::base::traces::Tracer;
 use crate::base::versions::Versions;
 use crate::cluster::context::{self, ClusterContext};
 use crate::cluster::readiness::Probes;
+use crate::cluster::topology::TopologyPublisher;
 use crate::membership::peer_monitor::{LocalMember, PeerMonitor};
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::management_client::ManagementClient;
@@ -36,6 +37,7 @@ use crate::routing::router::{DeclaredPartitionGroups, Router};
 use crate::storage::{self, Sizes};
 use crate::transport::client::{Peers, Sender};
 use crate::transport::issued::IssuedCertificate;
+use crate::transport::liveness::RouteTimers;
 use crate::transport::reverse_links::ReverseLinks;
 use crate::transport::tls::Tls;
 
@@ -71,8 +73,12 @@ pub(super) async fn assemble(
         .map_err(Error::ReadCertificates)?;
     let sender = Sender { node: identity_store.identity().node_id, run, wire: versions.wire };
     let partitions = Partitions::default();
-    let ticker = Ticker::start(&env, Timing::from(config.timing));
-    let capacity = Capacity::start(&env, ticker.clone(), store.as_ref().map(|store| store.log.clone()));
+    let (is_client, timing) = (config.local.kind == MemberKind::Ephemeral, Timing::from(config.timing));
+    let ticker = if is_client { Ticker::without_ticks(timing) } else { Ticker::start(&env, timing) };
+    let capacity = match is_client {
+        true => Capacity::unmonitored(),
+        false => Capacity::start(&env, ticker.clone(), store.as_ref().map(|store| store.log.clone())),
+    };
     let own = LocalMember {
         run,
         versions,
@@ -86,7 +92,8 @@ pub(super) async fn assemble(
     };
     let plaintext = config.security == Security::PlaintextAnywhere;
     let stopping = CancellationToken::new();
-    let peers = Peers::new(&env, tls.clone(), plaintext, sender, &stopping);
+    let timers = if is_client { RouteTimers::of_client(config.session_timeout_ms) } else { RouteTimers::MEMBER };
+    let peers = Peers::new(&env, tls.clone(), plaintext, sender, timers, &stopping);
     let peer_monitor = PeerMonitor::new(&env, own, identity_store.clone());
     let (cluster_view, session_trackers) = (ClusterView::default(), SessionTrackers::default());
     let name = &config.local.name;
@@ -149,7 +156,8 @@ pub(super) async fn assemble(
     }));
     let inner = Inner {
         probes: Probes::new(context.clone()),
-        reverse_links: (context.config().local.kind == MemberKind::Ephemeral).then(ReverseLinks::default),
+        reverse_links: is_client.then(ReverseLinks::default),
+        topology: TopologyPublisher::default(),
         context,
         sessions,
         presences,

@@ -1,7 +1,7 @@
 //! This sidecar's cached view of the cluster: the registry, and the leader of each partition.
 //!
-//! A member with a replica of the management group updates the view from that replica. Every other sidecar polls its
-//! peers, so it finds and uses partition groups that it does not host (S91). The view is only a hint: the partition's
+//! A member with a replica of the management group updates the view from that replica. Every other sidecar has it
+//! from its peers, so it finds and uses partition groups that it does not host (S91). The view is only a hint: the partition's
 //! leader decides.
 
 use std::collections::BTreeMap;
@@ -92,8 +92,7 @@ impl ClusterView {
 
     /// Waits until the registry records this run of a member.
     pub async fn wait_for_run(&self, member: &MemberName, run: u64) {
-        let is_recorded =
-            |view: &RegistryView| view.registry.members.get(member).is_some_and(|record| record.run == run);
+        let is_recorded = |view: &RegistryView| view.registry.sidecar(member).is_some_and(|record| record.run == run);
         self.wait_for(is_recorded).await;
     }
 
@@ -121,9 +120,10 @@ impl ClusterView {
             self.record_leader(&partition, leading);
         }
         self.view.send_if_modified(|present| {
-            let newer = present
-                .as_ref()
-                .is_none_or(|present| view.revision > present.revision || view.leader_epoch != present.leader_epoch);
+            let newer = present.as_ref().is_none_or(|present| {
+                (view.revision, view.is_partial) > (present.revision, present.is_partial)
+                    || view.leader_epoch != present.leader_epoch
+            });
             if newer {
                 *present = Some(Arc::new(view));
             }
@@ -211,6 +211,11 @@ impl ClusterView {
         };
         // The sender lives as long as `self`.
         let _ = self.leaders.subscribe().wait_for(is_another).await;
+    }
+
+    /// Subscribes to the known leaders.
+    pub fn subscribe_to_leaders(&self) -> watch::Receiver<BTreeMap<PartitionId, PartitionLeader>> {
+        self.leaders.subscribe()
     }
 
     /// Returns all known leaders.

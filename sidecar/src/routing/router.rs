@@ -103,7 +103,7 @@ impl Router {
     /// Returns this sidecar's zone, its outermost failure domain. It is the default zone of group members.
     pub fn zone(&self) -> String {
         let view = self.0.cluster_view.view().ok();
-        let own = view.as_ref().and_then(|view| view.registry.members.get(&self.0.own));
+        let own = view.as_ref().and_then(|view| view.registry.sidecar(&self.0.own));
         own.map(|record| zone::outermost(&record.zone).to_owned()).unwrap_or_default()
     }
 

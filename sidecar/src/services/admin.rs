@@ -109,7 +109,7 @@ impl Service {
     }
 
     fn state(&self, name: &str) -> Option<admin::PartitionGroupState> {
-        let groups = status::collect(&self.context).partition_groups;
+        let groups = status::partition_groups(&self.context);
         groups.into_iter().find(|group| group.name == name).map(|group| self.group_state(group))
     }
 
@@ -239,7 +239,7 @@ impl Admin for Service {
         let default_group = records.as_ref().and_then(|view| view.registry.default_group.clone());
         let members = status.members.into_iter().map(|member| {
             let name = MemberName(member.name);
-            let record = records.as_ref().and_then(|view| view.registry.members.get(&name));
+            let record = records.as_ref().and_then(|view| view.registry.sidecar(&name));
             admin::MemberStatus {
                 r#type: member.r#type,
                 address: member.address,

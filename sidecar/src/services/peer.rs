@@ -32,7 +32,7 @@ use crate::base::limits;
 use crate::base::versions::WireVersions;
 use crate::cluster;
 use crate::cluster::context::ClusterContext;
-use crate::cluster::memory_management;
+use crate::cluster::topology::TopologyPublisher;
 use crate::routing::watch::{PeerWatchFrame, check_exists, next_item_for};
 use crate::services::admin;
 use crate::services::api::error::RpcResult;
@@ -69,8 +69,8 @@ pub(crate) async fn serve(
     tonic::transport::Server::builder()
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(4 << 20)
-        .http2_keepalive_interval(Some(Duration::from_millis(limits::PEER_KEEP_ALIVE_MS)))
-        .http2_keepalive_timeout(Some(Duration::from_millis(limits::PEER_KEEP_ALIVE_MS)))
+        .http2_keepalive_interval(Some(Duration::from_millis(limits::ACCEPTED_KEEP_ALIVE_MS)))
+        .http2_keepalive_timeout(Some(Duration::from_millis(limits::ACCEPTED_KEEP_ALIVE_MS)))
         .http2_max_pending_accept_reset_streams(Some(coterie_core::limits::WATCHES_MAX))
         .add_service(peers)
         .add_service(admin)
@@ -103,11 +103,12 @@ fn allowed(allowed: bool, whose: &str) -> Result<(), Status> {
 pub(crate) struct Service {
     context: ClusterContext,
     messages: Messages,
+    topology: TopologyPublisher,
 }
 
 impl Service {
-    pub(crate) fn new(context: ClusterContext, messages: Messages) -> Self {
-        Self { context, messages }
+    pub(crate) fn new(context: ClusterContext, messages: Messages, topology: TopologyPublisher) -> Self {
+        Self { context, messages, topology }
     }
 
     /// Returns the local replica of a partition. Without one, the error names the partition's leader.
@@ -556,21 +557,20 @@ impl Peer for Service {
 
     async fn directory(&self, request: Request<peer::DirectoryRequest>) -> RpcResult<peer::DirectoryResponse> {
         require_sidecar(&request)?;
-        let view = self.context.cluster_view().view().map_err(|rejection| Status::unavailable(rejection.message))?;
-        let leading = self.context.cluster_view().leaders().into_iter().map(|(partition, leading)| peer::Leading {
-            generation: view.generation(&partition).unwrap_or_default(),
-            partition: Some(crate::transport::client::to_wire(&partition)),
-            leader: leading.member.0,
-            term: leading.term,
-        });
-        Ok(Response::new(peer::DirectoryResponse {
-            directory: command::encode(&view.registry).into(),
-            leading: leading.collect(),
-            cluster_id: view.cluster_id.to_be_bytes().to_vec().into(),
-            revision: view.revision.0,
-            machine_version: view.machine_version,
-            reign: view.leader_epoch.map(memory_management::epoch_to_wire),
-            default_partition_group: view.registry.default_group.clone().map(|name| name.0),
-        }))
+        cluster::directory::serve(&self.context, request.into_inner()).map(Response::new)
+    }
+
+    type SubscribeStream = BoxStream<'static, Result<peer::Topology, Status>>;
+
+    async fn subscribe(&self, request: Request<peer::SubscribeRequest>) -> RpcResult<Self::SubscribeStream> {
+        require_sidecar(&request)?;
+        require_own_name(&caller(&request), &request.get_ref().member)?;
+        let topologies = self.topology.subscribe(MemberName(request.into_inner().member))?;
+        Ok(Response::new(topologies.take_until(self.context.stopping().cancelled_owned()).map(Ok).boxed()))
+    }
+
+    async fn list_clients(&self, request: Request<peer::ListClientsRequest>) -> RpcResult<peer::ListClientsResponse> {
+        require_sidecar(&request)?;
+        Ok(Response::new(peer::ListClientsResponse { clients: cluster::status::clients(&self.context) }))
     }
 }

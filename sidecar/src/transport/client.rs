@@ -28,12 +28,14 @@ use crate::base::limits;
 use crate::base::versions::WireVersions;
 use crate::transport::fork::Fork;
 use crate::transport::link::client::{AppendStream, CallError, Link};
+use crate::transport::liveness::{Liveness, RouteTimers};
 use crate::transport::order::MessageOrder;
 use crate::transport::route::{Destination, Monitor, Route};
 use crate::transport::shared_name;
 use crate::transport::tls::{self, Tls};
 
 mod failover;
+mod quiet;
 pub(crate) mod tunnel;
 
 /// This process's identity, which opens every link and snapshot transfer.
@@ -64,6 +66,9 @@ struct Inner {
     tls: Option<Arc<Tls>>,
     plaintext: bool,
     sender: Sender,
+    timers: RouteTimers,
+    /// The time over which the client sidecars of this cluster spread their reconnects.
+    spread_ms: AtomicU64,
     fork: Fork,
     known: Mutex<BTreeMap<MemberName, DialledPeer>>,
     /// The reverse links that sidecars have opened, each with its process's run, the newest last. Several processes may
@@ -83,6 +88,7 @@ struct DialledPeer {
     /// The peer has answered a hello at its address, under its name.
     is_verified: bool,
     route: Arc<Route>,
+    liveness: Arc<Liveness>,
 }
 
 impl DialledPeer {
@@ -104,6 +110,7 @@ impl Peers {
         tls: Option<Arc<Tls>>,
         plaintext: bool,
         sender: Sender,
+        timers: RouteTimers,
         stopping: &CancellationToken,
     ) -> Self {
         Self(Arc::new(Inner {
@@ -111,6 +118,8 @@ impl Peers {
             tls,
             plaintext,
             sender,
+            timers,
+            spread_ms: AtomicU64::default(),
             fork: Fork::default(),
             known: Mutex::default(),
             reverse_links: Mutex::default(),
@@ -144,8 +153,9 @@ impl Peers {
         } else if known.get(member).is_none_or(|known| known.route.destination.address != address) {
             let route =
                 self.open_route(Destination { member: member.clone(), address: address.to_owned(), relay: None });
-            self.spawn_until_stop("failover", Box::pin(failover::run(self.0.env.clone(), self.clone(), route.clone())));
-            known.insert(member.clone(), DialledPeer { seen: None, is_verified: false, route });
+            let liveness = Arc::<Liveness>::default();
+            self.spawn_until_stop("failover", Box::pin(failover::run(self.clone(), route.clone(), liveness.clone())));
+            known.insert(member.clone(), DialledPeer { seen: None, is_verified: false, route, liveness });
         }
     }
 
@@ -185,7 +195,11 @@ impl Peers {
 
     /// Returns the routes to the members that could serve as relays.
     pub(super) fn live_direct_routes(&self) -> Vec<Arc<Route>> {
-        self.known().values().filter(|known| known.answers_directly()).map(|known| known.route.clone()).collect()
+        let may_answer = |known: &&DialledPeer| match self.0.timers.is_quiet {
+            true => known.route.is_direct() && known.route.monitor.last_read().is_some(),
+            false => known.answers_directly(),
+        };
+        self.known().values().filter(may_answer).map(|known| known.route.clone()).collect()
     }
 
     /// Returns the peers that this process reaches through a relay.
@@ -221,7 +235,7 @@ impl Peers {
     ) -> Result<peer::HelloResponse, Status> {
         let route = self.route(member).ok_or_else(|| Status::unavailable(no_address(member)))?;
         let hello = peer::HelloRequest { relayed: !route.is_direct(), ..hello };
-        let response = route.client.clone().hello(hello).await?.into_inner();
+        let response = self.observe(member, route.client.clone().hello(hello)).await?.into_inner();
         if let Some(known) = self.known().get_mut(member).filter(|known| Arc::ptr_eq(&known.route, &route)) {
             known.is_verified = response.from.as_ref().is_some_and(|from| from.member == member.0);
         }
@@ -276,6 +290,11 @@ impl Peers {
         self.link(member).is_ok()
     }
 
+    /// Returns whether a sidecar has an open reverse link to this one.
+    pub(crate) fn has_reverse_link(&self, member: &MemberName) -> bool {
+        self.reverse_links().contains_key(member)
+    }
+
     /// Registers a reverse link for as long as it is open, and returns the stream of calls to send on it.
     pub(crate) fn accept_reverse_link(
         &self,
@@ -303,7 +322,7 @@ impl Peers {
 
     /// Sends one request over the link to a peer and waits for its response.
     pub async fn call(&self, member: &MemberName, request: Body, timeout: Duration) -> Result<Body, CallError> {
-        self.link(member)?.call(request, timeout).await
+        self.observe(member, self.link(member)?.call(request, timeout)).await
     }
 
     /// Sends an application's message to every process that runs as `member`, and waits for the response of the one
@@ -317,7 +336,7 @@ impl Peers {
         // Use only the newest link of each process, so that none receives the message twice.
         let links: BTreeMap<u64, Link> = self.reverse_links().get(member).into_iter().flatten().cloned().collect();
         if links.len() < 2 || self.route(member).is_some() {
-            return self.link(member)?.call(Body::Message(message), timeout).await;
+            return self.call(member, Body::Message(message), timeout).await;
         }
         let calls = links.values().map(|link| link.call(Body::Message(message.clone()), timeout)).collect();
         Box::pin(shared_name::answer_of_holder(calls)).await
@@ -325,13 +344,17 @@ impl Peers {
 
     fn channel(&self, to: Destination, monitor: Monitor) -> Channel {
         let peers = self.clone();
-        Endpoint::from_static("http://peer.coterie.internal")
+        let mut endpoint = Endpoint::from_static("http://peer.coterie.internal");
+        if !self.0.timers.is_quiet {
+            let interval = Duration::from_millis(limits::PEER_KEEP_ALIVE_MS);
+            endpoint =
+                endpoint.http2_keep_alive_interval(interval).keep_alive_timeout(interval).keep_alive_while_idle(true);
+        }
+        endpoint
             .connect_timeout(Duration::from_millis(limits::PEER_CONNECT_MS_MAX))
-            .http2_keep_alive_interval(Duration::from_millis(limits::PEER_KEEP_ALIVE_MS))
-            .keep_alive_timeout(Duration::from_millis(limits::PEER_KEEP_ALIVE_MS))
-            .keep_alive_while_idle(true)
             .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(4 << 20)
+            // Only the streams' own windows apply backpressure, so unread streams do not stop the link.
+            .initial_connection_window_size(1 << 30)
             .connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
                 let (peers, to, monitor) = (peers.clone(), to.clone(), monitor.clone());
                 async move { monitor.clone().attach(Box::pin(peers.connect(&to, &monitor))).await.map(TokioIo::new) }

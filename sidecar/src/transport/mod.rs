@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`client`] | calls peers by name and carries replication; chooses a direct or relayed route |
 //! | `route`, `order` | one connection to a peer; keeps application messages in order when the route changes |
+//! | [`liveness`] | when a route is checked |
 //! | `link` | the stream that carries all small and frequent messages: client, server and send queue |
 //! | [`reverse_links`], `shared_name` | sidecars without an address; several of them under one name |
 //! | [`connection`] | accepts connections and identifies their callers |
@@ -16,6 +17,7 @@ mod external;
 pub mod fork;
 pub(crate) mod issued;
 pub(crate) mod link;
+pub mod liveness;
 mod order;
 pub(crate) mod otlp;
 pub mod reverse_links;

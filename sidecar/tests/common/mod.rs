@@ -82,6 +82,24 @@ pub async fn begin_three_in(folder: &Path, envs: [Env; 3]) -> Vec<(Node, u16)> {
     nodes
 }
 
+/// Starts a client sidecar of a member's cluster, and waits until it runs. Returns the node and its API port.
+pub async fn begin_client(env: Env, name: &str, member: &Node, session_timeout_ms: u64) -> (Node, u16) {
+    let (ports, member) = (free_ports(2), &member.context().config().local);
+    let text = format!(
+        "cluster:\n  local-member: {{name: {name}}}\n  members: {{{}: {{type: persistent, address: \"{}\"}}}}\n\
+         profiles: [client]\napi: {{port: {}}}\nhealth: {{port: {}}}\n",
+        member.name,
+        member.address.as_ref().unwrap(),
+        ports[0],
+        ports[1],
+    );
+    let config = Config { session_timeout_ms, ..Config::from_yaml(&text, &Overrides::default()).unwrap() };
+    let options = Options { env, config, data_directory: PathBuf::new(), api_socket: None, api_token: None };
+    let node = Node::start(options).await.unwrap();
+    node.context().state().wait_for(|state| *state == SidecarState::Running).await.unwrap();
+    (node, ports[0])
+}
+
 /// Returns a client with its own connection to this API port.
 pub async fn groups_at(port: u16) -> GroupsClient<Channel> {
     let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap();

@@ -56,7 +56,7 @@ impl Network for BreakableNetwork {
     }
 }
 
-async fn until(holds: impl Fn() -> bool) {
+pub(crate) async fn until(holds: impl Fn() -> bool) {
     while !holds() {
         tokio::time::sleep(Duration::from_millis(20)).await; // waits for a condition
     }
@@ -155,6 +155,26 @@ async fn requests_watches_keep_alives_and_messages_pass_through_the_third_member
             other.send_to(&mut first).await;
         }
         assert_tunnels_lead_to_members_only(&nodes[0].0, nodes[1].1).await;
+    };
+    tokio::time::timeout(Duration::from_secs(60), Box::pin(scenario)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_sidecar_reaches_each_member_through_another() {
+    let scenario = async {
+        let networks: [Arc<BreakableNetwork>; 4] = Default::default();
+        let [envs @ .., env] =
+            networks.clone().map(|network| Env { network, disk: Arc::new(MemDisk::new()), ..coterie_env::real() });
+        let nodes = crate::common::begin_three_in("/data".as_ref(), envs).await;
+        until(|| nodes.iter().all(|(node, _)| node.ready().is_ok())).await;
+        let (client, port) = crate::common::begin_client(env, "pod", &nodes[0].0, 5_000).await;
+        let mut application = Application::start(port).await;
+        for ((member, _), network) in nodes.iter().zip(&networks) {
+            networks[3].block(network);
+            until(|| client.context().peers().relayed() == [member.context().config().local.name.clone()]).await;
+            application.write_and_see_the_event().await;
+            application.see_a_keep_alive().await;
+        }
     };
     tokio::time::timeout(Duration::from_secs(60), Box::pin(scenario)).await.unwrap();
 }

@@ -53,9 +53,9 @@ impl Machine {
             Query::Groups => {
                 Ok(QueryResult::Groups(self.groups.values().map(|group| group.view(self.revision)).collect()))
             }
-            Query::Registry => Ok(QueryResult::Registry(Box::new(self.registry.clone()))),
+            Query::Registry => Ok(QueryResult::Registry(Box::new(self.registry.with_clients_as_members()))),
             Query::Primitive(address) => Ok(QueryResult::Primitive(self.registry.primitives.get(address).copied())),
-            Query::Run(member) => Ok(QueryResult::Run(self.registry.members.get(member).map(|record| Run(record.run)))),
+            Query::Run(member) => Ok(QueryResult::Run(self.registry.sidecar(member).map(|record| Run(record.run)))),
             Query::Entry { map, key } => Ok(match (self.maps.entry(map, key), self.maps.lifetime(map, key)) {
                 (Some(entry), Some(lifetime)) => QueryResult::EndingEntry(Box::new((entry, lifetime))),
                 (entry, _) => QueryResult::Entry(entry),

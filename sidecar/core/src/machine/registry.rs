@@ -22,10 +22,7 @@ impl Machine {
         self.check_is_management()?;
         let registry = &mut self.registry;
         match op {
-            RegistryOp::RegisterMember(record) => {
-                upgrade::check_member(record, self.version)?;
-                registry.register_member(record)
-            }
+            RegistryOp::RegisterMember(record) => registry.register_member(record, self.version),
             RegistryOp::DiscardFork { run, led_partitions } => {
                 registry.discard_fork(*run, led_partitions);
                 Ok(Reply::Done)
@@ -243,7 +240,7 @@ impl ClusterRegistry {
     fn check_replicas(&self, replicas: &[(MemberName, NodeId)], index: u32) -> Result<(), Rejection> {
         let field = format!("partitions[{index}].replicas");
         for (name, node) in replicas {
-            let problem = match self.members.get(name) {
+            let problem = match self.sidecar(name) {
                 None => format!("`{name}` is not a member of the cluster; start it first, or list another"),
                 Some(member) if member.kind == MemberKind::Ephemeral => {
                     format!("`{name}` is an ephemeral member, which may not vote; list persistent members only")

@@ -39,6 +39,7 @@ impl Machine {
         }
         if self.version < version::V8 && to >= version::V8 {
             self.registry.complete_options();
+            self.registry.separate_clients();
         }
         self.version = to;
         Ok(Reply::Done)
@@ -51,7 +52,7 @@ impl Machine {
         }
         match self.role {
             Role::Management if !is_on(Mutant::RaiseEarly) => {
-                let counted = self.registry.members.values().filter(|member| self.registry.is_active(member));
+                let counted = self.registry.sidecars().filter(|member| self.registry.is_active(member));
                 counted.into_iter().try_for_each(|member| check_member(member, to))
             }
             Role::Management | Role::Primitives => Ok(()),

@@ -1,19 +1,25 @@
 //! The registry, and the questions that it answers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::primitives::PrimitiveRegistry;
-use super::records::{MemberRecord, PartitionGroupRecord, PartitionRecord};
+use super::records::{MemberKind, MemberRecord, PartitionGroupRecord, PartitionRecord};
+use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
 use crate::ids::{MemberName, PartitionGroupName, PartitionId};
 
 /// The state of the management group: the cluster's members, partition groups and primitives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterRegistry {
-    /// Members by name.
+    /// Members by name. Below machine version 8, client sidecars are among them.
     pub members: BTreeMap<MemberName, MemberRecord>,
+    /// Client sidecars by name, from machine version 8 on. Between sidecars they travel as members; see
+    /// [`ClusterRegistry::with_clients_as_members`].
+    #[serde(skip)]
+    pub clients: ChunkedMap<MemberName, Arc<MemberRecord>>,
     /// Partition groups by name.
     pub partition_groups: BTreeMap<PartitionGroupName, PartitionGroupRecord>,
     /// The record of a Raft management group itself, once its leader has confirmed its voters.
@@ -38,6 +44,29 @@ pub struct ClusterRegistry {
 }
 
 impl ClusterRegistry {
+    /// Returns the record of a member or of a client sidecar.
+    pub fn sidecar(&self, name: &MemberName) -> Option<&MemberRecord> {
+        self.members.get(name).or_else(|| self.clients.get(name).map(Arc::as_ref))
+    }
+
+    /// Iterates over the members, then over the client sidecars.
+    pub fn sidecars(&self) -> impl Iterator<Item = &MemberRecord> {
+        self.members.values().chain(self.clients.values().map(Arc::as_ref))
+    }
+
+    /// Returns the registry in the form that every release decodes.
+    #[must_use]
+    pub fn with_clients_as_members(&self) -> Self {
+        let members = self.sidecars().map(|record| (record.name.clone(), record.clone())).collect();
+        Self { members, clients: ChunkedMap::default(), ..self.clone() }
+    }
+
+    /// Moves the client sidecars out of the members, so that no work on members grows with them.
+    pub fn separate_clients(&mut self) {
+        let clients = self.members.extract_if(.., |_, record| record.kind == MemberKind::Ephemeral);
+        self.clients.extend(clients.map(|(name, record)| (name, Arc::new(record))));
+    }
+
     /// Returns whether a recovery may have lost the record of a partition of this generation, or changes to it.
     pub fn may_be_unrecorded(&self, generation: u64) -> bool {
         generation < self.unknown_generations

@@ -4,7 +4,7 @@ mod keep_alives;
 mod releases;
 mod schedule;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -116,6 +116,8 @@ struct SessionTable {
     sessions: BTreeMap<PartitionId, SessionSlot>,
     /// Serializes the opening of each partition's session.
     opening: BTreeMap<PartitionId, Arc<tokio::sync::Mutex<()>>>,
+    /// The members that may have received a keep-alive, and have answered none since.
+    unanswered: BTreeSet<MemberName>,
     /// The sidecar is stopping and opens no more sessions.
     closed: bool,
 }

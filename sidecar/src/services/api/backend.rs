@@ -22,7 +22,7 @@ use crate::transport::reverse_links::ReverseLinks;
 /// The two operations of the API that concern the sidecar as a whole.
 pub trait Lifecycle: Send + Sync {
     /// Returns the cluster as this sidecar sees it.
-    fn status(&self) -> v1::StatusResponse;
+    fn status(&self) -> futures_util::future::BoxFuture<'_, v1::StatusResponse>;
 
     /// Transfers the leaderships of this sidecar and of its applications.
     fn drain(&self) -> BoxFuture;

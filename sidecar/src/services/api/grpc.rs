@@ -209,6 +209,6 @@ impl Operations for Services {
 #[tonic::async_trait]
 impl ClusterInfo for Services {
     async fn status(&self, _: Request<v1::StatusRequest>) -> RpcResult<v1::StatusResponse> {
-        Ok(Response::new(self.ops.status()))
+        Ok(Response::new(self.ops.status().await))
     }
 }

@@ -167,11 +167,12 @@ impl Ops {
     }
 
     /// Returns the cluster as this sidecar sees it.
-    pub fn status(&self) -> v1::StatusResponse {
+    pub async fn status(&self) -> v1::StatusResponse {
         let started = Instant::now();
         let backend = self.backend();
         let found = backend.cluster_view.view().map(|view| look_alikes::find(&view.registry, &backend.partitions));
-        let status = v1::StatusResponse { look_alike_names: found.unwrap_or_default(), ..backend.lifecycle.status() };
+        let status =
+            v1::StatusResponse { look_alike_names: found.unwrap_or_default(), ..backend.lifecycle.status().await };
         self.count("status", started.elapsed(), &Ok(()));
         status
     }

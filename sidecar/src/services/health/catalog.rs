@@ -75,7 +75,7 @@ metrics! {
     LOG_FLUSH_DURATION = histogram "coterie_log_flush_duration_seconds" []
         "The time to write one batch to the log and flush it. Absent without a volume.";
     PEER_ROUND_TRIP = histogram "coterie_peer_round_trip_seconds" []
-        "The round trip of the answered hellos, which this sidecar sends to each member twice a second.";
+        "The round trip of the answered hellos, which a member sends to each other member twice a second.";
     PEERS_RELAYED = gauge "coterie_peers_relayed" []
         "Peers that this sidecar reaches only through a relay. Above 0, a network link is broken.";
     SESSIONS = gauge "coterie_sessions" []

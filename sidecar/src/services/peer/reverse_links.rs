@@ -4,7 +4,8 @@
 //! sidecar without an address ──opens──▶ member      then the member calls, and the sidecar answers
 //! ```
 //!
-//! A sidecar without a reverse link of its own sends its messages through a member that has one.
+//! A sidecar without a reverse link of its own sends its messages through a member that has one. An open link also tells
+//! the member that the sidecar runs, and its connection is ready when that member becomes a leader.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,46 +16,49 @@ use coterie_proto::peer::{Frame, Frames, Reached};
 use futures_util::StreamExt as _;
 use futures_util::future::ready;
 use futures_util::stream::{self, FuturesUnordered};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use crate::base::limits;
 use crate::services::peer::Service;
 use crate::transport::connection::Caller;
 use crate::transport::link::server::LinkServer;
-use crate::transport::reverse_links::{ReverseLinkGuard, ReverseLinks};
+use crate::transport::reverse_links::ReverseLinks;
 
-/// Keeps a reverse link open to every known member until the process stops.
+/// Keeps a reverse link open to every reachable member.
 pub(crate) async fn run(service: Service, open_links: ReverseLinks) {
     let context = &service.context;
-    let stop = context.stopping();
+    let mut changes = context.peer_monitor().changes();
+    let mut is_first = true;
     let (mut known, mut links) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
         for member in context.peers().members() {
-            if known.insert(member.clone()) {
-                links.push(keep_open(&service, &open_links, member));
+            if context.is_up(&member) && known.insert(member.clone()) {
+                // All client sidecars learn together that a member is back.
+                let delay = if is_first { Duration::ZERO } else { context.peers().jitter(Duration::MAX) };
+                links.push(keep_open(&service, &open_links, member, delay));
             }
         }
+        is_first &= context.cluster_view().view().is_err();
         tokio::select! {
             Some(ended) = links.next() => drop(known.remove(&ended)),
-            // Check for new members.
-            () = tokio::time::sleep(Duration::from_millis(limits::REGISTRY_POLL_MS)) => {}
-            () = stop.cancelled() => return,
+            _ = changes.changed() => {}
         }
     }
 }
 
-/// Reopens the reverse link to one member whenever it ends, for as long as that member has an address.
-async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberName) -> MemberName {
-    let mut pause_ms = limits::BACKOFF_MS_MAX;
-    while service.context.peers().client(&member).is_ok() {
-        pause_ms = match serve(service, open_links, &member).await {
+/// Reopens the reverse link to one member whenever it ends, for as long as that member is reachable.
+async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberName, delay: Duration) -> MemberName {
+    let (context, mut pause_ms) = (&service.context, limits::BACKOFF_MS_MAX);
+    tokio::time::sleep(delay).await;
+    while context.peers().client(&member).is_ok() && context.is_up(&member) {
+        pause_ms = match Box::pin(serve(service, open_links, &member)).await {
             Ok(()) => limits::BACKOFF_MS_MAX,
             Err(why) => {
                 tracing::debug!(%member, why, "opening a reverse link failed, retrying");
-                (pause_ms * 2).min(limits::REVERSE_LINK_BACKOFF_MS_MAX)
+                (pause_ms * 2).min(limits::RECONNECT_BACKOFF_MS_MAX)
             }
         };
-        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        tokio::time::sleep(Duration::from_millis(pause_ms) + context.peers().jitter(Duration::MAX)).await;
     }
     member
 }
@@ -73,18 +77,29 @@ async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName
     };
     let answers = stream::once(ready(first)).chain(answers.filter_map(|frames| ready(frames.ok())));
     let connect = Duration::from_millis(limits::PEER_CONNECT_MS_MAX);
-    let calls = tokio::time::timeout(connect, client.reach(answers)).await.map_err(|_| "not connected in time")?;
-    let open = ReverseLinkGuard::new(open_links);
+    let opening = async {
+        let opened = tokio::time::timeout(connect, client.reach(answers)).await;
+        opened.unwrap_or_else(|_| Err(Status::unavailable("not connected in time")))
+    };
+    let calls = context.peers().observe(member, opening).await;
+    let _open = open_links.count_link();
     let calls = match calls {
         Ok(calls) => calls.into_inner(),
         // The member knows an address of this sidecar and dials it, which serves as well.
         Err(status) if status.code() == Code::PermissionDenied => {
-            tokio::time::sleep(Duration::from_millis(limits::REVERSE_LINK_BACKOFF_MS_MAX)).await;
+            tokio::time::sleep(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX)).await;
             return Ok(());
         }
         Err(status) => return Err(status.message().to_owned()),
     };
-    link.run(calls).await;
-    drop(open);
-    Ok(())
+
+    let (mut serving, mut receivers) = (std::pin::pin!(link.run(calls)), open_links.receivers());
+    loop {
+        let has_receivers = *receivers.borrow_and_update() > 0;
+        let _listening = has_receivers.then(|| context.peers().listen_to(member));
+        tokio::select! {
+            () = &mut serving => return Ok(()),
+            _ = receivers.changed() => {}
+        }
+    }
 }

@@ -5,32 +5,31 @@
 //! | direct | it is silent, and the peer answers through a relay | relayed | closes at once |
 //! | relayed | it is silent, and the peer answers directly or through a relay | the first that answers | closes at once |
 //! | relayed | the peer answers several direct pings in a row | direct | closes once its calls are answered |
-//! | any | it is silent, and so is every other one: the peer is down | the same | |
+//! | any | it is silent, and so is every other one: the peer is down | the same; on a client sidecar, one that is not connected | stays; closes |
 //!
-//! Hellos keep a healthy route busy, so it needs no pings. A slow route that still delivers bytes is not silent.
+//! [`crate::transport::liveness`] says when a route is checked. A slow route that still delivers bytes is not silent.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_env::Env;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::base::limits;
 use crate::transport::client::Peers;
+use crate::transport::liveness::{Liveness, RouteTimers};
 use crate::transport::route::{Destination, Route};
 
 const IDLE: Duration = Duration::from_millis(limits::ROUTE_IDLE_MS);
-const PING: Duration = Duration::from_millis(limits::ROUTE_PING_MS);
 
 /// Keeps a working route to the peer of `route`, until the peer's address changes or is forgotten.
-pub(super) async fn run(env: Env, peers: Peers, mut route: Arc<Route>) {
+pub(super) async fn run(peers: Peers, mut route: Arc<Route>, liveness: Arc<Liveness>) {
     loop {
         let next = tokio::select! {
             biased;
             () = route.monitor.closed.cancelled() => return,
-            next = replacement(&peers, &route) => next,
+            next = replacement(&peers, &route, &liveness) => next,
             next = stable_direct(&peers, &route.destination), if !route.is_direct() => next,
         };
         if !peers.replace_route(&route, &next) {
@@ -39,18 +38,36 @@ pub(super) async fn run(env: Env, peers: Peers, mut route: Arc<Route>) {
         let Destination { member, address, relay } = &next.destination;
         match relay {
             Some(relay) => tracing::warn!(%member, address, %relay, "peer does not answer directly, using a relay"),
+            None if !next.is_alive() => tracing::debug!(%member, "peer does not answer, closing its connection"),
             None => tracing::info!(%member, "peer answers directly, leaving the relay"),
         }
-        env.spawn.spawn("drain-route", Box::pin(drain(std::mem::replace(&mut route, next))));
+        peers.0.env.spawn.spawn("drain-route", Box::pin(drain(std::mem::replace(&mut route, next))));
     }
 }
 
-/// Waits until `route` is silent while another route answers, and returns that one.
-async fn replacement(peers: &Peers, route: &Route) -> Arc<Route> {
+/// Waits until `route` is silent while another route answers, and returns that one. A quiet route has no HTTP/2 pings that
+/// would end its streams, so it is replaced even if no other answers.
+async fn replacement(peers: &Peers, route: &Route, liveness: &Liveness) -> Arc<Route> {
     // Sidecars start with different relays, which spreads the load.
     let mut first_relay = usize::from(peers.sender().run.to_le_bytes()[0]);
+    let (timers, mut searches) = (peers.0.timers, 0);
+    // A relay closes a tunnel that moves nothing.
+    let is_quiet = timers.is_quiet && route.is_direct();
+    let timers = if is_quiet { timers } else { RouteTimers::MEMBER };
+    let mut since = Instant::now();
     loop {
-        silence(route).await;
+        if is_quiet && searches == 0 {
+            liveness.check_due(timers, || route.monitor.last_read()).await;
+            since = Instant::now();
+        } else {
+            sleep_until(since + timers.idle()).await;
+        }
+        if let Some(read) = read_since(route, since, timers).await {
+            (since, searches) = (read, 0);
+            continue;
+        }
+        liveness.silent.notify_waiters();
+
         let mut relays = peers.live_direct_routes();
         relays.retain(|relay| relay.destination.member != route.destination.member);
         first_relay %= relays.len().max(1);
@@ -62,29 +79,30 @@ async fn replacement(peers: &Peers, route: &Route) -> Arc<Route> {
         let mut probes: FuturesUnordered<_> = candidates.map(|relay| probe(peers, &route.destination, relay)).collect();
         while let Some(probed) = probes.next().await {
             // A peer that was only paused answers on all routes at once.
-            if let Some(next) = probed.filter(|_| !route.is_alive()) {
+            if let Some(next) = probed.filter(|_| route.monitor.last_read() <= Some(since)) {
                 return next;
             }
         }
+
+        searches = if route.monitor.last_read() > Some(since) { 0 } else { searches + 1 };
+        if peers.0.timers.is_quiet && searches == limits::RELAY_SEARCHES_MAX {
+            return peers.open_route(Destination { relay: None, ..route.destination.clone() });
+        }
+        since = Instant::now();
     }
 }
 
-/// Waits until the route has been idle and a ping has gone unanswered.
-async fn silence(route: &Route) {
-    let mut since = Instant::now();
-    loop {
-        sleep_until(since + IDLE).await;
-        if route.monitor.last_read() <= Some(since) {
-            let deadline = Instant::now() + PING;
-            // Any byte that arrives counts, so the result does not matter.
-            let _ = timeout(PING, route.answers()).await;
-            sleep_until(deadline).await;
+/// Returns when the route last received bytes, if that was after `since`. Pings a route that has received none.
+async fn read_since(route: &Route, since: Instant, timers: RouteTimers) -> Option<Instant> {
+    if route.monitor.last_read() <= Some(since) {
+        let deadline = Instant::now() + timers.ping();
+        if timeout(timers.ping(), route.answers()).await == Ok(true) && timers.is_quiet {
+            return route.monitor.last_read();
         }
-        match route.monitor.last_read() {
-            Some(read) if read > since => since = read,
-            _ => return,
-        }
+        // Any byte that arrives counts.
+        sleep_until(deadline).await;
     }
+    route.monitor.last_read().filter(|read| *read > since)
 }
 
 /// Opens a new route, direct or through `relay`, and returns it if the peer answers on it.

@@ -86,8 +86,9 @@ impl Shared {
             // All frames of an append stream use one class, which keeps their order.
             _ => Class::Bulk,
         };
-        self.queue
-            .push(class, Frame { id, body: Some(body) }, bytes)
+        // A sidecar has few keep-alives in flight, and requests that fill the queue must not cost it its sessions.
+        let push = if matches!(body, Body::KeepAlive(_)) { Queue::push_always } else { Queue::push };
+        push(&self.queue, class, Frame { id, body: Some(body) }, bytes)
             .map_err(|_| CallError::NeverSent("the send queue to this peer is full".to_owned()))
     }
 

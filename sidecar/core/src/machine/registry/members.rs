@@ -12,18 +12,26 @@
 //! | same | different | equal | `directory_copied`: two processes started from one state of the data directory |
 //! | same | different | lower | `directory_rolled_back`: an older state of the data directory was restored |
 
+use std::sync::Arc;
+
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{Outcome, Reply};
 use crate::ids::{MemberName, NodeId, Run};
-use crate::limits::{CLUSTER_MEMBERS_MAX, LOST_DATA_DIRS_MAX};
+use crate::limits::{CLIENT_SIDECARS_MAX, CLUSTER_MEMBERS_MAX, LOST_DATA_DIRS_MAX};
 use crate::machine::upgrade;
 use crate::placement::zone;
 use crate::registry::{ClusterRegistry, MemberKind, MemberRecord, STARTS_PER_DATA_DIR, is_newer_data_dir};
-use crate::validate;
+use crate::{validate, version};
 
 impl ClusterRegistry {
-    pub(super) fn register_member(&mut self, presented: &MemberRecord) -> Outcome {
+    pub(super) fn register_member(&mut self, presented: &MemberRecord, version: u32) -> Outcome {
+        let is_client = presented.kind == MemberKind::Ephemeral;
+        upgrade::check_member(presented, if is_client { version::required_of_client(version) } else { version })?;
         validate_member(presented)?;
+        if is_client && version >= version::V8 && !self.members.contains_key(&presented.name) {
+            return self.register_client(presented);
+        }
+
         match self.members.get(&presented.name) {
             None if self.members.len() >= CLUSTER_MEMBERS_MAX => {
                 return Err(limit_reached(format!(
@@ -38,10 +46,7 @@ impl ClusterRegistry {
             // The counter cannot fall within one run. If it seems to, keep the highest value.
             record.start_counter = record.start_counter.max(recorded.start_counter);
             record.lost_data_dirs.clone_from(&recorded.lost_data_dirs);
-            if zone::outermost(&record.zone).is_empty() {
-                // Keep the zone that the operator has set.
-                record.zone = zone::with_outermost(zone::outermost(&recorded.zone), &record.zone);
-            }
+            keep_assigned_zone(&mut record, recorded);
             record.is_retired = recorded.is_retired;
         } else if let Some(recorded) = self.members.get(&presented.name).filter(|it| it.kind == MemberKind::Persistent)
         {
@@ -49,11 +54,27 @@ impl ClusterRegistry {
             let lost = recorded.node;
             self.record_replacement(&mut record, lost);
         }
+        self.clients.remove(&record.name);
         if let Some(before) = self.members.insert(record.name.clone(), record)
             && before.run != presented.run
         {
             self.remove_run(Run(before.run));
         }
+        Ok(Reply::Done)
+    }
+
+    fn register_client(&mut self, presented: &MemberRecord) -> Outcome {
+        let mut record = MemberRecord { lost_data_dirs: Vec::new(), is_retired: false, ..presented.clone() };
+        match self.clients.get(&record.name) {
+            Some(recorded) => keep_assigned_zone(&mut record, recorded),
+            None if self.clients.len() >= CLIENT_SIDECARS_MAX => {
+                return Err(limit_reached(format!(
+                    "the cluster has {CLIENT_SIDECARS_MAX} client sidecars, which is the limit; stop one that is not used"
+                )));
+            }
+            None => {}
+        }
+        self.clients.insert(record.name.clone(), Arc::new(record));
         Ok(Reply::Done)
     }
 
@@ -64,7 +85,7 @@ impl ClusterRegistry {
         }
         let (mut replacements, mut run) = (0, None);
         let mut replacement = MemberRecord { is_retired: false, lost_data_dirs: Vec::new(), ..replacement.clone() };
-        if let Some(recorded) = self.members.get(&replacement.name) {
+        if let Some(recorded) = self.sidecar(&replacement.name) {
             if recorded.node == replacement.node {
                 return Ok(Reply::Done);
             }
@@ -110,8 +131,12 @@ impl ClusterRegistry {
         }
     }
 
+    fn sidecar_mut(&mut self, name: &MemberName) -> Option<&mut MemberRecord> {
+        self.members.get_mut(name).or_else(|| self.clients.get_mut(name).map(Arc::make_mut))
+    }
+
     pub(super) fn set_zone(&mut self, name: &MemberName, zone: &str) -> Outcome {
-        let Some(member) = self.members.get_mut(name) else {
+        let Some(member) = self.sidecar_mut(name) else {
             return Err(validate::invalid("member", format_args!("`{name}` is not a member of the cluster")));
         };
         let located = zone::with_outermost(zone, &member.zone);
@@ -124,7 +149,7 @@ impl ClusterRegistry {
     }
 
     pub(super) fn retire(&mut self, name: &MemberName, is_retired: bool, version: u32) -> Outcome {
-        match self.members.get_mut(name) {
+        match self.sidecar_mut(name) {
             Some(member) if member.kind == MemberKind::Persistent => {
                 if !is_retired {
                     // The machine version may have been raised while the member was retired.
@@ -149,7 +174,15 @@ impl ClusterRegistry {
             ));
         }
         self.members.remove(name);
+        self.clients.remove(name);
         Ok(Reply::Done)
+    }
+}
+
+/// Keeps the zone that the operator has set for a sidecar that does not know its own.
+fn keep_assigned_zone(record: &mut MemberRecord, recorded: &MemberRecord) {
+    if zone::outermost(&record.zone).is_empty() {
+        record.zone = zone::with_outermost(zone::outermost(&recorded.zone), &record.zone);
     }
 }
 

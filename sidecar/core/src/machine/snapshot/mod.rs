@@ -140,7 +140,8 @@ impl MachineImage {
     fn parts(&self) -> impl Iterator<Item = Part<'_>> + Send {
         use Cow::Borrowed as Ref;
         let ClusterRegistry {
-            members,
+            members: _,
+            clients: _,
             partition_groups,
             management,
             primitives,
@@ -160,7 +161,7 @@ impl MachineImage {
             let results = client.results().map(|(request, stored)| Part::Result(*request, Ref(stored)));
             std::iter::once(Part::Client(*id, Ref(client))).chain(results)
         });
-        let registry = members.values().map(|member| Part::ClusterMember(Ref(member)));
+        let registry = self.registry.sidecars().map(|member| Part::ClusterMember(Ref(member)));
         let partition_groups = management.iter().chain(partition_groups.values());
         let registry = registry.chain(partition_groups.map(|group| Part::PartitionGroup(Ref(group))));
         let registry = registry.chain(primitives.iter().map(|(address, at)| Part::Primitive(Ref(address), *at)));

@@ -160,13 +160,17 @@ impl Restorer {
 
     /// Restores a part that belongs to no other record. Returns `None` if it is not valid here.
     fn top_level_part(&mut self, part: Part<'_>) -> Option<()> {
-        let Machine { sessions, registry, reserved_locks, schedules, .. } = self.machine.as_mut()?;
+        let Machine { sessions, registry, reserved_locks, schedules, version, .. } = self.machine.as_mut()?;
         match part {
             Part::Session(id, session) => sessions.restore(id, session.into_owned())?,
             Part::Group(group) => self.open = OpenRecord::Group(group.into_owned()),
             Part::Client(id, client) => self.open = OpenRecord::Client(id, client.into_owned()),
             Part::ClusterMember(member) => {
-                registry.members.insert(member.name.clone(), member.into_owned()).is_none().then_some(())?;
+                registry.sidecar(&member.name).is_none().then_some(())?;
+                registry.members.insert(member.name.clone(), member.into_owned());
+                if *version >= version::V8 {
+                    registry.separate_clients();
+                }
             }
             Part::PartitionGroup(group) => {
                 let before = match group.name.is_system() {

@@ -69,7 +69,7 @@ fn held_locks_and_waiters_are_bounded() {
 }
 
 #[test]
-fn members_of_a_cluster_are_bounded() {
+fn members_and_client_sidecars_of_a_cluster_are_bounded() {
     let register = |number: usize| {
         registry(RegistryOp::RegisterMember(MemberRecord {
             name: MemberName(format!("member-{number}")),
@@ -88,6 +88,11 @@ fn members_of_a_cluster_are_bounded() {
     };
     let machine = Machine::management();
     check(machine, (0..CLUSTER_MEMBERS_MAX).map(register), register(CLUSTER_MEMBERS_MAX), register(0));
+
+    let clients = (0..crate::limits::CLIENT_SIDECARS_MAX).map(register);
+    let full = std::iter::once(Command::RaiseVersion(version::V8)).chain(clients);
+    let member = registry::register(registry::member("m", MemberKind::Persistent, 7, 1, 1));
+    check(Machine::management(), full, register(usize::MAX), member);
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn a_version_is_raised_once_and_never_lowered() {
     }
     let rejection = partition.rejected(Command::RaiseVersion(NEXT - 1));
     assert_eq!(rejection.code, ErrorCode::InvalidArgument);
-    assert_eq!(rejection.message, "machine_version: is 7; the partition acts by 8, and that is never lowered");
+    assert_eq!(rejection.message, "machine_version: is 8; the partition acts by 9, and that is never lowered");
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_version_that_the_binary_does_not_support_is_not_applied() {
     let mut machine = Machine::new(0);
     let before = machine.clone();
     let unknown = machine.apply(Revision(1), 1_000, &raise(NEXT)).unwrap_err();
-    assert_eq!(unknown.to_string(), "has machine version 8; this binary supports up to 7");
+    assert_eq!(unknown.to_string(), "has machine version 9; this binary supports up to 8");
     assert_eq!(machine, before, "nothing changed");
 }
 
@@ -47,7 +47,7 @@ fn the_management_group_is_raised_only_once_every_recorded_member_supports_the_v
     partition.ok(member("b", MACHINE_VERSION));
     let rejection = partition.rejected(Command::RaiseVersion(NEXT));
     assert_eq!(rejection.code, ErrorCode::NotInThisVersion);
-    assert_eq!(rejection.message, "member `b` knows machine version 7, the cluster needs 8: run a newer version");
+    assert_eq!(rejection.message, "member `b` knows machine version 8, the cluster needs 9: run a newer version");
     assert_eq!(partition.machine.version(), version::V1);
     partition.ok(member("b", NEXT));
     partition.ok(Command::RaiseVersion(NEXT));
@@ -78,7 +78,7 @@ fn a_snapshot_keeps_its_version_and_is_rejected_by_an_older_binary() {
     assert_eq!(restorer.finish().unwrap(), partition.machine);
     let error = restore(&chunks).unwrap_err();
     assert!(error.is_unknown_version());
-    assert_eq!(error.to_string(), "has machine version 8; this binary supports up to 7");
+    assert_eq!(error.to_string(), "has machine version 9; this binary supports up to 8");
 }
 
 proptest! {
@@ -107,4 +107,26 @@ proptest! {
             prop_assert!(new.version() <= MACHINE_VERSION);
         }
     }
+}
+
+#[test]
+fn version_8_keeps_client_sidecars_apart_from_members_and_accepts_those_of_version_7() {
+    let client = |name, machine_version| {
+        registry::register(MemberRecord { machine_version, ..registry::member(name, MemberKind::Ephemeral, 0, 0, 1) })
+    };
+    let mut partition = Partition::management();
+    partition.ok(member("m", version::V8));
+    partition.ok(client("early", version::V8));
+    partition.ok(Command::RaiseVersion(version::V8));
+    partition.ok(client("old", version::V7));
+    assert_eq!(partition.rejected(client("older", version::V6)).code, ErrorCode::NotInThisVersion);
+    assert_eq!(partition.rejected(member("n", version::V7)).code, ErrorCode::NotInThisVersion);
+    assert_eq!(partition.rejected(client("m", version::V8)).code, ErrorCode::ExistsDifferently);
+
+    let recorded = partition.machine.registry();
+    assert_eq!((recorded.members.len(), recorded.clients.len()), (1, 2));
+    partition.assert_restorable();
+    partition.ok(Command::Registry(RegistryOp::ForgetMember("early".into())));
+    let QueryResult::Registry(sent) = partition.machine.query(&Query::Registry).unwrap() else { panic!() };
+    assert_eq!(Vec::from_iter(sent.members.keys().map(MemberName::as_str)), ["m", "old"]);
 }

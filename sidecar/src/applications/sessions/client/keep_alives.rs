@@ -2,6 +2,9 @@
 //!
 //! A session whose last keep-alive succeeded is batched with the others of its leader. After a failure it is sent
 //! alone, so a partition without a quorum delays no other.
+//!
+//! A member that has left a keep-alive unanswered gets the next only once it has answered an empty one. A sidecar that
+//! hears no confirmations promises nothing, so its keep-alives would only keep its claims from passing on.
 
 use std::time::Duration;
 
@@ -20,6 +23,7 @@ use super::schedule::{KeepAliveBatch, KeepAliveSchedule, ScheduleRequest};
 use crate::applications::sessions::tracker::{KeepAlive, KeepAliveResult, ReleaseAck};
 use crate::base::limits;
 use crate::base::session_state::SessionState;
+use crate::transport::CallError;
 use crate::transport::client::to_wire;
 
 /// A batch of keep-alives with its results.
@@ -110,23 +114,44 @@ impl Sessions {
         KeepAliveBatch { member, sessions }: &KeepAliveBatch,
         timeout: Duration,
     ) -> Vec<KeepAliveResult> {
+        let failed = || sessions.iter().map(|_| KeepAliveResult::NotLeader(None)).collect();
+        let is_unanswered = self.lock().unanswered.contains(member);
+        if is_unanswered && self.call(member, Vec::new(), timeout).await.is_none() {
+            return failed();
+        }
+
         let named = |(partition, id): &(PartitionId, SessionId)| peer::SessionRef {
             partition: Some(to_wire(partition)),
             session: id.0,
             // The wire's name for release acks.
             heard: self.acks(partition).into_iter().map(ack_to_wire).collect(),
         };
-        let request = peer::KeepAliveRequest {
-            member: self.parts.own.0.clone(),
-            // The wire's name for this process's run.
-            incarnation: self.parts.incarnation,
-            sessions: sessions.iter().map(named).collect(),
-        };
-        let answers = match self.parts.peers.call(member, Body::KeepAlive(request), timeout).await {
-            Ok(Body::KeptAlive(response)) if response.sessions.len() == sessions.len() => response.sessions,
-            _ => return sessions.iter().map(|_| KeepAliveResult::NotLeader(None)).collect(),
-        };
+        let answers = self.call(member, sessions.iter().map(named).collect(), timeout).await;
+        let Some(answers) = answers.filter(|answers| answers.len() == sessions.len()) else { return failed() };
         answers.into_iter().zip(sessions).map(|(alive, (_, id))| result_from_wire(alive, *id)).collect()
+    }
+
+    /// Sends one message of keep-alives, and notes whether the member answers.
+    async fn call(
+        &self,
+        member: &MemberName,
+        sessions: Vec<peer::SessionRef>,
+        timeout: Duration,
+    ) -> Option<Vec<peer::SessionAlive>> {
+        // `incarnation` is the wire's name for this process's run.
+        let request =
+            peer::KeepAliveRequest { member: self.parts.own.0.clone(), incarnation: self.parts.incarnation, sessions };
+        match self.parts.peers.call(member, Body::KeepAlive(request), timeout).await {
+            Ok(Body::KeptAlive(response)) => {
+                self.lock().unanswered.remove(member);
+                Some(response.sessions)
+            }
+            Ok(_) | Err(CallError::Unanswered(_)) => {
+                self.lock().unanswered.insert(member.clone());
+                None
+            }
+            Err(CallError::NeverSent(_)) => None,
+        }
     }
 
     fn handle_response(
@@ -148,7 +173,12 @@ impl Sessions {
                 }
                 KeepAliveResult::Alive(_) | KeepAliveResult::Lost => {}
             }
-            if schedule.record_result(&member, &partition, id, &result, Instant::now()) {
+            // During an election, a whole fleet retries. Several attempts must fit before the session is suspended.
+            let jitter = match result {
+                KeepAliveResult::NotLeader(_) => parts.peers.jitter(Duration::from_millis(parts.ttl_ms / 12)),
+                KeepAliveResult::Alive(_) | KeepAliveResult::Lost => Duration::ZERO,
+            };
+            if schedule.record_result(&member, &partition, id, &result, Instant::now() + jitter) {
                 self.apply_result(&partition, id, sent_ms, &result);
             }
         }

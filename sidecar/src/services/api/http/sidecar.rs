@@ -25,7 +25,7 @@ pub(super) static ROUTES: &[Route] = &[
 
 async fn status(ops: Ops, request: HttpRequest) -> Result<Response, Rejection> {
     let v1::StatusRequest {} = request.decode()?;
-    Ok(respond(request.route, Ok(ops.status())))
+    Ok(respond(request.route, Ok(ops.status().await)))
 }
 
 async fn drain(ops: Ops, request: HttpRequest) -> Result<Response, Rejection> {

@@ -81,10 +81,14 @@ impl Ops {
         });
         let (receiving, permit) = receiving.await?;
         let wrap = |kind| v1::ReceiveResponse { kind: Some(kind) };
-        let messages = futures_util::stream::unfold(receiving, move |mut receiving: MessageStream| async move {
-            let Message { id, value } = receiving.next().await?;
-            Some((wrap(Kind::Message(v1::DirectMessage { message: id, value })), receiving))
-        });
+        let counted = self.backend().reverse_links.as_ref().map(|links| links.count_receiver());
+        let messages = futures_util::stream::unfold(
+            (receiving, counted),
+            move |(mut receiving, counted): (MessageStream, _)| async move {
+                let Message { id, value } = receiving.next().await?;
+                Some((wrap(Kind::Message(v1::DirectMessage { message: id, value })), (receiving, counted)))
+            },
+        );
         let lost = wrap(Kind::Session(v1::SessionState::Lost.into()));
         Ok(self.stream_until_lost(messages, lost, permit))
     }

@@ -1,0 +1,153 @@
+//! Keeps the cluster view of a client sidecar current. It subscribes to the topology at one member, and moves to the
+//! next when that one is silent or stale. Below machine version 8 it sends hellos and polls, as a member does.
+
+use std::time::Duration;
+
+use coterie_core::{MemberName, version};
+use coterie_proto::peer;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::{Code, Status, Streaming};
+
+use super::{directory, registry_sync};
+use crate::base::limits;
+use crate::cluster::context::ClusterContext;
+use crate::membership::peer_monitor::ReachabilityReport;
+use crate::routing::cluster_view::RegistryView;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(limits::REGISTRY_POLL_MS);
+
+struct Subscription {
+    context: ClusterContext,
+    other_fork_since_ms: Option<u64>,
+    /// Whether the last member that answered has no subscriptions.
+    is_polling: bool,
+    /// When the last subscription ended, or the last poll.
+    informed: Instant,
+}
+
+/// Follows one member after another, until this sidecar is refused.
+pub(super) async fn run(context: ClusterContext) {
+    let mut subscription = Subscription {
+        context: context.clone(),
+        other_fork_since_ms: None,
+        is_polling: false,
+        informed: Instant::now(),
+    };
+    // Sidecars start with different members, which spreads the load.
+    let mut turn = context.run() as u16 as usize;
+    while !context.is_refused() {
+        let mut members = context.peers().members();
+        if members.iter().any(|member| context.is_up(member)) && subscription.is_polling {
+            members.retain(|member| context.is_up(member));
+        }
+        turn += 1;
+        if let Some(member) = members.get(turn % members.len().max(1))
+            && let Err(reason) = Box::pin(subscription.ask(member)).await
+        {
+            tracing::debug!(%member, reason, "no cluster view from this member, asking the next");
+        }
+
+        let uninformed = subscription.informed.elapsed();
+        let spread = context.peers().jitter(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
+        if subscription.is_polling || uninformed > Duration::from_millis(limits::REACHABLE_MS) + spread {
+            context.peer_monitor().set_report(None);
+        }
+        // The backoff grows with the outage, and is that of a round over all members.
+        let round = (uninformed / 2).min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
+        let pause = (round / members.len().max(1) as u32).max(Duration::from_millis(limits::BACKOFF_MS_MIN));
+        sleep(if subscription.is_polling { POLL_INTERVAL } else { pause + spread }).await;
+    }
+}
+
+impl Subscription {
+    /// Follows a member for as long as it is of use, or polls it once.
+    async fn ask(&mut self, member: &MemberName) -> Result<(), String> {
+        let (monitor, peers) = (self.context.peer_monitor(), self.context.peers());
+        match self.is_polling {
+            true => monitor.send_hellos(peers).await,
+            false => monitor.send_hello(peers.clone(), member.clone()).await,
+        }
+        if !monitor.has_heard_from(member) {
+            return Err("it has not answered the hello".to_owned());
+        }
+
+        let result = match self.open(member).await {
+            Ok(topologies) => {
+                self.is_polling = false;
+                self.follow(member, topologies).await
+            }
+            Err(status) if status.code() == Code::Unimplemented => {
+                if !std::mem::replace(&mut self.is_polling, true) {
+                    monitor.send_hellos(peers).await;
+                }
+                registry_sync::poll_peer(&self.context, member, &mut self.other_fork_since_ms).await
+            }
+            Err(status) => return Err(status.message().to_owned()),
+        };
+        self.informed = Instant::now();
+        result
+    }
+
+    async fn open(&self, member: &MemberName) -> Result<Streaming<peer::Topology>, Status> {
+        if self.context.versions().machine < version::V8 {
+            return Err(Status::unimplemented("this sidecar's machine version is capped"));
+        }
+        let mut client = self.context.peers().client(member).map_err(|it| Status::unavailable(it.message))?;
+        let call = client.subscribe(peer::SubscribeRequest { member: self.context.name().0.clone() });
+        let response = timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call).await;
+        Ok(response.map_err(|_| Status::unavailable("timed out"))??.into_inner())
+    }
+
+    async fn follow(&mut self, member: &MemberName, mut topologies: Streaming<peer::Topology>) -> Result<(), String> {
+        let context = self.context.clone();
+        let mut silence = std::pin::pin!(context.peers().silence_of(member));
+        let mut local_leaders = context.cluster_view().subscribe_to_leaders();
+        let (mut leaders, mut is_stale, mut review) = (Vec::new(), false, None);
+        loop {
+            tokio::select! {
+                biased;
+                topology = topologies.message() => {
+                    let topology = topology.map_err(|status| status.message().to_owned())?.ok_or("it has stopped")?;
+                    leaders = topology.view.as_ref().map(|view| view.leading.clone()).unwrap_or_default();
+                    is_stale = topology.is_stale;
+                    self.apply(member, topology).await?;
+                }
+                () = &mut silence => return Err("it is silent".to_owned()),
+                _ = local_leaders.changed() => {}
+                () = sleep_until(review.unwrap_or_else(Instant::now)), if review.is_some() => {
+                    if is_stale {
+                        return Err("it has lost contact with the management group's leader".to_owned());
+                    }
+                    // A failed request forgets a leader or follows a wrong hint, and the member sends only changes.
+                    registry_sync::record_leaders(&context, &leaders)?;
+                    local_leaders.mark_unchanged();
+                    review = None;
+                    continue;
+                }
+            }
+            review.get_or_insert_with(|| Instant::now() + POLL_INTERVAL);
+        }
+    }
+
+    async fn apply(&mut self, member: &MemberName, topology: peer::Topology) -> Result<(), String> {
+        let context = &self.context;
+        let peer::Topology { view, reachable, is_stale: _, spread_ms } = topology;
+        let view = view.ok_or("it sent no view")?;
+        if let Err(reason) = registry_sync::apply(context, member, view, true, &mut self.other_fork_since_ms).await {
+            // Every member may send the same.
+            sleep(POLL_INTERVAL).await;
+            return Err(reason);
+        }
+
+        // A polled view may be newer than this one. Its primitives would never be updated.
+        if let Some(polled) = context.cluster_view().view().ok().filter(|view| !view.is_partial) {
+            let mut registry = directory::for_clients(&polled.registry);
+            let own = polled.registry.clients.get(context.name());
+            registry.clients.extend(own.map(|record| (record.name.clone(), record.clone())));
+            context.cluster_view().update(RegistryView { registry, is_partial: true, ..*polled });
+        }
+        context.peers().set_spread_ms(spread_ms);
+        context.peer_monitor().set_report(Some(ReachabilityReport { reporter: member.clone(), reachable }));
+        Ok(())
+    }
+}

@@ -1,0 +1,176 @@
+//! Publishes the topology to the client sidecars that subscribe at this member.
+//!
+//! | what changes | who is sent the topology |
+//! |---|---|
+//! | members, partition groups, leaders, which members are reachable | every subscriber |
+//! | the record of a client sidecar | that sidecar |
+//! | the record of an ordinary primitive | none |
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use coterie_core::registry::ClusterRegistry;
+use coterie_core::timeline::Timeline;
+use coterie_core::{MemberName, PartitionId, version};
+use coterie_proto::peer;
+use futures_util::Stream;
+use tokio::sync::watch;
+use tonic::Status;
+
+use super::directory;
+use crate::base::limits;
+use crate::cluster::context::ClusterContext;
+use crate::routing::cluster_view::RegistryView;
+
+/// The current topology and its subscribers. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct TopologyPublisher(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    current: Option<(Arc<RegistryView>, Topology)>,
+    subscribers: BTreeMap<MemberName, watch::Sender<()>>,
+}
+
+/// What all subscribers are sent alike.
+#[derive(PartialEq)]
+struct Topology {
+    registry: ClusterRegistry,
+    /// Without the registry and its revision.
+    view: peer::DirectoryResponse,
+    timeline: Timeline,
+    reachable: Vec<String>,
+    is_stale: bool,
+    spread_ms: u64,
+}
+
+impl TopologyPublisher {
+    /// Follows this member's cluster view.
+    pub(crate) async fn run(self, context: ClusterContext) {
+        let (mut views, mut leaders) =
+            (context.cluster_view().subscribe(), context.cluster_view().subscribe_to_leaders());
+        let mut spread_ms = 0;
+        loop {
+            if let Ok(view) = context.cluster_view().view() {
+                spread_ms = next_spread_ms(spread_ms, view.registry.clients.len());
+                if self.publish(Topology::new(&context, &view, spread_ms), view) {
+                    tokio::time::sleep(Duration::from_millis(limits::TOPOLOGY_PAUSE_MS)).await;
+                }
+            }
+            tokio::select! {
+                biased;
+                _ = views.changed() => {}
+                _ = leaders.changed() => {}
+                () = context.ticker().next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
+            }
+        }
+    }
+
+    /// Wakes the subscribers that a change concerns. Returns whether those are all.
+    fn publish(&self, topology: Topology, view: Arc<RegistryView>) -> bool {
+        let State { current, subscribers } = &mut *self.lock();
+        let unchanged = current.take().filter(|(_, before)| *before == topology);
+        match &unchanged {
+            Some((before, _)) => {
+                let (before, after) = (&before.registry.clients, &view.registry.clients);
+                let changed = before.keys_differing_from(after).chain(after.keys_differing_from(before));
+                changed.filter_map(|name| subscribers.get(name)).for_each(|subscriber| subscriber.send_replace(()));
+            }
+            None => subscribers.values().for_each(|subscriber| subscriber.send_replace(())),
+        }
+        *current = Some((view, topology));
+        unchanged.is_none()
+    }
+
+    /// Returns the topologies for a client sidecar. A slow reader skips to the newest.
+    pub(crate) fn subscribe(&self, name: MemberName) -> Result<impl Stream<Item = peer::Topology> + use<>, Status> {
+        let mut state = self.lock();
+        let (view, _) =
+            state.current.as_ref().ok_or_else(|| Status::unavailable("this member has no cluster view yet"))?;
+        version::require("a subscription", version::V8, view.machine_version)
+            .map_err(|rejection| Status::unimplemented(rejection.message))?;
+
+        let mut changes = state.subscribers.entry(name.clone()).or_default().subscribe();
+        changes.mark_changed();
+        let subscriber = Subscriber { publisher: self.clone(), name, changes: Some(changes) };
+        Ok(futures_util::stream::unfold(subscriber, |mut subscriber| async {
+            subscriber.changes.as_mut()?.changed().await.ok()?;
+            Some((subscriber.publisher.encode(&subscriber.name)?, subscriber))
+        }))
+    }
+
+    fn encode(&self, name: &MemberName) -> Option<peer::Topology> {
+        let state = self.lock();
+        let (view, topology) = state.current.as_ref()?;
+        let mut registry = topology.registry.clone();
+        registry.clients.extend(view.registry.clients.get(name).map(|record| (name.clone(), record.clone())));
+
+        let (directory, revision) = (directory::encode(&registry), view.revision.0);
+        Some(peer::Topology {
+            view: Some(peer::DirectoryResponse { directory, revision, ..topology.view.clone() }),
+            reachable: topology.reachable.clone(),
+            is_stale: topology.is_stale,
+            spread_ms: topology.spread_ms,
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("no panic while the lock is held")
+    }
+}
+
+impl Topology {
+    fn new(context: &ClusterContext, view: &RegistryView, spread_ms: u64) -> Self {
+        let reachable = view.registry.members.keys().filter(|member| context.is_up(member));
+        let is_stale = match context.management_replica() {
+            Some(replica) => replica.stale_ms() > limits::STALE_MS,
+            None => context.cluster_view().leader(&PartitionId::system()).is_none_or(|it| !context.is_up(&it.member)),
+        };
+        Self {
+            registry: directory::for_clients(&view.registry),
+            view: peer::DirectoryResponse { revision: 0, ..directory::without_registry(context, view) },
+            timeline: Timeline::of(view.revision),
+            reachable: reachable.map(|member| member.0.clone()).collect(),
+            is_stale: is_stale || context.is_refused(),
+            spread_ms,
+        }
+    }
+}
+
+/// Returns the time over which so many clients reconnect. A change costs a message to each of them, so the time follows
+/// only a fleet that has doubled or halved.
+fn next_spread_ms(current_ms: u64, clients: usize) -> u64 {
+    let wanted_ms = (clients as u64 * limits::SPREAD_MS_PER_CLIENT).max(limits::BACKOFF_MS_MIN);
+    if (current_ms / 2..2 * current_ms).contains(&wanted_ms) { current_ms } else { wanted_ms }
+}
+
+struct Subscriber {
+    publisher: TopologyPublisher,
+    name: MemberName,
+    changes: Option<watch::Receiver<()>>,
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        self.changes = None;
+        let subscribers = &mut self.publisher.lock().subscribers;
+        // Several processes may share a name.
+        if subscribers.get(&self.name).is_some_and(watch::Sender::is_closed) {
+            subscribers.remove(&self.name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_spread_follows_a_fleet_that_doubles_or_halves_and_not_a_rollout() {
+        assert_eq!(
+            [999, 1_001, 1_250, 2_000, 499].map(|clients| next_spread_ms(1_000, clients)),
+            [1_000, 1_000, 1_000, 2_000, 499]
+        );
+    }
+}

@@ -1,0 +1,112 @@
+//! What a client sidecar is sent, and what follows when it receives nothing.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_core::PartitionId;
+use coterie_core::command::{Command, RegistryOp};
+use coterie_env::{Env, Listener, Network, Stream};
+use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
+use coterie_proto::{peer, v1};
+use coterie_sidecar::{Deadline, Node};
+use tokio_util::sync::CancellationToken;
+
+use crate::broken_link::until;
+use crate::common::{Sidecar, begin_client, groups_at};
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// A network that, once it is deaf, still sends and never receives.
+#[derive(Default)]
+struct OneWayNetwork {
+    deaf: CancellationToken,
+}
+
+#[async_trait::async_trait]
+impl Network for OneWayNetwork {
+    async fn connect(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+        let (mut incoming, outgoing) = tokio::io::split(coterie_env::real().network.connect(address).await?);
+        let ((near, mut far), deaf) = (tokio::io::duplex(64 << 10), self.deaf.clone());
+        tokio::spawn(async move {
+            deaf.run_until_cancelled(tokio::io::copy(&mut incoming, &mut far)).await;
+            tokio::io::copy(&mut incoming, &mut tokio::io::sink()).await
+        });
+        Ok(Box::new(tokio::io::join(near, outgoing)))
+    }
+
+    async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
+        coterie_env::real().network.listen(address).await
+    }
+}
+
+async fn ready_member() -> Sidecar {
+    let member = Sidecar::start().await;
+    until(|| member.node.ready().is_ok()).await;
+    member
+}
+
+async fn change_registry(member: &Node, op: RegistryOp) -> u64 {
+    let deadline = Deadline::for_request(member.context().env());
+    let router = member.context().router();
+    router.write(router.mint(), &PartitionId::system(), Command::Registry(op), deadline).await.unwrap().0.0
+}
+
+#[tokio::test]
+async fn a_sidecar_that_hears_no_confirmations_loses_its_lead_to_another() {
+    let scenario = async {
+        let (member, network) = (ready_member().await, Arc::<OneWayNetwork>::default());
+        let env = Env { network: network.clone(), ..coterie_env::real() };
+        let (_client, port) = begin_client(env, "pod", &member.node, 3_000).await;
+        let (mut deaf, mut other) = (groups_at(port).await, member.groups().await);
+        let join = v1::JoinRequest { group: "crew".into(), ttl_ms: 600_000, ..Default::default() };
+        assert!(deaf.join(join.clone()).await.unwrap().into_inner().member.unwrap().leader);
+        other.join(join).await.unwrap();
+
+        network.deaf.cancel();
+        let request = v1::SelfRequest { group: "crew".into(), ..Default::default() };
+        while !other.self_(request.clone()).await.unwrap().into_inner().leads {
+            tokio::time::sleep(Duration::from_millis(20)).await; // waits for a condition
+        }
+        assert!(!deaf.self_(request).await.unwrap().into_inner().leads);
+    };
+    tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_sidecar_is_sent_its_own_record_and_neither_names_nor_other_clients() {
+    let scenario = async {
+        let member = ready_member().await;
+        let (client, port) = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
+        let view = client.context().cluster_view();
+        until(|| view.view().unwrap().is_partial && view.leaders().len() == 4).await;
+        let mut peer = client.context().peers().client(&"one".into()).unwrap();
+        let mut topologies =
+            peer.subscribe(peer::SubscribeRequest { member: "pod".into() }).await.unwrap().into_inner();
+        let first = topologies.message().await.unwrap().unwrap().view.unwrap();
+
+        let _other = begin_client(coterie_env::real(), "other", &member.node, 5_000).await;
+        let create = v1::CreateGroupRequest { group: "crew".into(), ..Default::default() };
+        member.groups().await.create(create).await.unwrap();
+        let revision =
+            change_registry(&member.node, RegistryOp::SetZone { member: "pod".into(), zone: "z".into() }).await;
+        let second = topologies.message().await.unwrap().unwrap().view.unwrap();
+        assert_eq!((second.revision, second.directory.len()), (revision, first.directory.len() + "z".len()));
+
+        let mut info = ClusterInfoClient::connect(format!("http://127.0.0.1:{port}")).await.unwrap();
+        let members = info.status(v1::StatusRequest {}).await.unwrap().into_inner().members;
+        let listed = Vec::from_iter(members.iter().map(|member| (member.name.as_str(), member.reachable)));
+        assert_eq!(listed, [("one", true), ("other", true), ("pod", true)]);
+    };
+    tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_sidecar_whose_record_is_removed_registers_again() {
+    let member = ready_member().await;
+    let _client = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
+    let removed = change_registry(&member.node, RegistryOp::ForgetMember("pod".into())).await;
+    let view = member.node.context().cluster_view();
+    let again = view.wait_for(|view| view.revision.0 > removed && view.registry.sidecar(&"pod".into()).is_some());
+    tokio::time::timeout(LIMIT, again).await.unwrap();
+}
