@@ -32,7 +32,7 @@ UPGRADE := target/debug/coterie-processes --upgrade-from target/released/$(RELEA
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo pgo bench bench-scale bench-backup test test-s3 test-page test-monitoring test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo pgo bench bench-scale bench-fleet bench-backup test test-s3 test-page test-monitoring test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-python needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -56,6 +56,11 @@ endif
 bench-scale: needs-cargo ## the cost of joins, lock names and entries as they accumulate: make bench-scale SCALE='locks --count 200000'
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench --example scale -- $(or $(SCALE),joins)
+
+bench-fleet: needs-cargo ## what 1,000 and 10,000 client sidecars cost: make bench-fleet FLEET='processes --processes 300'
+	$(CARGO) build --release --package coterie-sidecar --package coterie-pods
+	$(CARGO) build --workspace --example fleet
+	target/debug/examples/fleet $(FLEET)
 
 bench-backup: needs-cargo ## how a backup delays other requests, and its memory: make bench-backup BACKUP='--mib 50'
 	$(CARGO) build --release --package coterie-sidecar --package coterie-cli

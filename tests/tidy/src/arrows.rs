@@ -29,6 +29,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-example-worker", &["coterie-client"]),
     ("coterie-conformance", &["coterie-client", "coterie-cli", "coterie-core", "coterie-proto", "coterie-workloads"]),
     ("coterie-bench", &["coterie-cli", "coterie-core", "coterie-proto"]),
+    ("coterie-pods", &["coterie-core", "coterie-env", "coterie-sidecar"]),
     ("coterie-manual", &["coterie-cli", "coterie-client", "coterie-conformance"]),
     ("coterie-workloads", &["coterie-client", "coterie-core", "coterie-env", "coterie-proto"]),
     ("coterie-processes", &["coterie-cli", "coterie-client", "coterie-core", "coterie-workloads"]),

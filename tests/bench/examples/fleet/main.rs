@@ -1,0 +1,166 @@
+//! What a fleet of client sidecars costs: `make bench-fleet`.
+//!
+//! Three voters and their clients run on this machine, with mTLS. Each client has one application in the group `workers`.
+
+mod pods;
+mod usage;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Parser, ValueEnum};
+use coterie_bench::machine;
+use coterie_core::limits::{PRIMITIVES_MAX, RESULT_AGE_MS_MAX, SESSION_TTL_MS_DEFAULT};
+
+use crate::pods::Fleet;
+use crate::usage::Usage;
+
+/// Each has three connections, and a process has a limit of open files.
+const PODS_PER_PROCESS: usize = 2_500;
+const CHURN_BATCH: usize = 1_000;
+const REPLACED_PODS: usize = 100;
+
+#[derive(Parser)]
+struct Options {
+    #[arg(default_values = ["processes", "large", "churn"])]
+    parts: Vec<Part>,
+    /// The pods of `processes`.
+    #[arg(long, default_value_t = 1_000)]
+    processes: usize,
+    /// The names that `processes` ends with.
+    #[arg(long, default_value_t = PRIMITIVES_MAX)]
+    names: usize,
+    /// The pods of `large`.
+    #[arg(long, default_value_t = 10_000)]
+    large: usize,
+    /// The session timeout of `large`.
+    #[arg(long, default_value_t = 30_000)]
+    session_timeout_ms: u64,
+    /// The pods of `churn`.
+    #[arg(long, default_value_t = 100_000)]
+    churn: usize,
+    /// The duration of each measurement at rest.
+    #[arg(long, default_value_t = 20)]
+    seconds: u64,
+    /// The directory of `coterie-sidecar` and `coterie-pods`.
+    #[arg(long, default_value = "target/release")]
+    programs: PathBuf,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Part {
+    /// A process for each sidecar: at rest, in a rollout and in a failover.
+    Processes,
+    /// Many sidecars in few processes: the voters at rest and in a failover.
+    Large,
+    /// The voters' memory after many pods have come and gone. Half of them crash.
+    Churn,
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let options = Options::parse();
+    usage::raise_open_files_limit()?;
+    println!("{}\n\n| pods | what | result |\n|---|---|---|", machine::describe());
+    for part in &options.parts {
+        match part {
+            Part::Processes => processes(&options).await?,
+            Part::Large => large(&options).await?,
+            Part::Churn => churn(&options).await?,
+        }
+    }
+    Ok(())
+}
+
+async fn pass(time: Duration) {
+    // plays the time that is measured
+    tokio::time::sleep(time).await;
+}
+
+async fn at_rest(fleet: &Fleet, options: &Options) -> Result<Usage> {
+    pass(Duration::from_secs(options.seconds / 4)).await;
+    let started = usage::Sample::take(fleet)?;
+    pass(Duration::from_secs(options.seconds)).await;
+    started.usage_since(fleet)
+}
+
+async fn processes(options: &Options) -> Result<()> {
+    let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
+    let alone = at_rest(&fleet, options).await?;
+    for pods in [options.processes.div_ceil(10), options.processes] {
+        while fleet.len() < pods {
+            fleet.add_pod().await?;
+        }
+        let idle = at_rest(&fleet, options).await?;
+        println!("| {pods} | an idle client | {} |", idle.of_a_client());
+        println!("| {pods} | the busiest voter, for each idle client | {} |", idle.of_the_busiest_voter(&alone, pods));
+
+        let started = usage::Sample::take(&fleet)?;
+        for _ in 0..REPLACED_PODS {
+            fleet.replace_pod().await?;
+        }
+        let cost = started.usage_since(&fleet)?.beyond(&idle, REPLACED_PODS);
+        println!("| {pods} | replacing one pod | {cost} |");
+    }
+    failover(&fleet).await?;
+
+    fleet.create_maps(options.names.saturating_sub(1)).await?;
+    let idle = at_rest(&fleet, options).await?.of_a_client();
+    println!("| {} | an idle client after that, with {} names | {idle} |", fleet.len(), options.names);
+    Ok(())
+}
+
+async fn large(options: &Options) -> Result<()> {
+    let mut fleet = Fleet::start(&options.programs, options.session_timeout_ms).await?;
+    let alone = at_rest(&fleet, options).await?;
+    while fleet.len() < options.large {
+        fleet.add_batch(PODS_PER_PROCESS.min(options.large - fleet.len())).await?;
+    }
+
+    let (idle, pods) = (at_rest(&fleet, options).await?, fleet.len());
+    println!("| {pods} | an idle client | {:.3} kB/s |", idle.clients_kb_per_second() / pods as f64);
+    println!("| {pods} | the busiest voter, for each idle client | {} |", idle.of_the_busiest_voter(&alone, pods));
+    failover(&fleet).await?;
+    println!("| {pods} | the voters' memory after that | {:.0?} MiB |", usage::voters_mib(&fleet)?);
+    Ok(())
+}
+
+async fn failover(fleet: &Fleet) -> Result<()> {
+    let (before, leader) = (fleet.group().await?, fleet.raft_leader().await?);
+    let suspended_before = fleet.suspensions();
+    fleet.cluster.kill(leader)?;
+    pass(Duration::from_millis(2 * fleet.session_timeout_ms)).await;
+    fleet.restart_voter(leader).await?;
+    pass(Duration::from_millis(fleet.session_timeout_ms)).await;
+
+    // No application joins again, so this also counts the sessions that were lost at rest.
+    let after = fleet.group().await?;
+    let (lost, terms) = (fleet.len() - after.members.len(), after.term - before.term);
+    let suspended =
+        fleet.suspensions().zip(suspended_before).map(|(after, before)| format!(", {} suspended", after - before));
+    println!(
+        "| {} | kill -9 of the Raft leader, and its return | {lost} sessions lost{}, {terms} changes of the group's leader |",
+        fleet.len(),
+        suspended.unwrap_or_default()
+    );
+    Ok(())
+}
+
+async fn churn(options: &Options) -> Result<()> {
+    let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
+    let before = usage::voters_mib(&fleet)?;
+    for (round, done) in (0..options.churn).step_by(CHURN_BATCH).enumerate() {
+        fleet.add_batch(CHURN_BATCH.min(options.churn - done)).await?;
+        fleet.remove_batch(round % 2 == 0).await?;
+    }
+
+    // Crashed sidecars are unregistered within twelve session timeouts. Those requests are remembered too.
+    pass(Duration::from_millis(12 * fleet.session_timeout_ms + RESULT_AGE_MS_MAX + 1_000 * options.seconds)).await;
+    let after = usage::voters_mib(&fleet)?;
+    println!(
+        "| {} | the voters' memory before they came, and after they went | {before:.1?}, {after:.1?} MiB |",
+        options.churn
+    );
+    Ok(())
+}
