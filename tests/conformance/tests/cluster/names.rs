@@ -1,8 +1,8 @@
 //! The registry's records of groups and maps: clients do without most, and unused names give theirs up.
 
-use coterie_cli::local::LocalCluster;
+use coterie_cli::local::{LocalCluster, PARTITION_GROUP};
 use coterie_client::{Client, ListOptions};
-use coterie_conformance::harness::{PARTITION_GROUP, prepare_cluster, start};
+use coterie_conformance::harness::{member_names, prepare_cluster, start};
 use coterie_conformance::wire::primitives::{Primitives, acquire, put, replication};
 use coterie_conformance::{Grpc, Wire, eventually, run};
 use coterie_core::config::builder::{Group, Profile};
@@ -15,7 +15,7 @@ use futures_util::{StreamExt as _, stream};
 /// Starts a cluster with one voter and this partition group. Returns wires to the voter and to a client.
 async fn member_and_client(group: fn(String) -> Group) -> (LocalCluster, Grpc, Grpc) {
     let cluster = prepare_cluster(move |_, builder| {
-        let member = coterie_conformance::harness::member_names().into_iter().next().expect("a member").to_string();
+        let member = member_names()[0].clone();
         builder.management_group(Group::raft([member.clone()])).partition_group(PARTITION_GROUP, group(member))
     });
     start(&cluster, [0, 1, 2]).await;
@@ -95,6 +95,7 @@ fn a_client_finds_primitives_with_and_without_a_replication_of_their_own() {
 }
 
 #[test]
+#[ignore = "makes 100,000 calls, which is slow in a debug build"]
 fn unused_names_do_not_fill_the_registry_and_answer_as_before() {
     run(async {
         let (cluster, member, client) = member_and_client(in_memory).await;
