@@ -1,6 +1,6 @@
-//! `coterie-processes [--seed S] [--rounds N]` runs the clients of `tests/workloads` against three real sidecar
-//! processes, each on its own small file system. It kills and pauses the processes and fills their volumes. Then it
-//! heals all faults and checks the clients' history.
+//! `coterie-processes [--seed S] [--rounds N]` runs the clients of `tests/workloads` against real processes: three
+//! members, each on its own small file system, and two client sidecars. It kills and pauses the processes, fills the
+//! volumes and cuts off the client sidecars. Then it heals all faults and checks the clients' history.
 //!
 //! The file systems are ext4 when run as root, and tmpfs otherwise. They live in a private mount namespace and vanish
 //! with this process.
@@ -9,6 +9,7 @@
 
 mod driver;
 mod faults;
+mod links;
 mod upgrade;
 mod volume;
 

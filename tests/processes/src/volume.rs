@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, Result, bail};
@@ -86,11 +86,6 @@ impl Volume {
     /// Any I/O error.
     pub(crate) fn free(&self) -> Result<()> {
         fs::remove_file(self.path.join(FILLER)).context("remove the filler")
-    }
-
-    /// Returns the mount point.
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
     }
 }
 

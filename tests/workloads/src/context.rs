@@ -9,6 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use crate::history::{History, Observations};
+use crate::progress::Activity;
 use crate::rng::SeededRng;
 
 /// Everything that the clients of one sidecar need.
@@ -65,6 +66,11 @@ impl Actor {
         self.context.history.observations()
     }
 
+    /// Records that an activity took place through this client's sidecar.
+    pub(crate) fn record_progress(&self, activity: Activity) {
+        self.observations().progress.insert((self.context.member.clone(), activity));
+    }
+
     /// Awaits a call. Returns `None` and adds a line to the trace if the call fails or takes 1.5 times its timeout.
     pub(crate) async fn call<A>(
         &self,
@@ -82,8 +88,8 @@ impl Actor {
     }
 }
 
-/// Counts a write as in flight whose effect the end of a run awaits: a task, an entry that ends, or a schedule. The
-/// clients that observe those effects keep running until none is left.
+/// Counts a write as in flight whose effect the end of a run awaits: a task, an entry that ends, a schedule or a
+/// claim to be removed. The clients that observe those effects keep running until none is left.
 pub(crate) struct Submitting(Arc<Actor>);
 
 impl Submitting {

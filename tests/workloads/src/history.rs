@@ -12,11 +12,13 @@ use crate::checkers::lifetimes::Lifetimes;
 use crate::checkers::linearizability::{Call, Operation, OperationOutcome};
 use crate::checkers::locks::Hold;
 use crate::checkers::messages::Messages;
+use crate::checkers::removals::RemovableClaim;
 use crate::checkers::schedules::Schedules;
 use crate::checkers::sessions::Sessions;
 use crate::checkers::tasks::Tasks;
 use crate::checkers::transactions::TransactionRecord;
 use crate::checkers::watches::RecordsByWatcher;
+use crate::progress::{Activity, Progress};
 
 /// The record of a run, shared by all clients and the test driver. It outlives crashes of the clients.
 #[derive(Clone)]
@@ -52,6 +54,10 @@ pub struct Observations {
     pub fenced: Vec<Fenced>,
     /// The session states that members and watchers observed.
     pub sessions: Sessions,
+    /// The claims that wait for their forced removal, by sequence number.
+    pub removable: BTreeMap<u64, RemovableClaim>,
+    /// The activities since the test driver last cleared them.
+    pub progress: Progress,
     /// The tasks.
     pub tasks: Tasks,
     /// The messages.
@@ -161,6 +167,11 @@ impl History {
         let observations = self.observations();
         let of = |changed: &BTreeMap<String, usize>, member: &str| changed.get(member).copied().unwrap_or_default();
         members.iter().all(|member| of(&observations.acknowledged_writes, member) >= of(before, member) + count)
+    }
+
+    /// Returns whether an activity took place through a sidecar.
+    pub fn has_progressed(&self, sidecar: &str, activity: Activity) -> bool {
+        self.observations().progress.contains(&(sidecar.to_owned(), activity))
     }
 
     /// Records that an operation was certainly not applied.

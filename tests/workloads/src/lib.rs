@@ -28,9 +28,11 @@ pub mod http;
 pub mod lifetimes;
 pub mod locks;
 pub mod messages;
+pub mod progress;
 #[cfg(feature = "real")]
 pub mod real;
 pub mod registers;
+pub mod removals;
 pub mod restores;
 mod retries;
 pub mod rng;
@@ -45,7 +47,7 @@ pub mod watches;
 /// The maps of the clients. None of them may lose an acknowledged write.
 pub const MAPS: [&str; 3] = [registers::MAP, transactions::MAP, lifetimes::MAP];
 
-/// Starts all clients of one sidecar, as tasks of the current runtime.
+/// Starts the clients of one sidecar, as tasks of the current runtime. A test adds those of [`removals`] by itself.
 pub fn start(context: &ClientContext) {
     registers::start(context);
     locks::start(context);

@@ -20,6 +20,7 @@ use crate::broadcasts::{self, GROUP};
 use crate::call::{TIMEOUT, pace, request, text};
 use crate::checkers::messages::{Message, SendOutcome};
 use crate::context::{Actor, ClientContext};
+use crate::progress::Activity;
 
 const CONNECTION: &str = "talk";
 /// A message goes to one of this many most recent members, some of which have left.
@@ -88,6 +89,9 @@ impl Receiver {
         self.actor.note(&format!("received message {number} member={member}"));
         self.actor.observations().messages.sent.entry(number).or_default().delivered.push(member);
         self.actor.observations().messages.delivered.entry(member).or_default().push(number);
+        if self.actor.observations().messages.sent[&number].sidecar != self.actor.context.member {
+            self.actor.record_progress(Activity::MessageReceived);
+        }
         // Some messages take time, so that others queue up.
         if self.actor.rng.below(4) == 0 {
             pace(self.actor.rng.millis(0, 100)).await;
@@ -124,7 +128,8 @@ impl Sender {
             for number in &numbers {
                 let mut observations = self.actor.observations();
                 // The history keeps the message even if the sender crashes.
-                let message = Message { to, batch: numbers[0], ..Message::default() };
+                let sidecar = self.actor.context.member.clone();
+                let message = Message { sidecar, to, batch: numbers[0], ..Message::default() };
                 observations.messages.sent.insert(*number, message);
             }
             self.actor.note(&format!("sends {numbers:?} to={to}"));

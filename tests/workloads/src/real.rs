@@ -10,8 +10,9 @@ use tonic::transport::Endpoint;
 use crate::availability::Writers;
 use crate::context::ClientContext;
 use crate::history::History;
-use crate::sdk;
+use crate::progress::Activity;
 use crate::totals::Totals;
+use crate::{removals, sdk};
 
 /// How many acknowledged writes for each member show that the cluster works.
 const WRITES_MIN: usize = 20;
@@ -38,6 +39,7 @@ impl Clock for SinceStart {
 /// The running clients of all members.
 pub struct Clients {
     members: Vec<(String, String)>,
+    contexts: Vec<ClientContext>,
     history: History,
 }
 
@@ -52,6 +54,7 @@ impl Clients {
         let clock: Arc<dyn Clock> = Arc::new(SinceStart { start_ms: clock.monotonic_ms(), clock });
         let trace_clock = clock.clone();
         let history = History::new(move || trace_clock.monotonic_ms());
+        let mut contexts = Vec::new();
         for (member, endpoint) in members {
             let api = Endpoint::from_shared(endpoint.clone())?.connect_timeout(Duration::from_secs(1));
             let connect = Arc::new(move || api.connect_lazy());
@@ -59,8 +62,29 @@ impl Clients {
             let context = ClientContext { member: member.clone(), run: 0, seed, clock, connect, history };
             crate::start(&context);
             sdk::start(&context, endpoint)?;
+            contexts.push(context);
         }
-        Ok(Self { members: members.to_vec(), history })
+        Ok(Self { members: members.to_vec(), contexts, history })
+    }
+
+    /// Starts the clients that remove each other's claims by force, for the members with these indexes.
+    pub fn start_removals(&self, members: impl IntoIterator<Item = usize>) {
+        members.into_iter().for_each(|member| removals::start(&self.contexts[member]));
+    }
+
+    /// Waits until each of these activities has taken place anew through every member.
+    ///
+    /// # Errors
+    /// A timeout.
+    pub async fn wait_for_progress(&self, activities: &[Activity]) -> Result<()> {
+        self.history.observations().progress.clear();
+        for member in self.members() {
+            for activity in activities {
+                self.until(&format!("{activity:?} on {member}"), || self.history.has_progressed(member, *activity))
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Starts to measure for how long writes through each member fail.

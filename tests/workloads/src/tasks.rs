@@ -13,6 +13,7 @@ use tonic::transport::Channel;
 use crate::call::{TIMEOUT, pace, request, text, with_request_id};
 use crate::checkers::tasks::TaskResult;
 use crate::context::{Actor, ClientContext, Submitting};
+use crate::progress::Activity;
 
 /// The group that owns the queue.
 pub(crate) const GROUP: &str = "team";
@@ -103,6 +104,7 @@ impl Client {
         let value = text(&value);
         self.actor.note(&format!("received task {task} {value} attempt {attempt}"));
         self.actor.observations().tasks.0.entry(task).or_default().delivered.push(value);
+        self.actor.record_progress(Activity::TaskReceived);
         pace(self.actor.rng.millis(0, 100)).await;
         let (group, queue) = (GROUP.to_owned(), QUEUE.to_owned());
         match self.actor.rng.below(8) {

@@ -8,6 +8,8 @@ use anyhow::{Result, bail};
 /// The observations of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
+    /// The sidecar through which it was sent.
+    pub sidecar: String,
     /// The addressed member, or 0 for the leader.
     pub to: u64,
     /// The number of the first message in the same batch.
@@ -91,7 +93,14 @@ mod tests {
     use super::*;
 
     fn message(delivered: &[u64], outcome: SendOutcome) -> Message {
-        Message { to: 7, batch: 1, delivered: delivered.to_vec(), replies: vec![Some("yes".to_owned())], outcome }
+        Message {
+            to: 7,
+            batch: 1,
+            delivered: delivered.to_vec(),
+            replies: vec![Some("yes".to_owned())],
+            outcome,
+            ..Message::default()
+        }
     }
 
     fn checked(sent: &[Message], order: &[u64]) -> String {

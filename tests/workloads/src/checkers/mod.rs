@@ -11,6 +11,7 @@ pub mod lifetimes;
 pub mod linearizability;
 pub mod locks;
 pub mod messages;
+pub mod removals;
 pub mod schedules;
 mod search;
 pub mod sessions;
