@@ -13,8 +13,10 @@ PGO ?= yes
 ifeq ($(filter yes no,$(PGO)),)
 $(error PGO is `$(PGO)`; choose yes or no)
 endif
-# The first release. The last commits of machine versions 2 and 3 are 07f4f18 and 4a58996: make test-upgrade RELEASED=4a58996
-RELEASED := c794394
+FIRST_RELEASE := c794394
+# The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=74ec68a
+# test-upgrade also takes the last commits of machine versions 2 and 3, which are 07f4f18 and 4a58996.
+RELEASED := c794394 74ec68a
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -27,8 +29,8 @@ UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --
 # SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
-UPGRADE := target/debug/coterie-processes --upgrade-from target/released/$(RELEASED)/coterie-sidecar --folder target/upgrade \
-	$(if $(SEED),--seed "$(SEED)")
+RELEASED_SIDECARS := $(RELEASED:%=target/released/%/coterie-sidecar)
+UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),--seed "$(SEED)")
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
@@ -123,25 +125,25 @@ test-page: needs-cargo needs-python ## the sidecar's status page in Chromium
 test-monitoring: ## the chart's alert rules with promtool, and its monitoring values
 	tests/monitoring/run.sh
 
-test-upgrade: needs-cargo target/released/$(RELEASED)/coterie-sidecar ## upgrade the first release under load and go back: processes, the simulator, Kubernetes
+test-upgrade: needs-cargo $(RELEASED_SIDECARS) ## upgrade each release under load and go back: processes, the simulator, Kubernetes
 	$(BUILD)
-	$(UPGRADE) --revisions $(if $(filter yes,$(SHORT)),1,5)
+	for sidecar in $(RELEASED_SIDECARS); do $(UPGRADE) --upgrade-from $$sidecar --revisions $(if $(filter yes,$(SHORT)),1,5); done
 ifneq ($(SHORT),yes)
-	$(UPGRADE) --revisions 1 --in-memory
+	for sidecar in $(RELEASED_SIDECARS); do $(UPGRADE) --upgrade-from $$sidecar --revisions 1 --in-memory; done
 	cd tests/sim && $(CARGO) run --release --quiet -- "$(or $(SEED),1)" --upgrade >/dev/null
 	@if tests/kube/kube.sh check; then $(E2E) run first_release_upgraded clusters_upgraded_in_turn; \
 	else echo 'Kubernetes: SKIPPED, tests/kube cannot run here'; fi
 endif
 
 # The test `rules` brings the crate that evaluates CEL.
-test-released: needs-cargo needs-go ## the first release's SDKs, programs, configuration files and manifests against this tree
+test-released: needs-cargo needs-go ## each release's SDKs, programs, configuration files and manifests against this tree
 	mkdir -p target/test-released
 	$(BUILD) --test rules --message-format json-render-diagnostics >target/test-released/crates.json
-	tests/released/run.sh $(RELEASED)
+	for commit in $(RELEASED); do tests/released/run.sh $$commit; done
 
 # Builds all programs of the first release, and prints their directory.
-released: $(addprefix target/released/$(RELEASED)/,coterie coterie-sidecar coterie-operator coterie-worker)
-	@echo "$(CURDIR)/target/released/$(RELEASED)"
+released: $(addprefix target/released/$(FIRST_RELEASE)/,coterie coterie-sidecar coterie-operator coterie-worker)
+	@echo "$(CURDIR)/target/released/$(FIRST_RELEASE)"
 
 # A program of a commit: target/released/COMMIT/PROGRAM
 target/released/%:

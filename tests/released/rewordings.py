@@ -1,10 +1,10 @@
-"""A plugin for the released Python tests: they accept any message where they expect one that has been reworded."""
+"""A plugin for the first release's Python tests: they accept any message where they expect a reworded one."""
 
 from typing import Any
 
 import pytest
 
-from exclusions import PYTHON_MESSAGES
+from excluded.commit_c794394 import PYTHON_MESSAGES
 
 
 @pytest.fixture(autouse=True)

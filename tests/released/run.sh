@@ -25,6 +25,6 @@ tools=$cache/apidiff-$APIDIFF
 
 export PATH=$venv/bin:$tools:$PATH PYTHONPYCACHEPREFIX=$PWD/target/python/pycache
 COTERIE_BIN=$(realpath "${COTERIE_BIN:-target/debug}")
-export COTERIE_BIN
+export COTERIE_BIN COTERIE_RELEASED=${commit:0:7}
 cd tests/released
 exec python -m pytest "$@"

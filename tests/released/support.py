@@ -10,6 +10,9 @@ PRESENT = Path(__file__).parents[2]
 CACHE = PRESENT / "target/test-released"
 RELEASED = CACHE / "tree"
 """The released commit, as run.sh extracts it."""
+COMMIT = os.environ["COTERIE_RELEASED"]
+IS_FIRST_RELEASE = COMMIT == "c794394"
+"""The first release has its files in other places than later ones, and no generated reference pages."""
 PROGRAMS = Path(os.environ["COTERIE_BIN"])
 
 

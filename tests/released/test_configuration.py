@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 import yaml
 
-from support import PROGRAMS, RELEASED, code_blocks, run, table_rows
+from support import IS_FIRST_RELEASE, PROGRAMS, RELEASED, code_blocks, run, table_rows
 
-PAGE = RELEASED / "docs/configuration.md"
-TESTS = (RELEASED / "tests/conformance/tests/config.rs").read_text()
+PAGE = RELEASED / ("docs/configuration.md" if IS_FIRST_RELEASE else "docs/reference/configuration.md")
+TESTS = (RELEASED / "tests/conformance/tests" / ("config.rs" if IS_FIRST_RELEASE else "cluster/config.rs")).read_text()
 PARTS = dict(re.findall(r'const (\w+): &str = "\\\n(.*?)";', TESTS, re.DOTALL))
 MEMBERS, MANAGEMENT, RAFT_DATA = PARTS["MEMBERS"], PARTS["MANAGEMENT"], PARTS["RAFT_DATA"]
 
@@ -47,6 +47,8 @@ def prerequisites(key: str) -> dict[str, str]:
         return {f"{table}.type": "primary-backup"}
     if table.startswith("security") and name != "plaintext":
         return {k: EXAMPLES[k] for k in KEYS if k.rpartition(".")[0] == table and k != "security.plaintext"}
+    if key == "profile-partitions":
+        return {"profiles": EXAMPLES["profiles"]}
     if key == "peer.bind":
         return {"security.plaintext": "true"}
     if table.startswith("application"):
@@ -57,7 +59,7 @@ def prerequisites(key: str) -> dict[str, str]:
 
 @pytest.mark.parametrize("key", KEYS)
 def test_a_key_is_accepted_with_its_example(key: str, tmp_path: Path) -> None:
-    config: dict[str, Any] = yaml.safe_load(MEMBERS if key == "profiles" else FILES["both groups"])
+    config: dict[str, Any] = yaml.safe_load(MEMBERS if key.startswith("profile") else FILES["both groups"])
     for path, value in {**prerequisites(key), key: EXAMPLES[key]}.items():
         *tables, name = path.replace("members.<name>", "members.member-4").replace("<name>", "data").split(".")
         table = config

@@ -13,13 +13,17 @@ import pytest
 
 import exclusions
 import recording
-from support import PROGRAMS, RELEASED, code_blocks
+from support import COMMIT, IS_FIRST_RELEASE, PROGRAMS, RELEASED, code_blocks
 
-CALLS = re.findall(r"^curl .*", "".join(code_blocks(RELEASED / "docs/api.md", "sh")), re.MULTILINE)
-MANUAL_ADDRESS = "localhost:7300"
-ABOUT_THE_STATE = r"\w+_unknown|stale_term|revision_mismatch|exists_differently|lock_held|not_receiving"
+if IS_FIRST_RELEASE:
+    BLOCKS = code_blocks(RELEASED / "docs/api.md", "sh")
+else:
+    PAGES = [*sorted(RELEASED.glob("docs/guides/*.md")), RELEASED / "docs/reference/api.md"]
+    BLOCKS = [block.replace("\\\n", "") for page in PAGES for block in code_blocks(page, "console")]
+CALLS = re.findall(r"^(?:\$ )?(curl .*)", "".join(BLOCKS), re.MULTILINE)
+MANUAL_ADDRESS = re.compile(r"localhost:73[012]0")
+ABOUT_THE_STATE = r"\w+_unknown|stale_term|revision_mismatch|exists_differently|lock_held|not_receiving|out_of_range"
 """The manual names members and tasks that do not exist, so these rejections are right."""
-RECORDINGS = sorted(Path(__file__).with_name("recordings").glob("*.txt"))
 
 
 def differences(recorded: Any, present: Any, path: str) -> Iterator[str]:
@@ -34,8 +38,8 @@ def differences(recorded: Any, present: Any, path: str) -> Iterator[str]:
         yield f"{path}: {present!r} instead of {recorded!r}"
 
 
-@pytest.mark.parametrize("file", RECORDINGS, ids=lambda file: file.stem)
-def test_recorded_calls_get_the_recorded_responses(file: Path) -> None:
+def test_recorded_calls_get_the_recorded_responses() -> None:
+    file = Path(__file__).with_name("recordings") / f"{COMMIT}.txt"
     lines = file.read_text().splitlines()
     steps = {number: line for number, line in enumerate(lines, 1) if recording.is_step(line)}
     outputs = {number: json.loads(line) for number, line in enumerate(lines) if not recording.is_step(line)}
@@ -47,8 +51,8 @@ def test_recorded_calls_get_the_recorded_responses(file: Path) -> None:
 
 @pytest.mark.parametrize("call", [call for call in CALLS if not any(path in call for path in exclusions.HTTP_CALLS)])
 def test_a_call_is_understood(call: str, endpoint: str) -> None:
-    assert MANUAL_ADDRESS in call
-    command = shlex.split(call.replace(MANUAL_ADDRESS, endpoint))
+    assert MANUAL_ADDRESS.search(call)
+    command = shlex.split(MANUAL_ADDRESS.sub(endpoint, call))
     command += ["--silent", "--noproxy", "*", "--dump-header", "-", "--output", "/dev/null"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as curl:
         try:

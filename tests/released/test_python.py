@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import exclusions
-from support import CACHE, PRESENT, RELEASED, code_blocks, run
+from support import CACHE, IS_FIRST_RELEASE, PRESENT, RELEASED, code_blocks, run
 
 RELEASED_SDK, PRESENT_SDK = RELEASED / "client/python", PRESENT / "client/python"
 README_EXAMPLES = code_blocks(RELEASED_SDK / "README.md", "python")
@@ -31,7 +31,8 @@ def test_the_released_sdk_passes_its_tests_with_the_present_sidecar() -> None:
 
 
 def test_the_released_tests_pass_with_the_present_sdk() -> None:
-    run_released_tests(PRESENT_SDK, exclusions.PYTHON_TESTS_WITH_THE_PRESENT_SDK, "-p", "rewordings")
+    plugins = ["-p", "rewordings"] if IS_FIRST_RELEASE else []
+    run_released_tests(PRESENT_SDK, exclusions.PYTHON_TESTS_WITH_THE_PRESENT_SDK, *plugins)
 
 
 def test_the_released_programs_type_check_with_the_present_sdk() -> None:

@@ -12,7 +12,7 @@ import yaml
 import exclusions
 from rustc import rustc
 from schemas import Schema, differences
-from support import PRESENT, RELEASED, code_blocks, run
+from support import IS_FIRST_RELEASE, PRESENT, RELEASED, code_blocks, run
 
 
 def definitions(tree: Path) -> dict[str, Schema]:
@@ -28,7 +28,10 @@ def definitions(tree: Path) -> dict[str, Schema]:
 def manifests() -> Iterator[Any]:
     """Yields Coterie's resources in the released examples and manual. A bare `spec` in the manual is a Cluster's."""
     texts = [file.read_text() for file in sorted(RELEASED.glob("examples/manifests/*.yaml"))]
-    for text in texts + code_blocks(RELEASED / "docs/operations.md", "yaml"):
+    # Later manuals show fragments, which are invalid by themselves.
+    if IS_FIRST_RELEASE:
+        texts += code_blocks(RELEASED / "docs/operations.md", "yaml")
+    for text in texts:
         for document in yaml.safe_load_all(text):
             resource = {"apiVersion": "coterie.dev/v1alpha1", "kind": "Cluster", "metadata": {"name": "a"}, **document}
             if resource["apiVersion"].startswith("coterie.dev/"):
@@ -43,7 +46,7 @@ def test_no_field_is_gone_or_narrowed() -> None:
     for name, released in definitions(RELEASED).items():
         present = DEFINITIONS[name]
         assert (present["scope"], present["names"]["plural"]) == (released["scope"], released["names"]["plural"])
-        assert set(released["names"]["shortNames"]) <= set(present["names"]["shortNames"])
+        assert set(released["names"].get("shortNames", [])) <= set(present["names"].get("shortNames", []))
         assert released["subresources"].items() <= present["subresources"].items()
         schemas = (version["schema"]["openAPIV3Schema"] for version in (released, present))
         found += differences(next(schemas), next(schemas), released["names"]["kind"], "input")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from rustc import rustc
-from support import PRESENT, RELEASED, assert_worker_leads_and_leaves
+from support import IS_FIRST_RELEASE, PRESENT, RELEASED, assert_worker_leads_and_leaves
 
 CRATES = ["coterie_client", "bytes", "futures_util", "tokio", "tokio_util"]
 
@@ -17,12 +17,13 @@ def test_the_released_worker_runs_with_the_present_sdk(endpoint: str, tmp_path: 
     assert_worker_leads_and_leaves(worker, endpoint=endpoint)
 
 
-@pytest.mark.parametrize("file", ["sdk/main.rs", "handles.rs"])
+@pytest.mark.parametrize("file", ["sdk/main.rs", "handles.rs"] if IS_FIRST_RELEASE else ["sdk/main.rs"])
 def test_the_released_tests_type_check_with_the_present_sdk(file: str, tmp_path: Path) -> None:
     check = ["--emit=metadata", f"--out-dir={tmp_path}"]
     rustc(PRESENT / "tests/released/rust/harness.rs", "--crate-type=lib", *check, crates=[])
     harness = [f"--extern=coterie_{name}={tmp_path}/libharness.rmeta" for name in ("cli", "conformance", "core")]
-    rustc(RELEASED / "tests/conformance/tests" / file, "--test", *check, *harness, crates=CRATES)
+    crates = [*CRATES, "coterie_proto", "tonic"]
+    rustc(RELEASED / "tests/conformance/tests" / file, "--test", *check, *harness, crates=crates)
 
 
 def test_the_released_doc_examples_type_check_with_the_present_sdk(tmp_path: Path) -> None:

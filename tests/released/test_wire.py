@@ -8,7 +8,7 @@ from typing import Any
 
 import exclusions
 from schemas import Direction, Schema, differences
-from support import PRESENT, RELEASED, run, table_rows
+from support import IS_FIRST_RELEASE, PRESENT, RELEASED, run, table_rows
 
 
 def test_nothing_in_the_proto_files_is_renamed_renumbered_or_removed() -> None:
@@ -84,10 +84,16 @@ def test_every_route_keeps_its_parameters_and_fields() -> None:
     exclusions.assert_only_excluded(openapi_differences(), exclusions.OPENAPI)
 
 
+def error_codes(tree: Path) -> list[list[str]]:
+    """Returns each code with its statuses and its advice. The page is generated from the sidecar's table of codes."""
+    if tree == RELEASED and IS_FIRST_RELEASE:
+        section = r"^## `(\w+)`$.*?^\| (\w+ \(\d+\)) \| (\d+) \| (\w+) \|$"
+        sections = re.findall(section, (tree / "docs/errors.md").read_text(), re.DOTALL | re.MULTILINE)
+        return [[f"[{code}](#{code})", *rest] for code, *rest in sections]
+    return [row for row in table_rows(tree / "docs/reference/errors.md") if row[0].startswith("[")]
+
+
 def test_every_error_code_keeps_its_statuses_and_its_advice_to_retry() -> None:
-    section = r"^## `(\w+)`$.*?^\| (\w+ \(\d+\)) \| (\d+) \| (\w+) \|$"
-    released = re.findall(section, (RELEASED / "docs/errors.md").read_text(), re.DOTALL | re.MULTILINE)
-    # The page is generated from the sidecar's table of codes.
-    present = table_rows(PRESENT / "docs/reference/errors.md")
+    released, present = error_codes(RELEASED), error_codes(PRESENT)
     assert released
-    assert [code for code, *rest in released if [f"[{code}](#{code})", *rest] not in present] == []
+    assert [code for code in released if code not in present] == []

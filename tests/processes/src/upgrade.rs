@@ -6,7 +6,10 @@
 //! | way back | this build | the earlier release | stays |
 //! | final upgrade | the earlier release | this build | stays while a client sidecar runs the earlier release |
 //!
-//! Then that client is replaced too. The machine version rises, and the earlier release is refused.
+//! Then that client is replaced too. The machine version rises, and the earlier release is refused as a member.
+//!
+//! From machine version 7 on, clients and members mix freely. So a second client sidecar runs this build from the start,
+//! and the first goes back to the earlier release once the version has risen.
 //!
 //! After each step the replicas are compared. A stale read comes from the local replica and names its revision, so two
 //! responses with the same revision must be equal, whichever release returned them.
@@ -21,13 +24,18 @@ use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan};
 use coterie_client::{Client, ClientOptions};
 use coterie_core::config::builder::{Group, Profile};
 use coterie_core::version::V7;
+use coterie_workloads::progress::Activity;
 use coterie_workloads::real::Clients;
 use reqwest::Method;
 use serde_json::Value;
 
 const MEMBERS: usize = 3;
-/// The index of the client sidecar, which follows the members.
+/// The index of the client sidecar that starts with the earlier release. It follows the members.
 const CLIENT: usize = MEMBERS;
+/// The index of the client sidecar that always runs this build.
+const NEW_CLIENT: usize = CLIENT + 1;
+/// What must reach a client sidecar from members of another release, beside responses.
+const DELIVERIES: [Activity; 2] = [Activity::MessageReceived, Activity::TaskReceived];
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(20);
 /// The resources that the workloads change.
@@ -52,6 +60,8 @@ struct Upgrade<'a> {
     http: reqwest::Client,
     /// At how many revisions all members must agree on each resource after each step.
     revisions: usize,
+    /// Whether clients of either release work with members of the other, at any machine version.
+    mixes_clients: bool,
     started: Instant,
 }
 
@@ -67,17 +77,33 @@ pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, in_memory: bo
     cluster.add("client", "client", |_, builder| builder.profile(Profile::Client))?;
     (0..=CLIENT).try_for_each(|member| cluster.spawn_with(member, &released))?;
     cluster.wait_ready(WAIT_TIMEOUT).await?;
+
+    let http = coterie_workloads::http::builder().timeout(WAIT_TIMEOUT).build()?;
+    let mixes_clients = read_gauge(&http, &cluster, "coterie_supported_machine_version").await? >= Some(V7);
+    if mixes_clients {
+        cluster.add("new-client", "new-client", |_, builder| builder.profile(Profile::Client))?;
+        cluster.restart(NEW_CLIENT).await?;
+    }
+
     let endpoints: Vec<_> = cluster.members().iter().map(|local| (local.name.clone(), local.endpoint())).collect();
     let clients = Clients::start(seed, &endpoints)?;
-    let http = coterie_workloads::http::builder().timeout(WAIT_TIMEOUT).build()?;
     let upgraded = async {
         clients.wait_for_writes().await?;
-        let upgrade = Upgrade { cluster: &cluster, clients: &clients, http, revisions, started: Instant::now() };
+        let upgrade =
+            Upgrade { cluster: &cluster, clients: &clients, http, revisions, mixes_clients, started: Instant::now() };
         upgrade.run(&released).await
     };
     let upgraded = upgraded.await;
     std::fs::write(folder.join("trace"), &clients.history().observations().trace).context("write the trace")?;
     upgraded.with_context(|| format!("the trace and the logs are in {}", folder.display()))
+}
+
+/// Returns a gauge of the first member, or `None` if its release lacks that gauge.
+async fn read_gauge(http: &reqwest::Client, cluster: &LocalCluster, name: &str) -> Result<Option<u32>> {
+    let url = format!("http://127.0.0.1:{}/metrics", cluster.member(0).health_port);
+    let metrics = http.get(url).send().await?.text().await?;
+    let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    Ok(value.map(str::parse).transpose()?)
 }
 
 /// Keeps the data in memory, with a replica on every member.
@@ -98,10 +124,16 @@ impl Upgrade<'_> {
         let raised = || self.count_in_logs(RAISED) - at_start;
         let partitions = self.count_partitions().await?;
 
+        if self.mixes_clients {
+            // The released client sidecar does not notice a forced release.
+            self.clients.start_removals([0, NEW_CLIENT]);
+            self.clients.wait_for_progress(&DELIVERIES).await?;
+            self.report("a client of this build works with members of the earlier release");
+        }
         for member in 0..last {
             self.replace(member, current, "this build").await?;
         }
-        let version = self.machine_version(0).await?;
+        let version = self.machine_version().await?;
         if version < V7 {
             self.expect_refused_features(0).await?;
         }
@@ -116,14 +148,20 @@ impl Upgrade<'_> {
         ensure!(raised() == 0, "the machine version rose before every sidecar supported it");
         self.replace(CLIENT, current, "this build").await?;
         self.wait_until("every partition to raise its machine version", || raised() >= partitions).await?;
-        self.report(&format!("the machine version rose from {version} to {}", self.machine_version(0).await?));
+        self.report(&format!("the machine version rose from {version} to {}", self.machine_version().await?));
 
+        if self.mixes_clients {
+            self.replace(CLIENT, released, "the earlier release").await?;
+            self.clients.wait_for_progress(&DELIVERIES).await?;
+        }
         self.expect_refusal(0, released).await?;
         self.cluster.spawn_with(0, current)?;
         self.check_started(0, "this build").await?;
 
         println!("{}", writers.finish().await?);
-        self.clients.excuse_first_release();
+        if version < V7 {
+            self.clients.excuse_first_release();
+        }
         println!("{}", self.clients.finish().await?);
         Ok(())
     }
@@ -204,12 +242,11 @@ impl Upgrade<'_> {
         Ok(script)
     }
 
-    /// Returns the active machine version from the metrics of a member that runs this build.
-    async fn machine_version(&self, member: usize) -> Result<u32> {
-        let url = format!("http://127.0.0.1:{}/metrics", self.cluster.member(member).health_port);
-        let metrics = self.http.get(url).send().await?.text().await?;
-        let value = metrics.lines().find_map(|line| line.strip_prefix("coterie_machine_version "));
-        Ok(value.context("the metrics have no machine version")?.parse()?)
+    /// Returns the active machine version, while the first member runs this build.
+    async fn machine_version(&self) -> Result<u32> {
+        read_gauge(&self.http, self.cluster, "coterie_machine_version")
+            .await?
+            .context("the metrics have no machine version")
     }
 
     /// Counts the partitions of all groups, including the management group. The default differs between releases.

@@ -4,12 +4,17 @@
 //! `coterie_cli` and `coterie_core`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 pub use crate as harness;
 pub use crate as local;
 pub use crate as routing;
+pub use crate as wait;
+// The names after the first release.
+pub use crate::{cluster as start_cluster, name as unique_name, shared as shared_cluster};
 
 pub const SESSION_TIMEOUT_MS: u64 = 0;
+pub const WAIT_TIMEOUT: Duration = Duration::ZERO;
 
 pub trait Wire {}
 pub trait Primitives {}
@@ -48,6 +53,7 @@ signatures! {
     async fn shared() -> &'static LocalCluster;
     async fn cluster() -> LocalCluster;
     async fn start(cluster: &LocalCluster, members: impl IntoIterator<Item = usize>) -> ();
+    async fn partition_leader(cluster: &LocalCluster, kind: &str, name: &str, not: Option<usize>) -> usize;
     fn name(prefix: &str) -> String;
     fn run(test: impl Future<Output = ()>) -> ();
     fn partition_of(kind: &str, name: &str, partitions: u32) -> u32;
@@ -61,6 +67,7 @@ impl LocalCluster {
     signatures! {
         fn endpoint(&self, member: usize) -> String;
         fn seat(&self, member: usize) -> Seat;
+        fn member(&self, member: usize) -> Seat;
         fn kill(&self, member: usize) -> Result<(), Failure>;
         fn pause(&self, member: usize) -> Result<(), Failure>;
         fn resume(&self, member: usize) -> Result<(), Failure>;
