@@ -80,7 +80,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 		return err
 	}
 	members := memberSet{}
-	return b.group.follow(ctx, func(change Change) bool {
+	return b.group.follow(ctx, wholeGroup, func(change Change) bool {
 		members.apply(change)
 		return len(members) < b.size
 	})

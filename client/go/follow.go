@@ -19,7 +19,7 @@ func (g *Group) OnLeader(ctx context.Context, callback func(leader MemberID, ter
 		defer close(stopped)
 		var last Elected
 		isFirst := true
-		err := g.follow(ctx, func(change Change) bool {
+		err := g.follow(ctx, electionOnly, func(change Change) bool {
 			if next, ok := leaderAfter(last, change); ok && (isFirst || next != last) && ctx.Err() == nil {
 				last, isFirst = next, false
 				callback(next.Leader, next.Term)
@@ -57,10 +57,10 @@ func leaderAfter(before Elected, change Change) (Elected, bool) {
 
 // follow passes the group's changes to handle until that returns false. Unlike a watch, it waits while the group does
 // not exist, and continues with a [Snapshot] once it does.
-func (g *Group) follow(ctx context.Context, handle func(Change) bool) error {
+func (g *Group) follow(ctx context.Context, part groupPart, handle func(Change) bool) error {
 	exists := false
 	for backoff := newBackoff(); ; backoff.wait(ctx) {
-		for event, err := range g.Watch(ctx) {
+		for event, err := range g.watch(ctx, part, "") {
 			switch {
 			case errors.Is(err, ErrGroupUnknown) && exists: // it was deleted while the watch was disconnected
 				event.Change = Deleted{}

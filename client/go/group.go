@@ -122,9 +122,23 @@ func (g *Group) Watch(ctx context.Context) iter.Seq2[Event, error] { return g.Wa
 
 // WatchAfter yields the changes after the event with this ID. If that event is too old, the watch starts with [Resync].
 func (g *Group) WatchAfter(ctx context.Context, id string) iter.Seq2[Event, error] {
+	return g.watch(ctx, wholeGroup, id)
+}
+
+// groupPart is what a watch follows. An older sidecar sends the whole group.
+type groupPart int
+
+const (
+	wholeGroup groupPart = iota
+	electionOnly
+)
+
+func (g *Group) watch(ctx context.Context, part groupPart, id string) iter.Seq2[Event, error] {
 	return watch(ctx, watchSource[wire.GroupEvent, Event]{
 		open: func(ctx context.Context, after string) (grpc.ServerStreamingClient[wire.GroupEvent], error) {
-			request := &wire.WatchRequest{Group: g.name, PartitionGroup: g.partitionGroup, After: after}
+			request := &wire.WatchRequest{
+				Group: g.name, PartitionGroup: g.partitionGroup, After: after, Brief: part == electionOnly,
+			}
 			return g.client.groups.Watch(ctx, request)
 		},
 		decode:     groupEvent,

@@ -6,6 +6,7 @@ use crate::group::Group;
 use crate::member::Member;
 use crate::member::options::JoinOptions;
 use crate::types::{GroupInfo, SessionState};
+use crate::watch::GroupPart;
 
 /// A handle that waits until a group has a number of members, returned by [`Group::barrier`]. It is cheap to clone.
 ///
@@ -38,7 +39,7 @@ impl Barrier {
     pub async fn enter(&self, options: JoinOptions) -> Result<Member, Error> {
         // The watch starts before the join, or it could miss the only moment at which the group is complete.
         self.group.create(None).await?;
-        let mut states = GroupStates::new(&self.group);
+        let mut states = GroupStates::new(&self.group, GroupPart::Whole);
         let timeout = self.group.client().options().timeout;
         tokio::time::timeout(timeout, states.next()).await.map_err(|_| Error::timeout(CallKind::Read))??;
 
@@ -66,7 +67,7 @@ impl Barrier {
     /// Waits without joining and without a time limit, also for a group that does not exist yet. Returns the first
     /// state of the group that has enough members.
     pub async fn wait(&self) -> Result<GroupInfo, Error> {
-        let mut states = GroupStates::new(&self.group);
+        let mut states = GroupStates::new(&self.group, GroupPart::Whole);
         loop {
             let info = states.next().await?;
             if info.members.len() >= self.members {

@@ -4,19 +4,26 @@ use crate::backoff::Backoff;
 use crate::error::Error;
 use crate::group::Group;
 use crate::types::{Event, EventKind, GroupInfo};
-use crate::watch::Watch;
+use crate::watch::{GroupPart, Watch};
 
 /// The states of a group in order. It waits for a group that does not exist yet, or does not exist any more.
 pub(crate) struct GroupStates {
     group: Group,
+    part: GroupPart,
     watch: Watch,
     info: Option<GroupInfo>,
     backoff: Backoff,
 }
 
 impl GroupStates {
-    pub(crate) fn new(group: &Group) -> Self {
-        Self { group: group.clone(), watch: group.watch(), info: None, backoff: Backoff::default() }
+    pub(crate) fn new(group: &Group, part: GroupPart) -> Self {
+        Self {
+            group: group.clone(),
+            part,
+            watch: group.watch_part(part, String::new()),
+            info: None,
+            backoff: Backoff::default(),
+        }
     }
 
     /// Returns the current state first, and then the state after each change. A deleted group has no members.
@@ -36,13 +43,15 @@ impl GroupStates {
                 Some(Err(error)) if error.code() != "group_unknown" => return Err(error),
                 // A missing group cannot be watched.
                 Some(Err(_)) | None => {
-                    if let Some(mut info) = self.info.take().filter(|info| !info.members.is_empty()) {
+                    if let Some(mut info) =
+                        self.info.take().filter(|info| info.leader.is_some() || !info.members.is_empty())
+                    {
                         // It was deleted while the watch was disconnected. The ended watch leads here again.
                         mark_deleted(&mut info);
                         return Ok(self.info.insert(info));
                     }
                     self.backoff.wait().await;
-                    self.watch = self.group.watch();
+                    self.watch = self.group.watch_part(self.part, String::new());
                 }
             }
         }

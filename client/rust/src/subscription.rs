@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::follow::GroupStates;
 use crate::group::Group;
 use crate::types::{MemberId, Term};
+use crate::watch::GroupPart;
 
 /// A running callback, returned by [`Group::on_leader`]. Dropping it stops the calls.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ impl Group {
     /// # }
     /// ```
     pub fn on_leader(&self, mut callback: impl FnMut(Option<MemberId>, Term) + Send + 'static) -> Subscription {
-        let mut states = GroupStates::new(self);
+        let mut states = GroupStates::new(self, GroupPart::Election);
         Subscription(AbortOnDropHandle::new(tokio::spawn(async move {
             let mut reported = None;
             loop {

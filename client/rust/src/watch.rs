@@ -34,7 +34,11 @@ impl Group {
     /// Watches the changes after the event with this [`Event::id`]. If that event is too old, the watch starts with
     /// [`EventKind::Resync`].
     pub fn watch_after(&self, id: impl Into<String>) -> Watch {
-        let (events, task) = resume::start(self.client().clone(), GroupSource(self.clone()), id.into());
+        self.watch_part(GroupPart::Whole, id.into())
+    }
+
+    pub(crate) fn watch_part(&self, part: GroupPart, after: String) -> Watch {
+        let (events, task) = resume::start(self.client().clone(), GroupSource(self.clone(), part), after);
         Watch { events, _task: task }
     }
 
@@ -50,12 +54,12 @@ impl Group {
 
     /// Listens for new terms, starting with the current one. Terms arrive in increasing order.
     pub fn on_term(&self) -> Listener<Term> {
-        Listener::terms(self.watch())
+        Listener::terms(self.watch_part(GroupPart::Election, String::new()))
     }
 
     /// Listens for elected leaders in the order of their terms, starting with the current leader.
     pub fn on_election(&self) -> Listener<Elected> {
-        Listener::elections(self.watch())
+        Listener::elections(self.watch_part(GroupPart::Election, String::new()))
     }
 }
 
@@ -74,27 +78,32 @@ impl Stream for Watch {
     }
 }
 
-/// Opens the watch of a group, or of one membership in it.
-pub(crate) async fn open(
-    group: &Group,
-    after: String,
-    member: Option<MemberId>,
-) -> Result<Streaming<v1::GroupEvent>, Error> {
+/// What a watch follows. An older sidecar sends the whole group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GroupPart {
+    Whole,
+    Election,
+    Membership(MemberId),
+}
+
+/// Opens the watch of a group.
+pub(crate) async fn open(group: &Group, after: String, part: GroupPart) -> Result<Streaming<v1::GroupEvent>, Error> {
     let client = group.client();
     let (group, partition_group) = group.address();
-    let message = v1::WatchRequest { group, partition_group, after, member: member.map_or(0, |member| member.0) };
+    let member = if let GroupPart::Membership(member) = part { member.0 } else { 0 };
+    let message = v1::WatchRequest { group, partition_group, after, member, brief: part == GroupPart::Election };
     client.response(client.groups_api().watch(message), CallKind::Read).await
 }
 
 /// The source of a group's events.
-struct GroupSource(Group);
+struct GroupSource(Group, GroupPart);
 
 impl WatchSource for GroupSource {
     type Wire = v1::GroupEvent;
     type Event = Event;
 
     async fn open(&self, after: String) -> Result<Streaming<v1::GroupEvent>, Error> {
-        open(&self.0, after, None).await
+        open(&self.0, after, self.1).await
     }
 
     fn decode(&mut self, event: v1::GroupEvent) -> Result<Option<Event>, Error> {

@@ -31,6 +31,7 @@ mod queue;
 mod registry;
 mod restore;
 mod schedule;
+mod scope;
 mod transaction;
 
 pub use codec::{Error, WIRE_VERSION, decode, encode};
@@ -53,6 +54,7 @@ pub use queue::{
 pub use registry::{RegistryOp, ReplicaMove};
 pub use restore::{RestoreOp, RestorePlan};
 pub use schedule::{MissedPolicy, Recurrence, Schedule, ScheduleOp, SchedulePage, ScheduleSpec, ScheduleStep};
+pub use scope::WatchScope;
 pub use transaction::{ChangeResult, EntryChange, Expectation, Lifetime, Transaction, TransactionResult};
 
 /// A command with the ID of its request.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! apply ──▶ ring of the last EVENTS_KEPT events ──▶ (resume)  ┐
-//!      └──▶ queue of each watcher of the primitive ──────────▶ Watcher::next
+//!      └──▶ queue of each watcher that it concerns ──────────▶ Watcher::next
 //! ```
 //!
 //! Watchers register under the state's read lock, and events are published under its write lock. So a watcher's first
@@ -10,17 +10,21 @@
 //! is stored once for all its watchers. A watcher that falls behind loses its queue and resyncs, which bounds the
 //! partition's memory.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
-use coterie_core::command::{Event, PrimitiveView};
+use coterie_core::command::{Event, PrimitiveView, WatchScope};
 use coterie_core::limits::{EVENTS_BYTES_MAX, EVENTS_KEPT, WATCHER_QUEUE_BYTES_MAX, WATCHER_QUEUE_MAX};
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, PartitionId, Primitive, Revision};
 use coterie_mutants::{Mutant, Point, is_on, rarely};
 use tokio::sync::Notify;
+
+use self::audience::Audience;
+
+mod audience;
 
 /// An item of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +94,9 @@ pub(crate) struct EventHub {
     bytes_max: usize,
     /// Every event of the partition after this one is in the ring.
     floor: EventId,
-    watchers: BTreeMap<Primitive, BTreeMap<u64, Arc<Queue>>>,
+    watchers: BTreeMap<Primitive, Audience>,
+    /// The groups whose broadcasts of elections are paused.
+    paused: BTreeSet<Primitive>,
     next_watcher: u64,
     closed: bool,
     /// Whether published events may be rolled back. A watcher that resumes from before the ring must then resync.
@@ -166,6 +172,8 @@ impl Queue {
         if inner.lost || event.id <= inner.after {
             return;
         }
+        // An event may concern a watcher for several reasons.
+        inner.after = event.id;
         inner.bytes += event.memory_bytes();
         let is_full = inner.items.len() >= inner.items_max || inner.bytes > WATCHER_QUEUE_BYTES_MAX;
         if is_full || rarely(Point::WatchFull) {
@@ -221,18 +229,21 @@ impl EventHub {
     pub(crate) fn disconnect_all(&mut self) {
         self.reset(None);
         let all = std::mem::take(&mut self.watchers);
-        all.values().flat_map(BTreeMap::values).for_each(|queue| queue.disconnect());
+        all.values().flat_map(Audience::queues).for_each(|queue| queue.disconnect());
     }
 
     /// Stores the events of one revision, and queues them for their watchers. Call it under the state's write lock.
     pub(crate) fn publish(&mut self, events: Vec<Event>) {
         for event in events {
             debug_assert!(self.ring.back().is_none_or(|last| last.id < event.id), "events are published in order");
-            let watchers = self.watchers.get(&event.primitive);
+            let watchers = self.watchers.get_mut(&event.primitive);
             let event = Arc::new(EncodedEvent::with_weight(event, watchers.is_some()));
-            if let Some(watchers) = watchers {
-                let is_lost = is_on(Mutant::LoseEvent) && event.id.revision.0.is_multiple_of(16);
-                watchers.values().filter(|_| !is_lost).for_each(|queue| queue.push(&event));
+            let is_lost = is_on(Mutant::LoseEvent) && event.id.revision.0.is_multiple_of(16);
+            if let Some(watchers) = watchers.filter(|_| !is_lost) {
+                watchers.publish(&event);
+                if watchers.is_paused() {
+                    self.paused.insert(event.primitive.clone());
+                }
             }
             self.bytes += event.retained_bytes;
             self.ring.push_back(event);
@@ -250,21 +261,43 @@ impl EventHub {
         self.ring.clear();
         self.bytes = 0;
         self.floor = floor_at(revision);
-        self.queues().for_each(|queue| queue.mark_lost());
+        self.watchers.values_mut().for_each(Audience::reset);
     }
 
     /// Closes the hub. Watchers receive their pending items and then the end of the watch.
     pub(crate) fn close(&mut self) {
         self.closed = true;
-        self.queues().for_each(|queue| queue.close());
+        self.watchers.values().flat_map(Audience::queues).for_each(|queue| queue.close());
     }
 
-    fn queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
-        self.watchers.values().flat_map(BTreeMap::values)
+    /// Counts down the pauses between broadcasts of elections.
+    pub(crate) fn advance(&mut self, elapsed_ms: u64) {
+        self.paused.retain(|group| self.watchers.get_mut(group).is_some_and(|watchers| watchers.advance(elapsed_ms)));
+    }
+
+    /// Returns the view with which a registered watcher starts or resyncs.
+    pub(crate) fn view(&mut self, of: &Primitive, scope: &WatchScope, machine: &Machine) -> Option<PrimitiveView> {
+        let view = machine.scoped_view(of, scope)?;
+        if let Some(watchers) = self.watchers.get_mut(of) {
+            watchers.learn_members(scope, &view);
+        }
+        Some(view)
     }
 
     /// Returns the events of a primitive after `after`, or `None` if the ring may have dropped some.
-    fn since(&self, of: &Primitive, after: EventId, machine: &Machine) -> Option<VecDeque<WatchItem>> {
+    fn since(
+        &self,
+        of: &Primitive,
+        scope: &WatchScope,
+        after: EventId,
+        machine: &Machine,
+    ) -> Option<VecDeque<WatchItem>> {
+        // The ring does not say whose member has left, so a sidecar resumes with its small view, unless this replica
+        // has yet to create the group.
+        if matches!(scope, WatchScope::Sidecar(_)) {
+            return (machine.revision() < after.revision && !machine.contains(of)).then(VecDeque::new);
+        }
+
         let may_roll_back = self.may_roll_back || machine.recoveries() > 0;
         let nothing_missed = machine.last_event(of).is_some_and(|last| last <= after) && !may_roll_back;
         if after < self.floor && !nothing_missed {
@@ -272,34 +305,42 @@ impl EventHub {
         }
         let is_seen = |event: &Arc<EncodedEvent>| event.id < after || event.id == after && !is_on(Mutant::ReplayEvent);
         let from = self.ring.partition_point(is_seen);
-        let events = self.ring.range(from..).filter(|event| event.primitive == *of);
+        let events = self.ring.range(from..).filter(|event| event.primitive == *of && scope.may_include(event));
         Some(events.cloned().map(WatchItem::Event).collect())
     }
 
-    pub(crate) fn register(&mut self, of: &Primitive, after: Option<EventId>, machine: &Machine) -> (u64, Arc<Queue>) {
-        let resumed = after.and_then(|after| Some((after, self.since(of, after, machine)?)));
+    pub(crate) fn register(
+        &mut self,
+        of: &Primitive,
+        scope: &WatchScope,
+        after: Option<EventId>,
+        machine: &Machine,
+    ) -> (u64, Arc<Queue>) {
+        self.watchers.entry(of.clone()).or_default();
+        let resumed = after.and_then(|after| Some((after, self.since(of, scope, after, machine)?)));
         let (after, items) = match (resumed, after) {
             (Some((after, items)), _) => (after, items),
             (None, None) => {
-                let first = machine.view(of).map_or(WatchItem::Resync(None), WatchItem::Snapshot);
+                let first = self.view(of, scope, machine).map_or(WatchItem::Resync(None), WatchItem::Snapshot);
                 (EventId::default(), VecDeque::from([first]))
             }
-            (None, Some(_)) => (EventId::default(), VecDeque::from([WatchItem::Resync(machine.view(of))])),
+            (None, Some(_)) => (EventId::default(), VecDeque::from([WatchItem::Resync(self.view(of, scope, machine))])),
         };
         let items_max = items.len() + WATCHER_QUEUE_MAX;
         let inner = QueueInner { items, items_max, bytes: 0, after, lost: false, closed: self.closed };
         let queue = Arc::new(Queue { inner: Mutex::new(inner), wake: Notify::new() });
         let id = self.next_watcher;
         self.next_watcher += 1;
-        self.watchers.entry(of.clone()).or_default().insert(id, queue.clone());
+        self.watchers.entry(of.clone()).or_default().add(scope, id, queue.clone());
         (id, queue)
     }
 
-    pub(crate) fn unregister(&mut self, of: &Primitive, id: u64) {
+    pub(crate) fn unregister(&mut self, of: &Primitive, scope: &WatchScope, id: u64) {
         if let Some(watchers) = self.watchers.get_mut(of) {
-            watchers.remove(&id);
+            watchers.remove(scope, id);
             if watchers.is_empty() {
                 self.watchers.remove(of);
+                self.paused.remove(of);
             }
         }
     }

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use coterie_core::{EventId, Primitive};
+use coterie_core::command::WatchScope;
+use coterie_core::machine::Machine;
+use coterie_core::{EventId, Primitive, Revision};
 
-use crate::event_hub::{Queue, WatchItem, WatchQueueItem};
+use crate::event_hub::{EventHub, Queue, WatchItem, WatchQueueItem};
 use crate::replica::Replica;
 
 /// A watch of one primitive. Dropping it ends the watch.
@@ -12,14 +14,15 @@ use crate::replica::Replica;
 pub struct Watcher {
     replica: Arc<Replica>,
     of: Primitive,
+    scope: WatchScope,
     id: u64,
     queue: Arc<Queue>,
 }
 
 impl Watcher {
-    pub(crate) fn new(replica: Arc<Replica>, of: &Primitive, after: Option<EventId>) -> Self {
-        let (id, queue) = replica.with_state_and_hub(|state, hub| hub.register(of, after, &state.machine));
-        Self { replica, of: of.clone(), id, queue }
+    pub(crate) fn new(replica: Arc<Replica>, of: &Primitive, scope: WatchScope, after: Option<EventId>) -> Self {
+        let (id, queue) = replica.with_state_and_hub(|state, hub| hub.register(of, &scope, after, &state.machine));
+        Self { replica, of: of.clone(), scope, id, queue }
     }
 
     /// Waits for the next item. Items arrive in order, without gaps or duplicates. Returns `None` once the replica has
@@ -37,23 +40,35 @@ impl Watcher {
     pub fn try_next(&mut self) -> Option<Option<WatchItem>> {
         match self.queue.pop() {
             WatchQueueItem::Item(item) => Some(Some(item)),
-            WatchQueueItem::Lost => Some(Some(self.resync())),
+            WatchQueueItem::Lost => {
+                Some(Some(self.replica.with_state_and_hub(|state, hub| self.resync(&state.machine, hub))))
+            }
             WatchQueueItem::Closed => Some(None),
             WatchQueueItem::Empty => None,
         }
     }
 
-    fn resync(&self) -> WatchItem {
-        self.replica.with_state_and_hub(|state, _| {
-            // Nothing is published while the state is locked, so the view and the later events have no gap and no overlap.
-            self.queue.restart();
-            WatchItem::Resync(state.machine.view(&self.of))
+    /// Takes all pending items. Returns also the revision up to which they bring the watcher.
+    pub fn drain(&mut self) -> (Vec<WatchItem>, Revision) {
+        self.replica.with_state_and_hub(|state, hub| {
+            let items = std::iter::from_fn(|| match self.queue.pop() {
+                WatchQueueItem::Item(item) => Some(item),
+                WatchQueueItem::Lost => Some(self.resync(&state.machine, hub)),
+                WatchQueueItem::Closed | WatchQueueItem::Empty => None,
+            });
+            (items.collect(), state.machine.revision())
         })
+    }
+
+    /// Nothing is published while the state is locked, so the view and the later events have no gap and no overlap.
+    fn resync(&self, machine: &Machine, hub: &mut EventHub) -> WatchItem {
+        self.queue.restart();
+        WatchItem::Resync(hub.view(&self.of, &self.scope, machine))
     }
 }
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.replica.with_state_and_hub(|_, hub| hub.unregister(&self.of, self.id));
+        self.replica.with_state_and_hub(|_, hub| hub.unregister(&self.of, &self.scope, self.id));
     }
 }

@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::command::{
-    Command, EventKind, LockEvent, LockOp, LockRequestState, LockRequestView, PrimitiveView, Reply, Share,
+    Command, EventKind, LockEvent, LockOp, LockRequestState, LockRequestView, PrimitiveView, Reply, Share, WatchScope,
 };
 use coterie_core::machine::{Machine, lock};
 use coterie_core::{ErrorCode, EventId, LockName, PartitionId, Rejection, RequestId, Revision, Token};
@@ -40,7 +40,6 @@ use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, Pr
 use crate::applications::sessions::{Session, Sessions};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
-use crate::base::retry::Backoff;
 use crate::routing::router::Router;
 use crate::routing::watch::WatchUpdate;
 
@@ -306,24 +305,21 @@ impl Locks {
         Ok(LockGuard { locks: self.clone(), key, revision, request })
     }
 
-    /// Waits until a waiter is granted the lock (`true`) or leaves the queue (`false`). Reopens a failed watch.
+    /// Waits until a waiter is granted the lock (`true`) or leaves the queue (`false`).
     async fn wait_for_grant(&self, guard: &LockGuard) -> bool {
         let primitive = (&guard.key.lock).into();
         // The waiter is in the queue at this position, so its outcome comes later.
         let after = EventId { revision: guard.revision, ordinal: u32::MAX };
-        let mut backoff = Backoff::new();
-        loop {
-            if let Ok(mut watch) = self.0.router.watch(&guard.key.partition, &primitive, Some(after)).await {
-                while let Some(item) = watch.next().await {
-                    match request_state_after(&item, guard) {
-                        LockRequestState::Granted => return true,
-                        LockRequestState::Ended => return false,
-                        LockRequestState::Waiting => {}
-                    }
-                }
+        let scope = WatchScope::Token(guard.key.token);
+        let mut watch = self.0.router.lazy_watch(&guard.key.partition, &primitive, scope, Some(after));
+        while let Some(item) = watch.next().await {
+            match request_state_after(&item, guard) {
+                LockRequestState::Granted => return true,
+                LockRequestState::Ended => break,
+                LockRequestState::Waiting => {}
             }
-            backoff.wait(&self.0.stopping).await;
         }
+        false
     }
 
     /// Hands a granted lock over to a lease. Returns for how many milliseconds the lock is promised.

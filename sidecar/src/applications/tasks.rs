@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::command::{
-    Command, EventKind, Query, QueryResult, QueueEvent, QueueOp, Reply, TaskResult, TaskStatus,
+    Command, EventKind, Query, QueryResult, QueueEvent, QueueOp, Reply, TaskResult, TaskStatus, WatchScope,
 };
 use coterie_core::{
     ConsumerId, ErrorCode, EventId, MemberId, PartitionId, QueueId, Rejection, RequestId, Revision, TaskId,
@@ -359,7 +359,12 @@ impl Tasks {
         let mut after = EventId { revision: Revision(revision.0.saturating_sub(1)), ordinal: u32::MAX };
         let mut backoff = Backoff::new();
         while !self.0.stopping.is_cancelled() {
-            match self.0.router.watch(&address.partition, &(&address.queue).into(), Some(after)).await {
+            match self
+                .0
+                .router
+                .watch(&address.partition, &(&address.queue).into(), WatchScope::Whole, Some(after))
+                .await
+            {
                 Ok(watch) => {
                     if self.follow(&address, watch, &mut after).await {
                         return;

@@ -114,12 +114,21 @@ pub const QUEUES_AT_ONCE: usize = 64;
 pub const SCHEDULES_AT_ONCE: usize = 128;
 /// Sessions that one command may expire.
 pub const EXPIRE_BATCH_MAX: usize = 1_000;
-/// How often a watch reports whether its replica is up to date.
+/// How often a watched replica is checked for staleness.
 pub const STALENESS_TICK_MS: u64 = 250;
 /// A replica counts as stale when it has not heard from a leader for this long.
 pub const STALE_MS: u64 = 1_500;
 /// A watch leaves a remote replica that has been stale for this long. Other replicas may still reach the leader.
 pub const STALE_REPLICA_SWITCH_MS: u64 = 5_000;
+/// How long new watches avoid a replica that has failed one. Trying every replica of a partition takes less.
+pub const FAILED_REPLICA_MS: u64 = 10_000;
+/// How long a watch may look for another replica before its watcher is told that its view may be stale.
+pub const WATCH_RECONNECT_MS: u64 = 500;
+/// The longest backoff before a watch tries another replica. A whole fleet may be trying.
+pub const WATCH_BACKOFF_MS_MAX: u64 = 1_000;
+/// Bytes of the watched entries that a sidecar without a replica keeps for later watchers. Beyond that, each downloads
+/// its own snapshot.
+pub const WATCHED_ENTRIES_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long a drain may take.
 pub const DRAIN_MS_MAX: u64 = 20_000;
 /// Application requests in flight. A stream stops counting once it has started.

@@ -218,6 +218,18 @@ impl ClusterView {
         self.leaders.subscribe()
     }
 
+    /// Waits until a partition has a known leader that meets `condition`, and returns it.
+    pub async fn wait_for_leader(
+        &self,
+        partition: &PartitionId,
+        condition: impl Fn(&MemberName) -> bool,
+    ) -> MemberName {
+        let mut leaders = self.leaders.subscribe();
+        let found =
+            leaders.wait_for(|leaders| leaders.get(partition).is_some_and(|leading| condition(&leading.member)));
+        found.await.expect("the sender lives as long as `self`")[partition].member.clone()
+    }
+
     /// Returns all known leaders.
     pub fn leaders(&self) -> BTreeMap<PartitionId, PartitionLeader> {
         self.leaders.borrow().clone()

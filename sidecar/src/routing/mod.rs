@@ -5,3 +5,4 @@ pub mod location;
 pub mod management_client;
 pub mod router;
 pub mod watch;
+pub(crate) mod watch_sources;

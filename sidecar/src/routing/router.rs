@@ -27,6 +27,8 @@ use crate::base::rejections::unexpected_reply;
 use crate::base::retry::{Backoff, is_transient, may_be_stale_request_id};
 use crate::base::traces::Tracer;
 use crate::routing::cluster_view::ClusterView;
+use crate::routing::watch_sources::remote::RemoteWatches;
+use crate::routing::watch_sources::replica::ReplicaWatches;
 use crate::transport::client::Peers;
 
 mod ids;
@@ -56,6 +58,8 @@ pub(super) struct Inner {
     pub(super) partitions: Partitions,
     pub(super) peers: Peers,
     pub(super) cluster_view: ClusterView,
+    pub(super) replica_watches: ReplicaWatches,
+    pub(super) remote_watches: RemoteWatches,
     tracer: Tracer,
     records: Mutex<RecordCache>,
 }
@@ -84,8 +88,22 @@ impl Router {
     ) -> Self {
         let ids = RequestIdGenerator::new(&*env.random, env.clock.wall_ms());
         let records = Mutex::default();
+        let replica_watches = ReplicaWatches::new(env, peers.fork().clone());
+        let remote_watches = RemoteWatches::new(env, own.clone(), peers.clone(), cluster_view.clone());
         let env = env.clone();
-        Self(Arc::new(Inner { env, own, ids, declared, partitions, peers, cluster_view, tracer, records }))
+        Self(Arc::new(Inner {
+            env,
+            own,
+            ids,
+            declared,
+            partitions,
+            peers,
+            cluster_view,
+            replica_watches,
+            remote_watches,
+            tracer,
+            records,
+        }))
     }
 
     /// Returns the tracer of this sidecar's requests.
@@ -272,7 +290,7 @@ impl Router {
     /// never come.
     ///
     /// # Errors
-    /// `invalid_argument` for a malformed ID; `no_quorum` if the local replica is behind the ID and no quorum responds.
+    /// `invalid_argument` for a malformed ID; `no_quorum` if a replica is behind the ID and no quorum responds.
     pub async fn resume_position(
         &self,
         partition: &PartitionId,
@@ -284,13 +302,12 @@ impl Router {
         if lineage.is_some_and(|lineage| lineage != present) {
             return Ok(None);
         }
-        if self.with_local_machine(partition, Machine::revision).is_some_and(|revision| revision >= after.revision) {
-            return Ok(Some(after));
+        for kind in [ReadKind::Stale, ReadKind::Linearizable] {
+            if self.read(partition, Query::Revision, kind, deadline).await?.revision >= after.revision {
+                return Ok(Some(after));
+            }
         }
-        match self.read(partition, Query::Revision, ReadKind::Linearizable, deadline).await?.answer {
-            QueryResult::Revision(revision) => Ok(Some(after).filter(|after| after.revision <= revision)),
-            _ => Err(unexpected_reply("reading the revision")),
-        }
+        Ok(None)
     }
 
     /// Runs `read` on the local replica's state machine. Returns `None` without a replica of the current generation.

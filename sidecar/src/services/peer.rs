@@ -7,9 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_core::command::{self, Query, QueryResult};
 use coterie_core::machine::PendingRelease;
-use coterie_core::{
-    ErrorCode, EventId, GroupName, MemberId, MemberName, NodeId, PartitionId, Primitive, Rejection, SessionId, Term,
-};
+use coterie_core::{ErrorCode, GroupName, MemberId, MemberName, NodeId, PartitionId, Rejection, SessionId, Term};
 use coterie_env::Listener;
 use coterie_env::spawn::BoxFuture;
 use coterie_mutants::{Mutant, is_on};
@@ -33,7 +31,6 @@ use crate::base::versions::WireVersions;
 use crate::cluster;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::topology::TopologyPublisher;
-use crate::routing::watch::{PeerWatchFrame, check_exists, next_item_for};
 use crate::services::admin;
 use crate::services::api::error::RpcResult;
 use crate::transport::client::from_wire;
@@ -46,6 +43,7 @@ use crate::transport::tls::{Roles, Tls};
 
 pub(crate) mod reverse_links;
 mod rights;
+mod watches;
 
 /// Serves peers and the operator on one listener until the process stops.
 pub(crate) async fn serve(
@@ -508,51 +506,15 @@ impl Peer for Service {
         Ok(Response::new(answers.boxed()))
     }
 
-    type WatchStream = BoxStream<'static, Result<peer::WatchFrame, Status>>;
+    type WatchStream = watches::WatchFrames;
 
     async fn watch(&self, request: Request<peer::WatchRequest>) -> RpcResult<Self::WatchStream> {
         require_sidecar(&request)?;
         let request = request.into_inner();
         let (_, local) = self
-            .local(request.partition)
+            .local(request.partition.clone())
             .map_err(|_| Status::unavailable("no replica of this partition answers here"))?;
-        if request.generation.is_some_and(|generation| generation != local.generation()) {
-            return Err(Status::unavailable("the replica of this partition is of another generation"));
-        }
-        if !local.has_caught_up() {
-            return Err(Status::unavailable("the replica of this partition has not caught up yet"));
-        }
-        let (own, fork) = (self.fork(), request.side);
-        if !own.accepts(fork) {
-            return Err(Status::unavailable("this member belongs to another fork of the management group"));
-        }
-        let primitive = Primitive::parse(&request.key)
-            .ok_or_else(|| Status::invalid_argument("the key is not a primitive's kind and name"))?;
-        let after = if request.after.is_empty() {
-            let known = local.with_machine(|machine| check_exists(machine, &primitive));
-            known.map_err(|rejection| Status::not_found(rejection.message))?;
-            None
-        } else {
-            let after = command::decode::<EventId>("event ID", &request.after);
-            Some(after.map_err(|error| Status::invalid_argument(error.to_string()))?)
-        };
-        let watcher = local.watch(&primitive, after);
-        let stop = self.context.stopping();
-        let sidecar = Some(MemberName(request.watcher)).filter(|name| !name.0.is_empty());
-        let frames = futures_util::stream::unfold(
-            (watcher, sidecar, local, stop, own),
-            move |(mut watcher, sidecar, local, stop, own)| async move {
-                let tick = tokio::time::sleep(Duration::from_millis(limits::STALENESS_TICK_MS));
-                let frames = tokio::select! {
-                    item = next_item_for(sidecar.as_ref(), &mut watcher, &local) => PeerWatchFrame::from_item(item?),
-                    () = tick => vec![PeerWatchFrame::Staleness(local.stale_ms())],
-                    () = stop.cancelled() => return None,
-                };
-                own.accepts(fork).then(|| (futures_util::stream::iter(frames), (watcher, sidecar, local, stop, own)))
-            },
-        );
-        let frames = frames.flatten().map(|frame| Ok(peer::WatchFrame { frame: command::encode(&frame).into() }));
-        Ok(Response::new(Box::pin(frames)))
+        watches::serve(&self.context, local, request).map(Response::new)
     }
 
     async fn directory(&self, request: Request<peer::DirectoryRequest>) -> RpcResult<peer::DirectoryResponse> {

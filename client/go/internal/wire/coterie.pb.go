@@ -2049,7 +2049,10 @@ type WatchRequest struct {
 	After          string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`                                         // Resumes after the event with this `id`. Empty: starts with a snapshot.
 	// Streams only the `self_state` events of this member, until it leaves. The member must have joined through this
 	// sidecar. Default: the whole group.
-	Member        uint64 `protobuf:"varint,4,opt,name=member,proto3" json:"member,omitempty"`
+	Member uint64 `protobuf:"varint,4,opt,name=member,proto3" json:"member,omitempty"`
+	// Follows only who leads, at a cost that does not grow with the group: a snapshot lists no member but the leader, and
+	// `joined`, `left`, `updated` and `promoted` are left out.
+	Brief         bool `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2110,6 +2113,13 @@ func (x *WatchRequest) GetMember() uint64 {
 		return x.Member
 	}
 	return 0
+}
+
+func (x *WatchRequest) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
 }
 
 // A change of a group. Exactly one field besides `id` and `revision` is set.
@@ -12050,12 +12060,13 @@ const file_coterie_v1_coterie_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x16\n" +
 	"\x06member\x18\x03 \x01(\x04R\x06member\x12\x1c\n" +
-	"\tcandidate\x18\x04 \x01(\bR\tcandidate\"{\n" +
+	"\tcandidate\x18\x04 \x01(\bR\tcandidate\"\x91\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x0fpartition_group\x18\x02 \x01(\tR\x0epartitionGroup\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x16\n" +
-	"\x06member\x18\x04 \x01(\x04R\x06member\"\xe5\x05\n" +
+	"\x06member\x18\x04 \x01(\x04R\x06member\x12\x14\n" +
+	"\x05brief\x18\x05 \x01(\bR\x05brief\"\xe5\x05\n" +
 	"\n" +
 	"GroupEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +

@@ -46,7 +46,7 @@ class Barrier:
             if error.code != "group_unknown":
                 raise
             await group.create()
-        async with aclosing(follow(group)) as views:
+        async with aclosing(follow(group.watch)) as views:
             # The watch starts before the join. A later snapshot could lack members that have passed and left.
             await anext(views)
             async with group.join(metadata, zone=zone, candidate=candidate) as member:
@@ -66,7 +66,7 @@ class Barrier:
 
     async def wait(self) -> None:
         """Waits until the group has `count` members, without joining. The group need not exist yet."""
-        async with aclosing(follow(self._group)) as views:
+        async with aclosing(follow(self._group.watch)) as views:
             await self._filled(views, None)
 
     async def _filled(self, views: AsyncIterator[GroupView], own: MemberId | None) -> None:

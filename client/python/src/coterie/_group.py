@@ -126,13 +126,14 @@ class Group(Handle):
         finally:
             await member.leave()
 
-    def watch(self, *, after: str = "") -> Watch:
+    def watch(self, *, after: str = "", brief: bool = False) -> Watch:
         """Watches the group: first its current state, then every change in order.
 
         The watch resumes automatically after a broken connection. With `after`, it starts after the event with that ID,
-        or with a `Resync` if that event is too old.
+        or with a `Resync` if that event is too old. With `brief`, it follows only who leads: the state lists no other
+        member, and the changes of members are left out, unless the sidecar is of an earlier release.
         """
-        return Watch(self, after)
+        return Watch(self, after, brief=brief)
 
     def queue(self, name: str) -> Queue:
         """Returns a handle to the named task queue of this group. Sends no request."""
@@ -169,13 +170,16 @@ class Group(Handle):
 class Watch(ResumingWatch[v1.GroupEvent, Event]):
     """An async iterator over a group's events, returned by `Group.watch`. It ends after `group_event.Deleted`."""
 
-    def __init__(self, group: Group, after: str) -> None:
+    def __init__(self, group: Group, after: str, *, brief: bool = False) -> None:
         super().__init__(group.connection, after)
         self._group = group
+        self._brief = brief
 
     def _open(self) -> Stream[v1.GroupEvent]:
         group = self._group
-        message = v1.WatchRequest(group=group.name, partition_group=group.partition_group, after=self._after)
+        message = v1.WatchRequest(
+            group=group.name, partition_group=group.partition_group, after=self._after, brief=self._brief
+        )
         return self._connection.open("Groups/Watch", message, v1.GroupEvent)
 
     def _decode(self, response: v1.GroupEvent) -> Iterable[Event]:

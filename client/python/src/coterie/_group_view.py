@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -13,7 +13,7 @@ from coterie._types import MemberId, Term
 from coterie.group_event import Deleted, Elected, Joined, Kind, Left, Resync, Snapshot, Vacated
 
 if TYPE_CHECKING:
-    from coterie._group import Group
+    from coterie._group import Watch
 
 
 @dataclass(slots=True)
@@ -45,12 +45,12 @@ class GroupView:
         return True
 
 
-async def follow(group: Group) -> AsyncGenerator[GroupView]:
+async def follow(open_watch: Callable[[], Watch]) -> AsyncGenerator[GroupView]:
     """Yields the view after each change, without end. A group that is missing or deleted is awaited."""
     view, backoff = GroupView(), pauses(STREAM_BACKOFF)
     while True:
         try:
-            async with group.watch() as watch:
+            async with open_watch() as watch:
                 async for event in watch:
                     if view.apply(event.kind):
                         backoff = pauses(STREAM_BACKOFF)
@@ -59,7 +59,7 @@ async def follow(group: Group) -> AsyncGenerator[GroupView]:
             if error.code != "group_unknown":
                 raise
             # The group may have been deleted while the watch was disconnected.
-            if view.members:
+            if view.members or view.leader is not None:
                 view.apply(Deleted())
                 yield view
         # A group cannot be watched before it exists.

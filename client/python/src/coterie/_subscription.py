@@ -53,7 +53,7 @@ class Subscription:
     async def _listen(self, group: Group, callback: LeaderCallback) -> None:
         reported = None
         try:
-            async with aclosing(follow(group)) as views:
+            async with aclosing(follow(lambda: group.watch(brief=True))) as views:
                 async for view in views:
                     # A cancellation takes effect only at a wait, and events may be buffered.
                     if self._is_stopped:

@@ -14,6 +14,7 @@ use crate::group::Group;
 use crate::request_id::RequestId;
 use crate::resume::{self, EventReceiver, EventRole, WatchSource};
 use crate::types::{MemberId, SessionState};
+use crate::watch::GroupPart;
 
 /// The delay before a failed Self call or renewal is retried.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -148,7 +149,7 @@ impl WatchSource for LeaseWatch {
     type Event = PresenceEvent;
 
     async fn open(&self, after: String) -> Result<Streaming<v1::GroupEvent>, Error> {
-        crate::watch::open(&self.group, after, Some(self.member)).await
+        crate::watch::open(&self.group, after, GroupPart::Membership(self.member)).await
     }
 
     fn decode(&mut self, event: v1::GroupEvent) -> Result<Option<PresenceEvent>, Error> {

@@ -157,6 +157,14 @@ pub enum LockEvent {
     },
 }
 
+impl LockEvent {
+    /// Returns the token of the request that changed.
+    pub fn token(&self) -> Token {
+        let (Self::Granted { token, sidecar: _ } | Self::Left { token, reason: _ }) = self;
+        *token
+    }
+}
+
 /// Why a request left a lock's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaveReason {

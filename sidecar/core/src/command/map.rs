@@ -64,6 +64,21 @@ pub enum MapEvent {
     Expired(Vec<Arc<str>>),
 }
 
+impl MapEvent {
+    /// Iterates over the keys that the event names, each with its new entry, or none if it was removed.
+    pub fn changes(&self) -> impl Iterator<Item = (&Arc<str>, Option<&Entry>)> {
+        let (single, changed, expired): (_, &[_], &[_]) = match self {
+            Self::Put { key, entry } => (Some((key, Some(entry))), &[], &[]),
+            Self::Deleted { key } => (Some((key, None)), &[], &[]),
+            Self::Dropped => (None, &[], &[]),
+            Self::Changed(changes) => (None, changes, &[]),
+            Self::Expired(keys) => (None, &[], keys),
+        };
+        let changed = changed.iter().map(|(key, entry)| (key, entry.as_ref()));
+        single.into_iter().chain(changed).chain(expired.iter().map(|key| (key, None)))
+    }
+}
+
 /// The state of a map at one revision. Cheap to create and clone, because it shares its entries with the map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapView {

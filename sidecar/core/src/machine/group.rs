@@ -141,7 +141,7 @@ impl Group {
         Reply::Joined(Box::new((id, view)))
     }
 
-    fn view_of<'a>(&self, members: impl IntoIterator<Item = &'a Member>, revision: Revision) -> GroupView {
+    pub(super) fn view_of<'a>(&self, members: impl IntoIterator<Item = &'a Member>, revision: Revision) -> GroupView {
         GroupView {
             name: self.name.clone(),
             term: self.term,

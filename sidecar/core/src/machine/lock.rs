@@ -17,13 +17,14 @@
 //! route.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 
 use coterie_mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use crate::code::{ErrorCode, Rejection};
-use crate::command::{EventKind, LockEvent, LockLeaveReason, Share};
+use crate::command::{EventKind, LockEvent, LockHolder, LockHolders, LockLeaveReason, LockView, Share};
 use crate::ids::{LockName, MemberName, Revision, SessionId, TERM_BITS, Term, Token};
 use crate::timeline::Timeline;
 
@@ -65,6 +66,24 @@ impl Lock {
 
     fn position(&self, token: Token) -> Option<usize> {
         self.queue.binary_search_by_key(&token, |request| request.token).ok()
+    }
+
+    /// Returns a view of the requests at these positions.
+    fn view(&self, name: &LockName, positions: Range<usize>, revision: Revision) -> LockView {
+        let first_waiter = self.holders.clamp(positions.start, positions.end);
+        let held = self.queue.range(positions.start..first_waiter);
+        let holders = match held.clone().next().cloned() {
+            None => LockHolders::Free,
+            Some(LockRequest { token, session, sidecar, share: None }) => {
+                LockHolders::Whole(LockHolder { token, session, sidecar })
+            }
+            Some(LockRequest { share: Some(_), .. }) => {
+                LockHolders::Shares { tokens: held.map(|request| request.token).collect(), permits: self.permits }
+            }
+        };
+
+        let waiting = self.queue.range(first_waiter..positions.end).map(|request| (request.token, request.session));
+        LockView { name: name.clone(), holders, waiting: waiting.collect(), revision }
     }
 
     /// Returns whether the holders leave room for a request.

@@ -70,6 +70,7 @@ mod recovery;
 mod registry;
 mod request_fingerprint;
 mod schedules;
+mod scoped_view;
 mod sessions;
 pub mod snapshot;
 mod timeline;

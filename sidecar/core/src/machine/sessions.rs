@@ -106,6 +106,17 @@ impl Sessions {
         self.by_member.range(range).rev().map(|(_, id)| *id)
     }
 
+    /// Returns the members of a group that the sessions of a sidecar own.
+    pub(super) fn group_members(&self, sidecar: &MemberName, group: &GroupName) -> BTreeSet<MemberId> {
+        let key = |session, member| (session, SessionResource::Member(group.clone(), MemberId(member)));
+        let owned = self.of_member(sidecar).flat_map(|id| self.resources.range(key(id, 0)..=key(id, u64::MAX)));
+        let members = owned.filter_map(|(_, resource)| match resource {
+            SessionResource::Member(_, member) => Some(*member),
+            SessionResource::LockRequest(..) | SessionResource::Consumer(..) => None,
+        });
+        members.collect()
+    }
+
     /// Removes a session and returns its resources.
     fn remove(&mut self, id: SessionId) -> Vec<SessionResource> {
         let Some(session) = self.live.remove(&id) else { return Vec::new() };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_core::command::WatchScope;
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, MemberName, PartitionId, Primitive};
 use futures_util::future::BoxFuture;
@@ -148,7 +149,23 @@ impl Partition {
     /// Watches a primitive from after an event, or from its current state. The first item says where the watch starts:
     /// see [`crate::WatchItem`]. If this replica has not applied the event `after` yet, the watch waits for it.
     pub fn watch(&self, of: &Primitive, after: Option<EventId>) -> Watcher {
-        Watcher::new(self.inner.replica.clone(), of, after)
+        self.watch_scope(of, WatchScope::Whole, after)
+    }
+
+    /// Like [`Partition::watch`], for a part of the primitive. The scope must be one of the primitive's kind.
+    pub fn watch_scope(&self, of: &Primitive, scope: WatchScope, after: Option<EventId>) -> Watcher {
+        Watcher::new(self.inner.replica.clone(), of, scope, after)
+    }
+
+    /// Lets time pass for the watches of [`WatchScope::Sidecar`], which in a large group are sent frequent elections of
+    /// others only at intervals. Call it regularly while there are any.
+    pub fn advance_watches(&self, elapsed_ms: u64) {
+        self.inner.replica.with_state_and_hub(|_, hub| hub.advance(elapsed_ms));
+    }
+
+    /// Returns whether both are handles to one replica.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.inner, &other.inner)
     }
 
     /// Returns a channel with the last applied index and revision.

@@ -13,4 +13,5 @@ mod snapshots;
 mod space;
 mod timings;
 mod versions;
+mod watch_scopes;
 mod watches;

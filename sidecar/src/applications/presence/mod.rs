@@ -13,7 +13,7 @@
 //! A leave is proposed repeatedly, with one request ID, until it is committed, the session is lost (which also removes
 //! the member), or the process stops.
 //!
-//! `reflector` watches each group once for all its local memberships and, through `subscription`, their join streams.
+//! `reflector` watches each group once for all its local memberships.
 //! [`state`] decides whether a membership leads and until when. `membership` publishes that. Leadership is never
 //! promised past the session's deadline, whatever the watch shows.
 
@@ -23,17 +23,15 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use coterie_core::command::{Command, GroupOp, GroupView, Presence, Reply};
 use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, Term};
 use coterie_env::Env;
-use futures_util::stream::{self, BoxStream, Stream};
+use futures_util::stream::{self, Stream};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::applications::sessions::{Session, Sessions};
 use crate::base::deadline::Deadline;
-use crate::base::lineage::Lineage;
 use crate::base::session_state::SessionState;
 use crate::routing::location::{GroupAddress, PrimitiveLocation};
 use crate::routing::router::Router;
-use crate::routing::watch::WatchUpdate;
 
 mod drain;
 mod join;
@@ -41,7 +39,6 @@ mod membership;
 mod probe;
 mod reflector;
 pub mod state;
-mod subscription;
 #[cfg(test)]
 mod tests;
 
@@ -49,7 +46,6 @@ use membership::{Membership, no_local_lease};
 pub use membership::{MembershipEnd, PresenceKind};
 use reflector::GroupReflector;
 pub use state::SelfState;
-use subscription::Subscription;
 
 /// The memberships of this sidecar. Cheap to clone.
 #[derive(Clone)]
@@ -133,23 +129,6 @@ impl MembershipGuard {
     /// Subscribes to the reason for the end, which is `None` while the membership lasts.
     pub fn ended(&self) -> watch::Receiver<Option<MembershipEnd>> {
         self.membership.ended()
-    }
-
-    /// Returns the group's items after `view`, the reply to the join, and their lineage.
-    ///
-    /// `early` is a [subscription](Presences::subscribe) from before the join. It is needed when the reflector has
-    /// already passed the join.
-    pub fn group_items(
-        &self,
-        view: &GroupView,
-        early: Option<Subscription>,
-    ) -> (BoxStream<'static, WatchUpdate<GroupView>>, Lineage) {
-        let (router, Membership { partition, group, reflector, .. }) = (&self.presences.0.router, &*self.membership);
-        let cursor = router.watch_cursor(partition, state::position_of(view));
-        let subscription =
-            reflector.subscribe().into_iter().chain(early).find(|subscription| subscription.covers(partition, cursor));
-        let items = subscription::group_items(router.clone(), (partition.clone(), group.into()), subscription, cursor);
-        (items, router.cursor_lineage(partition, cursor))
     }
 
     /// Ends the membership because of a group event, which the caller may see before the membership does.
@@ -239,12 +218,6 @@ impl Presences {
         let reflector = GroupReflector::start(env, router, &address.0, &address.1, view, stopping);
         table.reflectors.insert(address.clone(), Arc::downgrade(&reflector));
         reflector
-    }
-
-    /// Subscribes to the reflector of the group that `join` is about to join, if this sidecar runs one.
-    pub fn subscribe(&self, join: &JoinParams) -> Option<Subscription> {
-        let reflector = self.table().reflectors.get(&join.location.group_address()).and_then(Weak::upgrade)?;
-        reflector.subscribe()
     }
 
     /// Runs a membership's task, and removes the membership when it ends.

@@ -1,4 +1,5 @@
-//! One watch per group for all memberships that this sidecar holds in it.
+//! One watch per group for all memberships that this sidecar holds in it. It follows the election and those members,
+//! so the joins and departures of others cost it nothing.
 //!
 //! A change of the election wakes all memberships, a departure wakes the one that left, and a join wakes none.
 
@@ -6,14 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use coterie_core::command::{EventKind, GroupEvent, GroupView};
+use coterie_core::command::{EventKind, GroupEvent, GroupView, WatchScope};
 use coterie_core::{GroupName, MemberId, PartitionId};
 use coterie_env::Env;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::state::{GroupState, position_of};
-use super::subscription::{Subscribers, Subscription};
+use super::state::GroupState;
 use crate::base::limits::{BACKOFF_MS_MAX, BACKOFF_MS_MIN};
 use crate::routing::router::Router;
 use crate::routing::watch::WatchUpdate;
@@ -33,7 +33,6 @@ struct ReflectedGroup {
     group_state: watch::Sender<GroupState>,
     /// What to notify when a member leaves.
     departures: Mutex<BTreeMap<MemberId, Arc<Notify>>>,
-    subscribers: Subscribers,
 }
 
 /// Waits for the departure of one member. Dropping it unsubscribes.
@@ -71,9 +70,11 @@ impl GroupReflector {
             router: router.clone(),
             partition: partition.clone(),
             group: group.clone(),
-            group_state: watch::Sender::new(GroupState::from_view(view, env.clock.monotonic_ms())),
+            group_state: watch::Sender::new(GroupState::from_view(
+                &own_part(view.clone(), router),
+                env.clock.monotonic_ms(),
+            )),
             departures: Mutex::default(),
-            subscribers: Subscribers::new(partition.clone(), router.watch_cursor(partition, position_of(view))),
         });
         let stop = stopping.child_token();
         let (reflected, stopped) = (Arc::clone(&shared), stop.clone());
@@ -85,11 +86,6 @@ impl GroupReflector {
         };
         env.spawn.spawn("presence-reflector", Box::pin(task));
         Arc::new(Self { shared, _stop: stop.drop_guard() })
-    }
-
-    /// Subscribes to the group's events. Returns `None` while the reflector has no watch.
-    pub(super) fn subscribe(&self) -> Option<Subscription> {
-        self.shared.subscribers.subscribe()
     }
 
     /// Subscribes to the departure of a member.
@@ -115,6 +111,12 @@ impl GroupReflector {
     }
 }
 
+/// Removes the members of other sidecars, whose departures the watch does not report.
+fn own_part(mut view: GroupView, router: &Router) -> GroupView {
+    view.members.retain(|member| member.sidecar == *router.sidecar());
+    view
+}
+
 impl ReflectedGroup {
     fn departures(&self) -> MutexGuard<'_, BTreeMap<MemberId, Arc<Notify>>> {
         self.departures.lock().expect("no panic while the lock is held")
@@ -134,22 +136,13 @@ impl ReflectedGroup {
         let mut backoff_ms = BACKOFF_MS_MIN;
         while self.group_state.borrow().exists {
             let after = self.group_state.borrow().members_at;
-            match self.router.watch(&self.partition, &(&self.group).into(), Some(after)).await {
-                Ok(mut watch) => {
-                    self.subscribers.reset(Some(watch.cursor()));
-                    while let Some(item) = watch.next().await.and_then(WatchUpdate::group) {
-                        self.subscribers.publish(&item, watch.cursor());
-                        if !self.apply(item).await {
-                            break;
-                        }
-                        backoff_ms = BACKOFF_MS_MIN;
-                    }
-                }
-                Err(rejection) => {
-                    tracing::debug!(group = %self.group, code = rejection.code.label(), "reflector watch failed: {rejection}");
-                }
+            let scope = WatchScope::Sidecar(self.router.sidecar().clone());
+            let mut watch = self.router.lazy_watch(&self.partition, &(&self.group).into(), scope, Some(after));
+            while let Some(item) = watch.next().await.and_then(WatchUpdate::group)
+                && self.apply(item).await
+            {
+                backoff_ms = BACKOFF_MS_MIN;
             }
-            self.subscribers.reset(None);
             tokio::time::sleep(Duration::from_millis(backoff_ms)).await;
             backoff_ms = (backoff_ms * 2).min(BACKOFF_MS_MAX);
         }
@@ -170,7 +163,7 @@ impl ReflectedGroup {
                     notify.notify_one();
                 }
             }
-            WatchUpdate::Resync(None) => return self.confirm_exists().await,
+            WatchUpdate::Resync(None) => return Box::pin(self.confirm_exists()).await,
             WatchUpdate::NewLineage(_) => self.group_state.send_modify(GroupState::reset_for_new_lineage),
             WatchUpdate::Connection(_) => {}
         }
@@ -181,7 +174,7 @@ impl ReflectedGroup {
     async fn confirm_exists(&self) -> bool {
         match self.router.read_group(&self.partition, &self.group).await {
             Ok(Some(view)) => {
-                let now_ms = self.env.clock.monotonic_ms();
+                let (view, now_ms) = (own_part(view, &self.router), self.env.clock.monotonic_ms());
                 self.group_state.send_if_modified(|group_state| group_state.apply_view(&view, now_ms));
                 true
             }

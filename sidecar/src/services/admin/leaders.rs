@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_core::command::{EventKind, GroupEvent, GroupView};
+use coterie_core::command::{EventKind, GroupEvent, GroupView, WatchScope};
 use coterie_core::{GroupName, PartitionId, Rejection, validate};
 use coterie_proto::admin::Leader;
 use futures_util::Stream;
@@ -85,7 +85,8 @@ impl LeaderWatch {
     /// Waits for an event that may change the leader. Returns false if the watch fails.
     async fn changed(&mut self) -> bool {
         if self.watch.is_none() {
-            let watch = self.context.router().watch(&self.partition, &(&self.group).into(), None).await;
+            let watch =
+                self.context.router().watch(&self.partition, &(&self.group).into(), WatchScope::Whole, None).await;
             self.watch = watch.ok();
         }
         let Some(watch) = &mut self.watch else { return false };

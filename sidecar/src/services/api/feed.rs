@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_core::command::{EventKind, GroupEvent, GroupView, LeaveReason};
+use coterie_core::command::{EventKind, GroupEvent, GroupView, LeaveReason, WatchScope};
 use coterie_core::{EventId, GroupName, MemberId, PartitionId};
 use coterie_proto::v1;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
@@ -21,7 +21,7 @@ use crate::applications::presence::{MembershipEnd, MembershipGuard, SelfState};
 use crate::base::limits::{BACKOFF_MS_MAX, STALE_MS};
 use crate::base::lineage::Lineage;
 use crate::base::session_state::SessionState;
-use crate::routing::watch::WatchUpdate;
+use crate::routing::watch::{Watch, WatchUpdate};
 use crate::services::api::backend::Backend;
 
 /// How long a join stream whose membership has ended waits for the event that reports it.
@@ -106,6 +106,8 @@ pub struct GroupFeed {
     order: EventOrder,
     /// Whether the watched replica has not heard from its leader for too long.
     suspended: bool,
+    /// Whether views list only the leader.
+    is_brief: bool,
     is_finished: bool,
 }
 
@@ -118,22 +120,24 @@ pub struct PositionedEvent {
 }
 
 impl GroupFeed {
-    /// Creates a feed from updates that start after the position of `order`.
+    /// Creates a feed from a watch that starts after the position of `order`.
     pub fn new(
         backend: Arc<Backend>,
         partition: PartitionId,
         group: GroupName,
-        (items, lineage): (BoxStream<'static, WatchUpdate<GroupView>>, Lineage),
+        watch: Watch,
         order: EventOrder,
         fan_out: &FanOut,
     ) -> Self {
-        let items = fan_out.pace(items, changes_members);
-        Self { backend, partition, group, items, lineage, order, suspended: false, is_finished: false }
+        let (lineage, is_brief) = (watch.lineage(), *watch.scope() == WatchScope::Election);
+        let items = fan_out.pace(watch.into_group_stream().boxed(), changes_members);
+        Self { backend, partition, group, items, lineage, order, suspended: false, is_brief, is_finished: false }
     }
 
     /// Returns the message that carries a view of the group.
     pub fn view_message(&self, view: &GroupView, freshness: Freshness, kind: ViewKind) -> v1::GroupEvent {
-        let group = convert::group(view, self.partition.group.as_str(), freshness);
+        let mut group = convert::group(view, self.partition.group.as_str(), freshness);
+        group.members.retain(|member| !self.is_brief || Some(MemberId(member.id)) == view.leader);
         v1::GroupEvent { id: self.lineage.id(position_of(view)), revision: view.revision.0, kind: Some(kind(group)) }
     }
 

@@ -229,7 +229,7 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
 
     async fn watch(&self, group: &str, after: &str) -> CallResult<Events<v1::GroupEvent>> {
         let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
-        let message = v1::WatchRequest { group, partition_group, after: after.to_owned(), member: 0 };
+        let message = v1::WatchRequest { group, partition_group, after: after.to_owned(), ..Default::default() };
         let stream = self.groups().watch(self.stream_request(message)).await.map_err(failure)?.into_inner();
         Ok(pump(stream, |event| event))
     }

@@ -382,16 +382,18 @@ class SetCandidateRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., candidate: bool = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "after", "member")
+    __slots__ = ("group", "partition_group", "after", "member", "brief")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
+    BRIEF_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     after: str
     member: int
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., after: _Optional[str] = ..., member: _Optional[int] = ...) -> None: ...
+    brief: bool
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., after: _Optional[str] = ..., member: _Optional[int] = ..., brief: bool = ...) -> None: ...
 
 class GroupEvent(_message.Message):
     __slots__ = ("id", "revision", "snapshot", "resync", "joined", "left", "term", "elected", "vacated", "releasing", "config", "updated", "deleted", "connection", "promoted", "self_state")

@@ -7,10 +7,7 @@ use coterie_mutants::{Mutant, is_on};
 
 use super::{Lock, LockRequest, emit, generation_of, granted, held_error, token, token_unknown_error};
 use crate::code::{ErrorCode, Rejection, limit_reached};
-use crate::command::{
-    LockHolder, LockHolders, LockLeaveReason, LockOp, LockRequestState, LockRequestView, LockView, Outcome, Reply,
-    Share,
-};
+use crate::command::{LockLeaveReason, LockOp, LockRequestState, LockRequestView, LockView, Outcome, Reply, Share};
 use crate::ids::{LockName, Revision, SessionId, TERM_BITS, Term, Token};
 use crate::limits::{LOCK_SHARES_MAX, LOCK_WAITERS_MAX, LOCKS_MAX, PRIMITIVES_MAX};
 use crate::machine::Machine;
@@ -148,21 +145,16 @@ impl Machine {
     }
 
     pub(in crate::machine) fn lock_view(&self, name: &LockName) -> LockView {
-        let (name, revision) = (name.clone(), self.revision);
-        let Some(Lock { queue, holders, permits }) = self.locks.get(&name).map(Arc::as_ref) else {
-            return LockView { name, holders: LockHolders::Free, waiting: Vec::new(), revision };
-        };
-        let waiting = queue.range(holders..).map(|request| (request.token, request.session)).collect();
-        let holders = match queue[0].clone() {
-            LockRequest { token, session, sidecar, share: None } => {
-                LockHolders::Whole(LockHolder { token, session, sidecar })
-            }
-            LockRequest { share: Some(_), .. } => {
-                let tokens = queue.range(..holders).map(|request| request.token).collect();
-                LockHolders::Shares { tokens, permits: *permits }
-            }
-        };
-        LockView { name, holders, waiting, revision }
+        let free = Lock::default();
+        let lock = self.locks.get(name).map_or(&free, Arc::as_ref);
+        lock.view(name, 0..lock.queue.len(), self.revision)
+    }
+
+    /// Returns a view that lists no request but the one with this token.
+    pub(in crate::machine) fn lock_view_of(&self, name: &LockName, token: Token) -> LockView {
+        let free = Lock::default();
+        let lock = self.locks.get(name).map_or(&free, Arc::as_ref);
+        lock.view(name, lock.position(token).map_or(0..0, |position| position..position + 1), self.revision)
     }
 
     /// Returns the current state of a lock request.

@@ -1,6 +1,6 @@
 //! Operations on groups.
 
-use coterie_core::command::{Command, GroupConfig, GroupOp, GroupView, Query, QueryResult, Reply};
+use coterie_core::command::{Command, GroupConfig, GroupOp, GroupView, Query, QueryResult, Reply, WatchScope};
 use coterie_core::limits::SESSION_TTL_MS_DEFAULT;
 use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revision, Term, validate};
 use coterie_proto::v1;
@@ -16,6 +16,7 @@ use crate::applications::presence::{JoinParams, MembershipGuard, PresenceKind, S
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
+use crate::routing::watch::WatchUpdate;
 use crate::services::api::call::ParsedMetadata;
 use crate::services::api::convert::{self, Freshness};
 use crate::services::api::feed::{self, EventOrder, GroupFeed, JoinFeed, ViewKind};
@@ -120,13 +121,12 @@ impl Ops {
             let permit = self.watch_permit()?;
             let join = self.join_params(caller, request, PresenceKind::Stream)?;
             let is_brief = join.is_brief;
-            let early = if is_brief { None } else { self.backend().presences.subscribe(&join) };
             let (membership, view) = self.join_in_turn(join).await?;
             let events = (!is_brief).then(|| {
-                let (partition, group) = (membership.partition().clone(), view.name.clone());
-                let order = EventOrder::after(Some(position_of(&view)), view.leader);
-                let items = membership.group_items(&view, early);
-                GroupFeed::new(self.backend().clone(), partition, group, items, order, &self.inner.fan_out)
+                let (partition, after) = (membership.partition(), Some(position_of(&view)));
+                let watch = self.backend().router.lazy_watch(partition, &(&view.name).into(), WatchScope::Whole, after);
+                let (group, order) = (view.name.clone(), EventOrder::after(after, view.leader));
+                GroupFeed::new(self.backend().clone(), partition.clone(), group, watch, order, &self.inner.fan_out)
             });
             Ok(JoinFeed::new(self.backend().clone(), membership, &view, events).into_stream(permit).boxed())
         })
@@ -233,16 +233,17 @@ impl Ops {
                 let states = self.backend().presences.watch_member(&address, member)?;
                 return Ok(feed::self_events(self.backend(), states, permit));
             }
+            let scope = if request.brief { WatchScope::Election } else { WatchScope::Whole };
             if request.after.is_empty() {
-                return self.watch_from_now(&location, Change::Snapshot, permit, caller.deadline).await;
+                return self.watch_from_now(&location, scope, Change::Snapshot, permit, caller.deadline).await;
             }
             let after =
                 self.backend().router.resume_position(&location.partition, &request.after, caller.deadline).await?;
             if after.is_some() {
-                let events = self.events(&location, after, EventOrder::after(after, None)).await?;
+                let events = self.events(&location, scope, after, EventOrder::after(after, None)).await?;
                 return Ok(events.into_stream(permit));
             }
-            match self.watch_from_now(&location, Change::Resync, permit, caller.deadline).await {
+            match self.watch_from_now(&location, scope, Change::Resync, permit, caller.deadline).await {
                 Err(rejection) if rejection.code == ErrorCode::GroupUnknown => {
                     Ok(stream::once(std::future::ready(feed::gone())).boxed())
                 }
@@ -257,11 +258,16 @@ impl Ops {
     async fn watch_from_now(
         &self,
         location: &PrimitiveLocation,
+        scope: WatchScope,
         kind: ViewKind,
         permit: OwnedSemaphorePermit,
         deadline: Deadline,
     ) -> Result<BoxStream<'static, v1::GroupEvent>> {
-        let (view, freshness) = match self.read(location, ReadKind::Linearizable, self.half_deadline(deadline)).await {
+        let read = match scope {
+            WatchScope::Election => Box::pin(self.read_election(location, self.half_deadline(deadline))).await,
+            _ => self.read(location, ReadKind::Linearizable, self.half_deadline(deadline)).await,
+        };
+        let (view, freshness) = match read {
             Err(rejection) if is_unanswered(&rejection) => self
                 .read(location, ReadKind::Stale, deadline)
                 .await
@@ -269,7 +275,7 @@ impl Ops {
             read => read?,
         };
         let at = Some(position_of(&view));
-        let events = self.events(location, at, EventOrder::after(at, view.leader)).await?;
+        let events = self.events(location, scope, at, EventOrder::after(at, view.leader)).await?;
         let first = events.view_message(&view, freshness, kind);
         Ok(stream::once(std::future::ready(first)).chain(events.into_stream(permit)).boxed())
     }
@@ -298,10 +304,34 @@ impl Ops {
         let own = self.backend().presences.list(&location.group_address(), only);
         let mut response = self_response(&own, self.backend().env.clock.monotonic_ms());
         if own.is_empty() && self.check_state(OperationClass::Ordinary).is_ok() {
-            let known = self.read(&location, ReadKind::Stale, deadline).await;
-            response.term = known.map_or(0, |(view, _)| view.term.0);
+            let known = Box::pin(self.replica_election(&location, self.half_deadline(deadline))).await;
+            response.term = known.map_or(0, |view| view.term.0);
         }
         Ok(response)
+    }
+
+    /// Reads a group linearizably, and downloads its members only if the watched replica lags.
+    async fn read_election(&self, location: &PrimitiveLocation, deadline: Deadline) -> Result<(GroupView, Freshness)> {
+        let router = &self.backend().router;
+        let committed = router.read(&location.partition, Query::Revision, ReadKind::Linearizable, deadline).await?;
+        match self.replica_election(location, self.half_deadline(deadline)).await {
+            Some(view) if view.revision >= committed.revision => Ok((view, Freshness::Linearizable)),
+            Some(_) | None => self.read(location, ReadKind::Linearizable, deadline).await,
+        }
+    }
+
+    /// Returns a replica's view of a group's election. Unlike a query, a watch can leave out the members.
+    async fn replica_election(&self, location: &PrimitiveLocation, deadline: Deadline) -> Option<GroupView> {
+        let router = &self.backend().router;
+        let mut watch = router.lazy_watch(&location.partition, &location.primitive, WatchScope::Election, None);
+        loop {
+            let update = tokio::time::timeout(deadline.remaining(&self.backend().env), watch.next()).await.ok()??;
+            match update.group()? {
+                WatchUpdate::Snapshot(view) => return Some(view),
+                WatchUpdate::Resync(view) => return view,
+                WatchUpdate::Event(_) | WatchUpdate::Connection(_) | WatchUpdate::NewLineage(_) => {}
+            }
+        }
     }
 
     /// Returns a group's confirmed location.
@@ -375,14 +405,13 @@ impl Ops {
     async fn events(
         &self,
         location: &PrimitiveLocation,
+        scope: WatchScope,
         after: Option<EventId>,
         order: EventOrder,
     ) -> Result<GroupFeed> {
-        let watch = self.backend().router.watch(&location.partition, &location.primitive, after).await?;
-        let lineage = watch.lineage();
-        let items = (watch.into_group_stream().boxed(), lineage);
+        let watch = self.backend().router.watch(&location.partition, &location.primitive, scope, after).await?;
         let (partition, group) = (location.partition.clone(), location.group_name());
-        Ok(GroupFeed::new(self.backend().clone(), partition, group, items, order, &self.inner.fan_out))
+        Ok(GroupFeed::new(self.backend().clone(), partition, group, watch, order, &self.inner.fan_out))
     }
 }
 

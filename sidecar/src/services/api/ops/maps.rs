@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_core::command::{MapOp, MapView, Query, QueryResult};
+use coterie_core::command::{MapOp, MapView, Query, QueryResult, WatchScope};
 use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, Revision, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::map_event::Kind;
@@ -124,11 +124,12 @@ impl Ops {
             true => None,
             false => router.resume_position(partition, &after, caller.deadline).await?,
         };
+        let scope = WatchScope::of_prefix(&prefix);
         let feed = if let Some(position) = position {
-            let watch = router.watch(partition, primitive, Some(position)).await?;
+            let watch = router.watch(partition, primitive, scope, Some(position)).await?;
             MapFeed::new(watch, prefix, Some(position))
         } else {
-            let (watch, view, state) = self.watch_with_fresh_view(caller, partition, primitive).await?;
+            let (watch, view, state) = self.watch_with_fresh_view(caller, partition, primitive, &scope).await?;
             let kind = if after.is_empty() { Kind::Snapshot } else { Kind::Resync };
             MapFeed::new(watch, prefix, None).starting_with(view, kind, state)
         };
@@ -148,6 +149,7 @@ impl Ops {
         caller: &Caller,
         partition: &PartitionId,
         primitive: &Primitive,
+        scope: &WatchScope,
     ) -> Result<(Watch, MapView, Option<SessionState>)> {
         let router = &self.backend().router;
         let read = router.read(partition, Query::Revision, ReadKind::Linearizable, self.half_deadline(caller.deadline));
@@ -157,9 +159,11 @@ impl Ops {
             Err(rejection) if is_unanswered(&rejection) => Revision(0),
             Err(rejection) => return Err(rejection),
         };
-        let mut state = None;
+        // The previous attempt stays open, so that the next one downloads only what it lacks.
+        let mut _previous = None;
         while !caller.deadline.passed(&self.backend().env) {
-            let mut watch = router.watch(partition, primitive, None).await?;
+            let mut watch = router.watch(partition, primitive, scope.clone(), None).await?;
+            let mut state = None;
             let left = caller.deadline.remaining(&self.backend().env);
             match tokio::time::timeout(left, first_view(&mut watch, &mut state)).await {
                 Ok(Some(view)) if view.revision >= min_revision => return Ok((watch, view, state)),
@@ -167,6 +171,7 @@ impl Ops {
                 Ok(_) => tokio::time::sleep(Duration::from_millis(BACKOFF_MS_MIN)).await,
                 Err(_) => break,
             }
+            _previous = Some(watch);
         }
         let message = format!("no replica of partition {partition} reached revision {min_revision} in time");
         Err(Rejection::new(ErrorCode::NoQuorum, message))

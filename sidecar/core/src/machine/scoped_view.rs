@@ -1,0 +1,28 @@
+//! Views of a part of a primitive, whose cost does not depend on the size of the rest.
+
+use super::Machine;
+use crate::command::{PrimitiveView, WatchScope};
+use crate::ids::{GroupName, Primitive};
+
+impl Machine {
+    /// Like [`Machine::view`], for a watch of `scope`. A map's view has all its entries, which it shares with the map.
+    pub fn scoped_view(&self, primitive: &Primitive, scope: &WatchScope) -> Option<PrimitiveView> {
+        let name = &*primitive.name;
+        match scope {
+            WatchScope::Whole | WatchScope::Prefix(_) => self.view(primitive),
+            WatchScope::Token(token) => Some(PrimitiveView::Lock(self.lock_view_of(&name.into(), *token))),
+            WatchScope::Election => {
+                let Some(group) = self.groups.get(&GroupName::from(name)) else { return self.view(primitive) };
+                let leader = group.leader.and_then(|id| group.members.get(&id));
+                Some(PrimitiveView::Group(group.view_of(leader, self.revision)))
+            }
+            WatchScope::Sidecar(sidecar) => {
+                let name = GroupName::from(name);
+                let Some(group) = self.groups.get(&name) else { return self.view(primitive) };
+                let ids = self.sessions.group_members(sidecar, &name);
+                let members = ids.iter().filter_map(|id| group.members.get(id));
+                Some(PrimitiveView::Group(group.view_of(members, self.revision)))
+            }
+        }
+    }
+}

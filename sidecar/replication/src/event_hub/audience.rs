@@ -1,0 +1,205 @@
+//! The watchers of one primitive, indexed by scope, so that an event costs nothing for those that it does not concern.
+//!
+//! | event | reaches, besides the watchers of the whole and of the election |
+//! |---|---|
+//! | of a map | the prefixes of its keys |
+//! | of a lock | its token |
+//! | a join, a departure, a request to release | the member's sidecar |
+//! | an election | the sidecars of the former and the new leader; all others unless broadcasts are paused |
+//! | a deletion | everybody |
+//!
+//! A rollout that replaces the oldest pod first has an election for each pod. So in a large group each broadcast starts
+//! a pause, at whose end one view tells the followers the newest term.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use coterie_core::command::{EventKind, GroupEvent, MapEvent, PrimitiveView, WatchScope};
+use coterie_core::{MemberId, MemberName, Revision};
+
+use super::{EncodedEvent, Queue};
+
+/// Up to this many sidecars are sent every election. That costs about as much as the write that causes it.
+const UNPACED_SIDECARS_MAX: usize = 32;
+/// The pause after a broadcast, for each sidecar. So a replica tells at most 100 followers of a group a second.
+const PAUSE_MS_PER_SIDECAR: u64 = 10;
+
+type Queues = BTreeMap<u64, Arc<Queue>>;
+
+/// The watchers of one primitive.
+#[derive(Debug, Default)]
+pub(super) struct Audience {
+    whole: Queues,
+    election: Queues,
+    /// By [`index_key`].
+    scoped: BTreeMap<Vec<u8>, Queues>,
+    /// The group's members on sidecars that watch it.
+    sidecars: BTreeMap<MemberId, MemberName>,
+    pause: Option<BroadcastPause>,
+}
+
+#[derive(Debug)]
+struct BroadcastPause {
+    /// The command whose election started the pause. All its events are broadcast.
+    revision: Revision,
+    left_ms: u64,
+    has_withheld: bool,
+}
+
+fn index_key(scope: &WatchScope) -> Option<Vec<u8>> {
+    match scope {
+        WatchScope::Whole | WatchScope::Election => None,
+        WatchScope::Prefix(text) | WatchScope::Sidecar(MemberName(text)) => Some(text.as_bytes().to_vec()),
+        WatchScope::Token(token) => Some(token.0.to_be_bytes().to_vec()),
+    }
+}
+
+impl Audience {
+    pub(super) fn add(&mut self, scope: &WatchScope, id: u64, queue: Arc<Queue>) {
+        match index_key(scope) {
+            None if *scope == WatchScope::Election => self.election.insert(id, queue),
+            None => self.whole.insert(id, queue),
+            Some(key) => self.scoped.entry(key).or_default().insert(id, queue),
+        };
+    }
+
+    pub(super) fn remove(&mut self, scope: &WatchScope, id: u64) {
+        self.whole.remove(&id);
+        self.election.remove(&id);
+        if let Some(key) = index_key(scope)
+            && let Some(queues) = self.scoped.get_mut(&key)
+            && queues.remove(&id).is_some()
+            && queues.is_empty()
+        {
+            self.scoped.remove(&key);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.whole.is_empty() && self.election.is_empty() && self.scoped.is_empty()
+    }
+
+    pub(super) fn queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
+        self.whole.values().chain(self.election.values()).chain(self.scoped_queues())
+    }
+
+    fn scoped_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
+        self.scoped.values().flat_map(BTreeMap::values)
+    }
+
+    /// Learns a sidecar's members from the view that its watcher is given.
+    pub(super) fn learn_members(&mut self, scope: &WatchScope, view: &PrimitiveView) {
+        if let (WatchScope::Sidecar(sidecar), PrimitiveView::Group(view)) = (scope, view) {
+            self.sidecars.extend(view.members.iter().map(|member| (member.id, sidecar.clone())));
+        }
+    }
+
+    /// Makes all watchers resync.
+    pub(super) fn reset(&mut self) {
+        self.sidecars.clear();
+        self.queues().for_each(|queue| queue.mark_lost());
+    }
+
+    pub(super) fn publish(&mut self, event: &Arc<EncodedEvent>) {
+        self.whole.values().for_each(|queue| queue.push(event));
+        match &event.kind {
+            EventKind::Map(MapEvent::Dropped) | EventKind::Queue(_) => self.broadcast(event),
+            EventKind::Map(change) => {
+                change.changes().for_each(|(key, _)| self.send_to_prefixes(key.as_bytes(), event))
+            }
+            EventKind::Lock(change) => self.send(&change.token().0.to_be_bytes(), event),
+            EventKind::Group(change) => {
+                if WatchScope::Election.may_include(event) {
+                    self.election.values().for_each(|queue| queue.push(event));
+                }
+                self.publish_to_sidecars(change, event);
+            }
+        }
+    }
+
+    fn publish_to_sidecars(&mut self, change: &GroupEvent, event: &Arc<EncodedEvent>) {
+        match change {
+            GroupEvent::Joined(member) => {
+                if self.scoped.contains_key(member.sidecar.0.as_bytes()) {
+                    self.sidecars.insert(member.id, member.sidecar.clone());
+                }
+                self.send_to_member(member.id, event);
+            }
+            GroupEvent::Left { member, reason: _ } => {
+                self.send_to_member(*member, event);
+                self.sidecars.remove(member);
+            }
+            GroupEvent::Releasing { leader, .. } => self.send_to_member(*leader, event),
+            GroupEvent::Elected { leader, term: _ } | GroupEvent::Vacated { leader, term: _ } => {
+                self.send_to_member(*leader, event);
+                self.broadcast_election(event);
+            }
+            GroupEvent::Term(_) => self.broadcast_election(event),
+            GroupEvent::Deleted => self.broadcast(event),
+            GroupEvent::Updated(_) | GroupEvent::Promoted { .. } | GroupEvent::Config { .. } => {}
+        }
+    }
+
+    fn broadcast_election(&mut self, event: &Arc<EncodedEvent>) {
+        match &mut self.pause {
+            Some(pause) if pause.revision != event.id.revision => pause.has_withheld = true,
+            Some(_) | None => {
+                self.broadcast(event);
+                self.start_pause(event.id.revision);
+            }
+        }
+    }
+
+    fn start_pause(&mut self, revision: Revision) {
+        let sidecars = self.scoped.len();
+        let pause = BroadcastPause { revision, left_ms: sidecars as u64 * PAUSE_MS_PER_SIDECAR, has_withheld: false };
+        self.pause = (sidecars > UNPACED_SIDECARS_MAX).then_some(pause);
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    /// Counts the pause down. Returns whether broadcasts are still paused.
+    pub(super) fn advance(&mut self, elapsed_ms: u64) -> bool {
+        let ended = self.pause.take_if(|pause| {
+            pause.left_ms = pause.left_ms.saturating_sub(elapsed_ms);
+            pause.left_ms == 0
+        });
+        if let Some(pause) = ended.filter(|pause| pause.has_withheld) {
+            self.scoped_queues().for_each(|queue| queue.mark_lost());
+            self.start_pause(pause.revision);
+        }
+        self.is_paused()
+    }
+
+    /// Walks from the longest watched prefix of `key` to the shortest. Each step shortens the key.
+    fn send_to_prefixes(&self, mut key: &[u8], event: &Arc<EncodedEvent>) {
+        while let Some((nearest, _)) =
+            self.scoped.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()
+        {
+            let common = nearest.iter().zip(key).take_while(|(left, right)| left == right).count();
+            key = &key[..common];
+            if common == nearest.len() {
+                self.send(key, event);
+                let Some((_, shorter)) = key.split_last() else { return };
+                key = shorter;
+            }
+        }
+    }
+
+    fn send_to_member(&self, member: MemberId, event: &Arc<EncodedEvent>) {
+        if let Some(sidecar) = self.sidecars.get(&member) {
+            self.send(sidecar.0.as_bytes(), event);
+        }
+    }
+
+    fn send(&self, key: &[u8], event: &Arc<EncodedEvent>) {
+        self.scoped.get(key).into_iter().flat_map(BTreeMap::values).for_each(|queue| queue.push(event));
+    }
+
+    fn broadcast(&self, event: &Arc<EncodedEvent>) {
+        self.scoped_queues().for_each(|queue| queue.push(event));
+    }
+}

@@ -1,0 +1,14 @@
+//! Where the items of a watch come from.
+//!
+//! ```text
+//!   local replica ──▶ ReplicaWatch ───────────────────────────────────────────────▶ Watch
+//!   other member  ──▶ ReplicaWatch ──frames──▶ Upstream ──▶ Inbox of each watcher ──▶ Watch
+//! ```
+//! At rest no frame is sent, and no timer runs for a watch.
+
+pub(super) mod frames;
+pub(super) mod inbox;
+mod map_copy;
+pub(super) mod remote;
+pub(crate) mod replica;
+mod upstream;
