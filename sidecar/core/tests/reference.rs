@@ -33,6 +33,13 @@ const SIDECAR_LIMITS: &[(&str, &str, &str)] = &[
     ("STREAM_WINDOW_BYTES", "The values in flight on one stream.", "the stream is not read"),
     ("BATCH_BYTES_MAX", "One batch of operations or results on a stream.", "the stream fails"),
     ("REQUESTS_MAX", "All other requests that are served at once, on a stream or not.", "`overloaded`"),
+    (
+        "UPKEEP_REQUESTS_MAX",
+        "Further renewals, releases, leaves, settlements, extensions, touches and replies.",
+        "`overloaded`",
+    ),
+    ("WAITING_ACQUIRES_MAX", "The acquires with `wait_ms`, which count against none of these.", "`overloaded`"),
+    ("CONNECTIONS_MAX", "The calls cancelled in one burst on one HTTP/2 connection.", "it is closed"),
     ("DRAINED_TAGS_KEPT", "The drained consumer tags that a sidecar remembers.", "the oldest is forgotten"),
     ("MESSAGES_SENT_MAX", "The sent messages that wait for a reply.", "`overloaded`"),
     ("MESSAGES_SENT_BYTES_MAX", "The size of those messages.", "`overloaded`"),
@@ -156,6 +163,5 @@ fn the_page_of_limits_matches_the_constants() {
     for (name, meaning, exceeded) in SIDECAR_LIMITS {
         page += &row(&sidecar, name, meaning, exceeded);
     }
-    page += &row(&core, "WATCHES_MAX", "The calls cancelled in one burst on one HTTP/2 connection.", "it is closed");
     assert_fresh("docs/reference/limits.md", &page);
 }

@@ -19,29 +19,29 @@
 //! the holder has released the lock ([`Locks::wait_out`]).
 
 mod requests;
+mod tokens;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use coterie_core::command::{
-    Command, EventKind, LockEvent, LockOp, LockRequestState, LockRequestView, PrimitiveView, Reply, Share, WatchScope,
-};
-use coterie_core::machine::{Machine, lock};
-use coterie_core::{ErrorCode, EventId, LockName, PartitionId, Rejection, RequestId, Revision, Token};
+use coterie_core::command::{Command, LockOp, LockRequestState, LockRequestView, Reply, Share};
+use coterie_core::machine::lock;
+use coterie_core::{ErrorCode, LockName, PartitionId, Rejection, RequestId, Revision, Token};
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
 use self::requests::{TrackedRequest, TrackedRequests};
+use self::tokens::HolderWatch;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::{Session, Sessions};
 use crate::base::deadline::Deadline;
+use crate::base::limits::{HOLDER_CHECK_MS_MAX, HOLDER_WATCHES_MAX, WAITERS_ENTERING_MAX};
 use crate::base::rejections::unexpected_reply;
 use crate::routing::router::Router;
-use crate::routing::watch::WatchUpdate;
 
 /// The locks of this sidecar. Cheap to clone.
 #[derive(Clone)]
@@ -59,6 +59,8 @@ struct Inner {
     promise_limit: PromiseLimit,
     /// Notified when an entry leaves `tokens`.
     token_removed: Notify,
+    holder_watches: Semaphore,
+    entering_waiters: Semaphore,
 }
 
 /// Identifies a waiter or a holder.
@@ -83,6 +85,7 @@ struct TokenState {
     /// A revision at which the partition had the token.
     revision: Revision,
     lease: Option<Arc<Lease>>,
+    watch: Option<HolderWatch>,
     /// Until when the lock is promised to its holder, in monotonic milliseconds.
     promised_until_ms: u64,
 }
@@ -254,7 +257,20 @@ impl Locks {
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
         let (env, stopping, tokens) = (env.clone(), stopping.clone(), Mutex::default());
         let (requests, promise_limit, token_removed) = (TrackedRequests::default(), PromiseLimit::new(), Notify::new());
-        Self(Arc::new(Inner { env, router, sessions, stopping, tokens, requests, promise_limit, token_removed }))
+        let (holder_watches, entering_waiters) =
+            (Semaphore::new(HOLDER_WATCHES_MAX), Semaphore::new(WAITERS_ENTERING_MAX));
+        Self(Arc::new(Inner {
+            env,
+            router,
+            sessions,
+            stopping,
+            tokens,
+            requests,
+            promise_limit,
+            token_removed,
+            holder_watches,
+            entering_waiters,
+        }))
     }
 
     /// Acquires a lock, waiting in its queue for up to `wait_ms`. Cancelling the call leaves the queue.
@@ -265,11 +281,14 @@ impl Locks {
     pub async fn acquire(&self, acquire: LockRequest) -> Result<LockGuard, Rejection> {
         let env = &self.0.env;
         let (request, deadline, until) = (acquire.request, acquire.deadline, Deadline::after_ms(env, acquire.wait_ms));
+        let turn = if acquire.wait_ms > 0 { Some(self.turn_to_enter(deadline).await?) } else { None };
         let claim = LockClaim { locks: self.clone(), acquire, tracked: None };
         let (guard, state, session) = self.0.sessions.claim(claim, Some(request), deadline).await?;
+        drop(turn);
+
         let granted = async {
             if state == LockRequestState::Waiting {
-                let granted = tokio::time::timeout(until.remaining(env), self.wait_for_grant(&guard)).await;
+                let granted = tokio::time::timeout(until.remaining(env), Box::pin(self.wait_for_grant(&guard))).await;
                 if !granted.map_err(|_| lock::held_error(&guard.key.lock))? {
                     return Err(guard.key.token_unknown());
                 }
@@ -293,6 +312,17 @@ impl Locks {
         Ok(guard)
     }
 
+    /// Keeps a burst of waiters from filling a partition's pipeline, which releases need too.
+    async fn turn_to_enter(&self, deadline: Deadline) -> Result<SemaphorePermit<'_>, Rejection> {
+        let turn = tokio::time::timeout(deadline.remaining(&self.0.env), self.0.entering_waiters.acquire()).await;
+        turn.ok().and_then(Result::ok).ok_or_else(|| {
+            let message = format!(
+                "{WAITERS_ENTERING_MAX} acquires are entering the queues of locks, which is the limit; retry later"
+            );
+            Rejection::new(ErrorCode::Overloaded, message)
+        })
+    }
+
     /// Records a token that the partition has issued, and returns a guard for it.
     fn new_guard(&self, key: TokenKey, attempt: &ClaimAttempt, revision: Revision) -> Result<LockGuard, Rejection> {
         let (request, session) = (self.0.requests.track(&key.partition, attempt.request), attempt.session.clone());
@@ -300,26 +330,9 @@ impl Locks {
         if request.is_abandoned() {
             return Err(key.token_unknown());
         }
-        let state = TokenState { guards: 0, session, revision, lease: None, promised_until_ms: 0 };
+        let state = TokenState { guards: 0, session, revision, lease: None, watch: None, promised_until_ms: 0 };
         tokens.entry(key.clone()).or_insert(state).guards += 1;
         Ok(LockGuard { locks: self.clone(), key, revision, request })
-    }
-
-    /// Waits until a waiter is granted the lock (`true`) or leaves the queue (`false`).
-    async fn wait_for_grant(&self, guard: &LockGuard) -> bool {
-        let primitive = (&guard.key.lock).into();
-        // The waiter is in the queue at this position, so its outcome comes later.
-        let after = EventId { revision: guard.revision, ordinal: u32::MAX };
-        let scope = WatchScope::Token(guard.key.token);
-        let mut watch = self.0.router.lazy_watch(&guard.key.partition, &primitive, scope, Some(after));
-        while let Some(item) = watch.next().await {
-            match request_state_after(&item, guard) {
-                LockRequestState::Granted => return true,
-                LockRequestState::Ended => break,
-                LockRequestState::Waiting => {}
-            }
-        }
-        false
     }
 
     /// Hands a granted lock over to a lease. Returns for how many milliseconds the lock is promised.
@@ -378,25 +391,27 @@ impl Locks {
     }
 
     /// Renews a lock's lease, if it has one, and returns for how many milliseconds the lock is promised. A lock on a
-    /// stream is released earlier if the stream ends. Renewal is local and writes nothing to the log.
+    /// stream is released earlier if the stream ends. Renewal writes nothing to the log.
     ///
     /// # Errors
     /// `token_unknown` if this sidecar does not hold the lock: the lease expired, the session was lost, the sidecar
-    /// restarted, or the local replica shows a release through another sidecar. `no_quorum` while the session is past
+    /// restarted, or the lock was released through another sidecar. `no_quorum` while the session is past
     /// its deadline, and `shutting_down` at the end of a stop.
-    pub fn renew_lease(&self, partition: &PartitionId, lock: &LockName, token: Token) -> Result<u64, Rejection> {
+    pub async fn renew_lease(&self, partition: &PartitionId, lock: &LockName, token: Token) -> Result<u64, Rejection> {
         let key = TokenKey { partition: partition.clone(), lock: lock.clone(), token };
-        let revision = self.tokens().get(&key).ok_or_else(|| key.token_unknown())?.revision;
-        // Any client with the token may have released the lock through another sidecar.
-        let is_gone = |machine: &Machine| {
-            machine.revision() >= revision && machine.lock_request_state(lock, token) == LockRequestState::Ended
-        };
-        if self.0.router.with_local_machine(partition, is_gone) == Some(true) {
-            self.remove_token(&key);
-            return Err(key.token_unknown());
-        }
+        let answered = self.check_token(&key);
+        let promised_ms = self.extend_lease(&key)?;
+        let Some(answered) = answered else { return Ok(promised_ms) };
+
+        // Without an answer the session's deadline bounds the promise, as it does beside a lagging replica.
+        let limit = Duration::from_millis(HOLDER_CHECK_MS_MAX.min(promised_ms / 4));
+        let _ = tokio::time::timeout(limit, answered.cancelled()).await;
+        self.extend_lease(&key)
+    }
+
+    fn extend_lease(&self, key: &TokenKey) -> Result<u64, Rejection> {
         let mut tokens = self.tokens();
-        let entry = tokens.get_mut(&key).filter(|entry| !entry.session.is_lost()).ok_or_else(|| key.token_unknown())?;
+        let entry = tokens.get_mut(key).filter(|entry| !entry.session.is_lost()).ok_or_else(|| key.token_unknown())?;
         let now_ms = self.0.env.clock.monotonic_ms();
         let ttl_ms = match &entry.lease {
             None => u64::MAX,
@@ -481,29 +496,5 @@ impl Locks {
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.0.env.spawn.spawn(name, Box::pin(task));
-    }
-}
-
-/// Returns what an update of the lock's watch says about a token.
-fn request_state_after(item: &WatchUpdate, guard: &LockGuard) -> LockRequestState {
-    let LockGuard { key, revision, .. } = guard;
-    match item {
-        WatchUpdate::Event(event) => match &event.kind {
-            EventKind::Lock(LockEvent::Granted { token, sidecar: _ }) if *token == key.token => {
-                LockRequestState::Granted
-            }
-            EventKind::Lock(LockEvent::Left { token, reason: _ }) if *token == key.token => LockRequestState::Ended,
-            EventKind::Lock(_) | EventKind::Group(_) | EventKind::Map(_) | EventKind::Queue(_) => {
-                LockRequestState::Waiting
-            }
-        },
-        // A lagging replica does not know the token yet.
-        WatchUpdate::Snapshot(PrimitiveView::Lock(view)) | WatchUpdate::Resync(Some(PrimitiveView::Lock(view)))
-            if view.revision >= *revision =>
-        {
-            view.request_state(key.token)
-        }
-        WatchUpdate::NewLineage(_) => LockRequestState::Ended,
-        WatchUpdate::Snapshot(_) | WatchUpdate::Resync(_) | WatchUpdate::Connection(_) => LockRequestState::Waiting,
     }
 }

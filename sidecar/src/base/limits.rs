@@ -133,6 +133,17 @@ pub const WATCHED_ENTRIES_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const DRAIN_MS_MAX: u64 = 20_000;
 /// Application requests in flight. A stream stops counting once it has started.
 pub const REQUESTS_MAX: usize = 1_024;
+/// Further requests that keep or end a claim, such as renewals and releases. The others may all wait for a quorum.
+pub const UPKEEP_REQUESTS_MAX: usize = 1_024;
+/// Acquires that may wait for their lock. They count neither as requests nor as operations.
+pub const WAITING_ACQUIRES_MAX: usize = 8_192;
+/// Those of them whose command is in flight. The others take turns.
+pub const WAITERS_ENTERING_MAX: usize = 1_024;
+/// Held locks that a sidecar without a replica watches. Each takes a member's memory, so further ones are checked at
+/// each renewal.
+pub const HOLDER_WATCHES_MAX: usize = 256;
+/// How long a renewal waits for that check.
+pub const HOLDER_CHECK_MS_MAX: u64 = 250;
 /// Operations in flight on one stream; beyond that the sidecar stops reading it. A partition commits this many in a few
 /// flushes.
 pub const STREAM_WINDOW: usize = 1_024;
@@ -164,8 +175,9 @@ pub const COALESCE_DELAY_MAX: std::time::Duration = std::time::Duration::from_mi
 pub const STREAM_LOCATIONS_MAX: usize = 16;
 /// Records of primitives that a client sidecar caches, in a few megabytes. It looks others up again.
 pub const CACHED_RECORDS_MAX: usize = 32_768;
-/// Application connections. Each carries many requests or one stream.
-pub const CONNECTIONS_MAX: usize = 12_000;
+/// Application connections, and calls on one HTTP/2 connection. Every call that a sidecar admits can have its own, so
+/// those that wait leave room for the others.
+pub const CONNECTIONS_MAX: usize = 22_000;
 /// How long connections may take to close when the process stops.
 pub const CONNECTION_END_MS_MAX: u64 = 1_000;
 /// How long a start waits for the lock on its data directory: the time that a killed process needs to exit.
@@ -183,8 +195,14 @@ pub const CLOCK_BACK_MS_MAX: u64 = 10_000;
 pub const REQUESTS_PER_CLIENT_ID: usize = 32;
 
 const _: () = assert!(
-    ((REQUESTS_MAX + OPERATIONS_MAX) / (CLIENT_IDS * REQUESTS_PER_CLIENT_ID) + 1) * REQUESTS_PER_CLIENT_ID
+    ((REQUESTS_MAX + UPKEEP_REQUESTS_MAX + WAITERS_ENTERING_MAX + OPERATIONS_MAX)
+        / (CLIENT_IDS * REQUESTS_PER_CLIENT_ID)
+        + 1)
+        * REQUESTS_PER_CLIENT_ID
         < coterie_core::limits::RESULTS_PER_CLIENT_MAX
+);
+const _: () = assert!(
+    coterie_core::limits::WATCHES_MAX + WAITING_ACQUIRES_MAX + REQUESTS_MAX + UPKEEP_REQUESTS_MAX < CONNECTIONS_MAX
 );
 const _: () = assert!(2 * coterie_core::limits::VALUE_BYTES_MAX < RESULT_BYTES_MAX);
 

@@ -1,4 +1,5 @@
 //! What a join costs as its group grows, a lock as names accumulate, and an entry as its map grows: `make bench-scale`.
+//! Also what the hand-over of a lock costs as its waiters grow.
 //!
 //! Prints one row per step. CPU time and memory are those of all sidecars together. Beside the load, one writer puts a key in a
 //! loop, which shows whether other requests are stalled.
@@ -11,17 +12,21 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Parser, ValueEnum};
 use coterie_bench::machine;
 use coterie_cli::local::{HomeDir, LocalCluster, Plan, READY_TIMEOUT};
+use coterie_core::config::builder::Profile;
 use coterie_proto::v1;
 use coterie_proto::v1::groups_client::GroupsClient;
+use coterie_proto::v1::locks_client::LocksClient;
 use coterie_proto::v1::maps_client::MapsClient;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::operations_client::OperationsClient;
 use coterie_proto::v1::result::Response;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Channel;
 
+/// The hand-overs that one step measures.
+const HAND_OVERS: usize = 2_000;
 const JOINS_IN_FLIGHT: usize = 8;
 const OPERATIONS_IN_FLIGHT: usize = 256;
 /// Longer than any run, so that the entries accumulate.
@@ -33,7 +38,7 @@ const TIMEOUT_MS: u64 = 60_000;
 #[derive(Parser)]
 struct Options {
     load: Load,
-    /// The total number of joins, lock names or entries.
+    /// The total number of joins, lock names, entries or waiters.
     #[arg(long, default_value_t = 10_000)]
     count: usize,
     /// Rows of the table.
@@ -42,6 +47,9 @@ struct Options {
     /// Members of the cluster. The load goes through the first.
     #[arg(long, default_value_t = 3)]
     sidecars: usize,
+    /// Client sidecars, over which the waiters are spread instead.
+    #[arg(long, default_value_t = 0)]
+    clients: usize,
     /// The sidecar binary to measure.
     #[arg(long, default_value = "target/release/coterie-sidecar")]
     program: PathBuf,
@@ -58,6 +66,8 @@ enum Load {
     FullJoins,
     /// Acquires and releases locks, each under a new name.
     Locks,
+    /// Passes one lock around among its waiters.
+    HandOvers,
     /// Puts entries with keys and values of 16 bytes.
     Entries,
     /// Puts such entries with a time to live.
@@ -66,11 +76,19 @@ enum Load {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let Options { load, count, steps, sidecars, program, home } = Options::parse();
+    let Options { load, count, steps, sidecars, clients, program, home } = Options::parse();
     let home = home.map_or(HomeDir::Temporary, HomeDir::At);
     let cluster = LocalCluster::prepare(&Plan { home, sidecar: Some(program), ..Plan::new(sidecars) })?;
     (0..sidecars).try_for_each(|index| cluster.spawn(index))?;
     cluster.wait_ready(READY_TIMEOUT).await?;
+    let mut waiter_channels = Vec::new();
+    for name in (0..clients).map(|number| format!("client-{number}")) {
+        let index = cluster.add(&name, &name, |_, builder| builder.profile(Profile::Client))?;
+        cluster.spawn(index)?;
+        cluster.wait_member(index, READY_TIMEOUT).await?;
+        waiter_channels.push(Channel::from_shared(cluster.endpoint(index))?.connect().await?);
+    }
+
     let pids: Vec<u32> =
         cluster.members().iter().map(|local| machine::process_with(&local.config_file())).collect::<Result<_>>()?;
     let cpu = || pids.iter().map(|pid| machine::cpu(*pid)).sum::<Result<Duration>>();
@@ -78,16 +96,31 @@ async fn main() -> Result<()> {
     let endpoint = Channel::from_shared(cluster.endpoint(0))?;
     let mut writer = MapsClient::new(endpoint.connect().await?);
     put(&mut writer).await?;
+    if waiter_channels.is_empty() {
+        waiter_channels.push(endpoint.connect().await?);
+    }
+    let grants = watch::Sender::new(Ok(0));
     println!("{}; {:.0} MiB at the start\n", machine::describe(), memory_mib()?);
     println!("| up to | refused | seconds | CPU ms each | MiB | slowest put, ms |\n|---|---|---|---|---|---|");
     for step in 0..steps {
         let numbers = count * step / steps..count * (step + 1) / steps;
         let channel = endpoint.connect().await?;
+        let mut measured = numbers.len();
+        if matches!(load, Load::HandOvers) {
+            for number in numbers.clone() {
+                tokio::spawn(contend(waiter_channels[number % waiter_channels.len()].clone(), grants.clone()));
+            }
+            // After one round, all new waiters are in the queue.
+            await_grants(grants.subscribe(), numbers.end).await?;
+            measured = HAND_OVERS;
+        }
+
         let (started, cpu_before) = (Instant::now(), cpu()?);
         let running = match load {
             Load::Joins => tokio::spawn(join(channel, numbers.clone(), true)),
             Load::FullJoins => tokio::spawn(join(channel, numbers.clone(), false)),
             Load::Locks => tokio::spawn(stream(channel, numbers.clone(), acquire)),
+            Load::HandOvers => tokio::spawn(await_grants(grants.subscribe(), HAND_OVERS)),
             Load::Entries => tokio::spawn(stream(channel, numbers.clone(), |id| put_entry(id, 0))),
             Load::ExpiringEntries => tokio::spawn(stream(channel, numbers.clone(), |id| put_entry(id, TTL_MS))),
         };
@@ -98,7 +131,7 @@ async fn main() -> Result<()> {
             tokio::time::sleep(WRITER_INTERVAL).await;
         }
         let (rejected, seconds) = (running.await??, started.elapsed().as_secs_f64());
-        let cpu_ms = (cpu()? - cpu_before).as_secs_f64() * 1e3 / numbers.len() as f64;
+        let cpu_ms = (cpu()? - cpu_before).as_secs_f64() * 1e3 / measured as f64;
         let (done, mib, slowest_ms) = (numbers.end, memory_mib()?, slowest.as_millis());
         println!("| {done} | {rejected} | {seconds:.1} | {cpu_ms:.2} | {mib:.0} | {slowest_ms} |");
     }
@@ -135,6 +168,30 @@ async fn join(channel: Channel, mut numbers: Range<usize>, brief: bool) -> Resul
         let Some(joined) = joins.join_next().await else { return Ok(rejected) };
         rejected += usize::from(joined?.is_err());
     }
+}
+
+/// The number of grants so far, or the failure of a waiter, after which there would be fewer than the table says.
+type Grants = Result<usize, tonic::Status>;
+
+/// Acquires and releases the contended lock until the process exits.
+async fn contend(channel: Channel, grants: watch::Sender<Grants>) {
+    let (mut locks, lock) = (LocksClient::new(channel), lock_name(0));
+    while grants.borrow().is_ok() {
+        let turn = async {
+            let acquire = v1::AcquireRequest { lock: lock.clone(), wait_ms: TIMEOUT_MS, ..Default::default() };
+            let token = locks.acquire(with_timeout(acquire)).await?.into_inner().token;
+            locks.release(v1::ReleaseLockRequest { lock: lock.clone(), token, ..Default::default() }).await
+        };
+        let released = turn.await;
+        grants.send_modify(|grants| *grants = released.and(grants.clone()).map(|count| count + 1));
+    }
+}
+
+/// Waits for `count` more grants. Returns the number of rejections, which is 0 because one ends the run.
+async fn await_grants(mut grants: watch::Receiver<Grants>, count: usize) -> Result<usize> {
+    let until = grants.borrow().clone()? + count;
+    grants.wait_for(|grants| !grants.as_ref().is_ok_and(|count| *count < until)).await?.clone()?;
+    Ok(0)
 }
 
 fn lock_name(id: u64) -> String {

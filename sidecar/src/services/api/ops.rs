@@ -22,7 +22,9 @@ use super::counters::RequestCounters;
 use super::fan_out::FanOut;
 use super::{convert, look_alikes};
 use crate::base::deadline::Deadline;
-use crate::base::limits::{ATTEMPT_MS_MAX, OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX};
+use crate::base::limits::{
+    ATTEMPT_MS_MAX, OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX,
+};
 use crate::base::rejections::invalid;
 use crate::base::state::SidecarState;
 use crate::base::traces::{Span, SpanContext, Tracer};
@@ -54,6 +56,8 @@ struct Inner {
     backend: Arc<Backend>,
     counters: RequestCounters,
     requests: Arc<Semaphore>,
+    upkeep_requests: Arc<Semaphore>,
+    waiting_acquires: Arc<Semaphore>,
     watches: Arc<Semaphore>,
     fan_out: FanOut,
     operations: Arc<InFlightOperations>,
@@ -93,20 +97,24 @@ pub(super) struct Caller {
     deadline: Deadline,
 }
 
-/// In which states the sidecar accepts an operation.
+/// In which states the sidecar accepts an operation, and which limit counts it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OperationClass {
     /// Once the cluster is known, and also while draining, so that leaders can release.
     Ordinary,
     /// A join, an acquire or a new consumer: not while draining.
     NewClaim,
+    /// A new claim that may wait for another application.
+    WaitingAcquire,
+    /// An ordinary operation that keeps or ends a claim, or that another call waits for. It has a reserve.
+    Upkeep,
 }
 
 /// Checks that a sidecar in this state accepts an operation of this class.
 fn admit(state: &SidecarState, class: OperationClass) -> Result<()> {
     match state {
         SidecarState::Running => Ok(()),
-        SidecarState::Draining if class == OperationClass::Ordinary => Ok(()),
+        SidecarState::Draining if matches!(class, OperationClass::Ordinary | OperationClass::Upkeep) => Ok(()),
         SidecarState::Draining => {
             Err(Rejection::new(ErrorCode::ShuttingDown, "the sidecar is draining and accepts no new members"))
         }
@@ -131,6 +139,8 @@ impl Ops {
             backend,
             counters,
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            upkeep_requests: Arc::new(Semaphore::new(UPKEEP_REQUESTS_MAX)),
+            waiting_acquires: Arc::new(Semaphore::new(WAITING_ACQUIRES_MAX)),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             operations: Arc::default(),
         };
@@ -141,9 +151,19 @@ impl Ops {
     ///
     /// # Errors
     /// `overloaded`.
-    pub fn admit_request(&self, timeout_ms: u64) -> Result<Arc<RequestPermit>> {
-        let permit = Arc::clone(&self.inner.requests).try_acquire_owned().map_err(|_| {
-            let message = format!("{REQUESTS_MAX} requests are being served, which is the limit; retry later");
+    pub(super) fn admit_request(&self, class: OperationClass, timeout_ms: u64) -> Result<Arc<RequestPermit>> {
+        let Inner { requests, upkeep_requests, waiting_acquires, .. } = &*self.inner;
+        let take = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned();
+        let (permit, limit, calls) = match class {
+            OperationClass::Ordinary | OperationClass::NewClaim => (take(requests), REQUESTS_MAX, "requests"),
+            OperationClass::WaitingAcquire => (take(waiting_acquires), WAITING_ACQUIRES_MAX, "acquires with wait_ms"),
+            OperationClass::Upkeep => {
+                (take(upkeep_requests).or_else(|_| take(requests)), REQUESTS_MAX + UPKEEP_REQUESTS_MAX, "requests")
+            }
+        };
+
+        let permit = permit.map_err(|_| {
+            let message = format!("{limit} {calls} are being served, which is the limit; retry later");
             Rejection::new(ErrorCode::Overloaded, message)
         })?;
         let deadline = Deadline::after_ms(&self.backend().env, timeout_ms);
@@ -217,7 +237,7 @@ impl Ops {
             let call = call?;
             let admitted = match &self.permit {
                 Some(admitted) => Arc::clone(admitted),
-                None => self.admit_request(call.timeout_ms)?,
+                None => self.admit_request(class, call.timeout_ms)?,
             };
             self.check_state(class)?;
             serve(call, admitted.deadline.within(&span)).await

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use coterie_core::limits::WATCHES_MAX;
 use coterie_env::{Env, Listener};
 
 #[cfg(not(feature = "sim"))]
@@ -168,13 +167,13 @@ where
 {
     let mut builder = auto::Builder::new(Executor::new());
     builder.http1().timer(TokioTimer::new());
-    let streams = u32::try_from(WATCHES_MAX).unwrap_or(u32::MAX);
+    let streams = u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(streams);
     // By default h2 closes a connection after 20 calls that are cancelled before they are accepted, or after 1,024 stream errors
     // in its whole life. That would end the memberships on it, so a client may cancel as many calls as it may open.
     builder
         .http2()
-        .max_pending_accept_reset_streams(WATCHES_MAX)
+        .max_pending_accept_reset_streams(CONNECTIONS_MAX)
         .max_local_error_reset_streams(None)
         .initial_connection_window_size(streams.saturating_mul(WINDOW_BYTES_PER_STREAM));
     let service = TowerToHyperService::new(server.routes.clone());

@@ -13,7 +13,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use coterie_core::{PrimitiveKind, Rejection};
@@ -29,17 +28,17 @@ use super::call::RequestMetadata;
 use super::map_feed::MapMessage;
 use super::ops::entries::EntryWrite;
 use super::ops::tasks::submissions::SubmittedTask;
-use super::ops::{Caller, OperationClass, Ops};
+use super::ops::{OperationClass, Ops};
 use crate::applications::locks::LockGuard;
 use crate::base::limits::{EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_WINDOW, STREAM_WINDOW_BYTES};
 use crate::base::rejections::invalid;
 use crate::base::traces::{Span, SpanContext};
-use crate::routing::location::PrimitiveLocation;
 
 mod batching;
 mod coalescing;
 mod encoding;
 mod locations;
+mod locks;
 mod tasks;
 mod unary;
 
@@ -47,6 +46,7 @@ use batching::{CompletedOperation, Completion, OperationTicket, PendingBatches};
 use coalescing::ResultCoalescer;
 use encoding::{RESULT_OVERHEAD_BYTES, encoded_size, failure, response, too_large};
 use locations::LocationCache;
+use locks::LockGrant;
 use unary::value_bytes;
 
 /// One message of a watch.
@@ -69,8 +69,8 @@ enum Progress {
     Completed { id: u64, response: Response, bytes: usize },
     /// A batch completed.
     BatchCompleted(Vec<CompletedOperation>),
-    /// An acquire completed, and the stream owns the lock.
-    LockAcquired { id: u64, guard: LockGuard, granted: v1::AcquireResponse },
+    /// An acquire completed, or was cancelled and has no outcome.
+    AcquireEnded { id: u64, is_in_window: bool, outcome: Option<Result<LockGrant, Rejection>> },
     /// A release completed, possibly of a lock that the stream owns.
     LockReleased { id: u64, response: Response },
     /// A watch continues. `messages` is `None` when it has just started.
@@ -210,9 +210,7 @@ impl OperationStream {
         }
         let call = RequestMetadata { trace, ..RequestMetadata::from_fields(&client_id, &request_id, timeout_ms)? };
         let Some(request) = self.start_unary(id, bytes, call, request)? else { return Ok(()) };
-        let class =
-            if matches!(request, Request::Acquire(_)) { OperationClass::NewClaim } else { OperationClass::Ordinary };
-        self.ops.check_state(class)?;
+        self.ops.check_state(OperationClass::Ordinary)?;
         let capacity = self.ops.admit_operation(bytes)?;
         let ticket = |capacity| OperationTicket { id, bytes, call, _capacity: capacity };
         let request = match request {
@@ -247,42 +245,6 @@ impl OperationStream {
                     let _capacity = capacity;
                     (ops.read_group(&caller, &request).await, ops)
                 })
-            }
-            Request::RenewLock(request) => {
-                let location =
-                    self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-                let span = ops.tracer().request("renew_lock", trace);
-                let renewed = ops.renew_lock_at(&location, &request);
-                span.finish(&renewed);
-                ops.count("renew_lock", started.elapsed(), &renewed);
-                self.complete(id, response(renewed, Response::RenewLock), bytes);
-            }
-            Request::ReleaseLock(request) => {
-                let location =
-                    self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-                self.run_after_batches(async move {
-                    let _capacity = capacity;
-                    let span = ops.start_span("release_lock", trace, &mut caller);
-                    let released = ops.release_lock_at(&caller, &location, &request).await;
-                    span.finish(&released);
-                    ops.count("release_lock", started.elapsed(), &released);
-                    Progress::LockReleased { id, response: response(released, Response::ReleaseLock) }
-                });
-            }
-            Request::Acquire(request) => {
-                let location =
-                    self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-                let cancelled = self.cancellable(id)?;
-                let span = ops.start_span("acquire", trace, &mut caller);
-                self.run_after_batches(async move {
-                    let _capacity = capacity;
-                    tokio::select! {
-                        update = acquire(ops, caller, span, location, id, request) => update,
-                        _ = cancelled => {
-                            Progress::Completed { id, response: Response::Ended(v1::Ended {}), bytes }
-                        }
-                    }
-                });
             }
             Request::Watch(request) => {
                 let location = self.locations.find(&ops, PrimitiveKind::Map, &request.map, &request.partition_group)?;
@@ -409,11 +371,10 @@ impl OperationStream {
                 self.coalescer.completed(results);
                 self.coalescer.left(operations - results);
             }
-            Progress::LockAcquired { id, guard, granted } => {
-                let promised_ms = self.ops.backend().locks.promise(&guard);
-                self.lock_guards.extend(promised_ms.is_ok().then_some(guard));
-                let acquired = promised_ms.map(|ttl_ms| v1::AcquireResponse { ttl_ms, ..granted });
-                self.complete_cancellable(id, response(acquired, Response::Acquire), 0);
+            Progress::AcquireEnded { id, is_in_window, outcome } => {
+                self.window -= usize::from(is_in_window);
+                let response = outcome.map_or(Response::Ended(v1::Ended {}), |acquired| self.accept_grant(acquired));
+                self.complete_outside_window(id, response);
             }
             Progress::LockReleased { id, response } => {
                 self.lock_guards.retain(LockGuard::is_active);
@@ -558,31 +519,6 @@ impl Stream for OperationStream {
             debug_assert!(this.ready.is_empty(), "all ready results were sent");
             return if is_finished { Poll::Ready(None) } else { Poll::Pending };
         }
-    }
-}
-
-/// Acquires a lock, which the stream owns unless the request has a lease.
-async fn acquire(
-    ops: Ops,
-    caller: Caller,
-    span: Span,
-    location: Arc<PrimitiveLocation>,
-    id: u64,
-    request: v1::AcquireRequest,
-) -> Progress {
-    let started = Instant::now();
-    if request.ttl_ms > 0 {
-        let acquired = ops.acquire_with_lease(&caller, &location, request).await;
-        span.finish(&acquired);
-        ops.count("acquire", started.elapsed(), &acquired);
-        return Progress::Completed { id, response: response(acquired, Response::Acquire), bytes: 0 };
-    }
-    let acquired = ops.acquire_guard(&caller, &location, &request).await;
-    span.finish(&acquired);
-    ops.count("acquire", started.elapsed(), &acquired);
-    match acquired {
-        Ok((guard, granted)) => Progress::LockAcquired { id, guard, granted },
-        Err(rejection) => Progress::Completed { id, response: failure(&rejection), bytes: 0 },
     }
 }
 

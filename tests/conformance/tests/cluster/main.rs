@@ -1,6 +1,7 @@
 //! Configuration, and members that start, die and move. Each test has its own cluster.
 
 mod additions;
+mod client_watches;
 mod clients;
 mod config;
 mod data_directories;
@@ -25,3 +26,4 @@ mod stream_batches;
 mod tasks;
 mod traces;
 mod versions;
+mod waiters;

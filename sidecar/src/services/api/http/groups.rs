@@ -30,8 +30,10 @@ pub(super) static ROUTES: &[Route] = &[
         streaming!(join_stream, decode_join_by_get))
         .skip(&["ttl_ms"])
         .extra_parameters(&[GET_PRESENCE]),
-    Route::new("DELETE", "/v1/groups/{group}/members/{member}", "leaveGroup", "Groups.Leave", unary!(leave)),
-    Route::new("POST", "/v1/groups/{group}/members/{member}/renew", "renewMember", "Groups.Renew", unary!(renew)),
+    Route::new("DELETE", "/v1/groups/{group}/members/{member}", "leaveGroup", "Groups.Leave", unary!(leave))
+        .upkeep(),
+    Route::new("POST", "/v1/groups/{group}/members/{member}/renew", "renewMember", "Groups.Renew", unary!(renew))
+        .upkeep(),
     Route::new("PUT", "/v1/groups/{group}/members/{member}/metadata", "setMetadata", "Groups.SetMetadata",
         unary!(set_metadata))
         .json_body("SetMetadata", &["metadata", "if_term"])
@@ -47,6 +49,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("POST", "/v1/groups/{group}/step-down", "stepDown", "Groups.StepDown", unary!(step_down))
         .json_body("StepDown", &["if_term", "reason"]),
     Route::new("POST", "/v1/groups/{group}/release", "release", "Groups.Release", unary!(release))
+        .upkeep()
         .json_body("Release", &["term"]),
     Route::new("GET", "/v1/groups/{group}/watch", "watchGroup", "Groups.Watch", streaming!(watch, decode_watch))
         .nonzero(&["member"]),

@@ -33,6 +33,7 @@ pub(super) static ROUTES: &[Route] = &[
         .skip(&["fence", "if_absent"])
         .extra_parameters(FENCE),
     Route::new("POST", "/v1/maps/{map}/entries/{key}/touch", "touchEntry", "Maps.Touch", unary!(touch, decode_touch))
+        .upkeep()
         .json_body("Nothing", &[])
         .nonzero(&["if_revision"])
         .skip(&["fence"])

@@ -17,6 +17,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("GET", "/v1/groups/{group}/members/{member}/messages/{connection}", "receiveMessages",
         "Messages.Receive", streaming!(receive)),
     Route::new("POST", "/v1/messages/{message}/reply", "replyMessage", "Messages.Reply", unary!(reply))
+        .upkeep()
         .raw_body("value"),
 ];
 

@@ -45,6 +45,8 @@ pub struct Route {
     pub status: StatusCode,
     /// Fields of the response message that the JSON leaves out.
     pub omitted: &'static [&'static str],
+    /// Whether the body is read under a permit for operations that keep or end a claim.
+    pub is_upkeep: bool,
 }
 
 /// The format of a request body.
@@ -104,6 +106,7 @@ impl Route {
             extra_parameters: &[],
             status: StatusCode::OK,
             omitted: &[],
+            is_upkeep: false,
         }
     }
 
@@ -156,6 +159,11 @@ impl Route {
             BodyFormat::Raw { field: raw } => raw == field,
         };
         !in_body && !self.skipped.contains(&field) && self.path_parameters().all(|name| name != field)
+    }
+
+    /// Sets [`Route::is_upkeep`].
+    pub(super) const fn upkeep(self) -> Self {
+        Self { is_upkeep: true, ..self }
     }
 }
 

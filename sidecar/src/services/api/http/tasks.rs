@@ -25,16 +25,20 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("POST", "/v1/consumers/{tag}/drain", "drainConsumers", "Tasks.Drain", unary!(drain_consumers)),
     Route::new("GET", "/v1/groups/{group}/queues/{queue}/tasks/{task}", "waitTask", "Tasks.Wait", unary!(wait_task)),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/ack", "ackTask", "Tasks.Ack", unary!(ack))
+        .upkeep()
         .raw_body("reply")
         .omit(&["valid_ms"]),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/fail", "failTask", "Tasks.Fail", unary!(fail))
+        .upkeep()
         .json_body("FailTask", &["reason"])
         .omit(&["valid_ms"]),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/requeue", "requeueTask", "Tasks.Requeue",
         unary!(requeue))
+        .upkeep()
         .omit(&["valid_ms"]),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/extend", "extendTask", "Tasks.Extend",
-        unary!(extend)),
+        unary!(extend))
+        .upkeep(),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/cancel", "cancelTask", "Tasks.CancelTask",
         unary!(cancel_task)),
     Route::new("GET", "/v1/groups/{group}/queues/{queue}/waiting", "listWaiting", "Tasks.ListWaiting",

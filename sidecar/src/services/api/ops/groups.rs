@@ -142,7 +142,7 @@ impl Ops {
 
     /// Renews the lease of a local membership.
     pub async fn renew(&self, call: ParsedMetadata, request: v1::RenewRequest) -> Result<v1::RenewResponse> {
-        self.run("renew", call, OperationClass::Ordinary, async |caller| {
+        self.run("renew", call, OperationClass::Upkeep, async |caller| {
             let location = self.locate_group(&request.group, &request.partition_group, caller.deadline).await?;
             let presences = &self.backend().presences;
             let (ttl_ms, session) = presences.renew_lease(&location.group_address(), MemberId(request.member))?;
@@ -153,7 +153,7 @@ impl Ops {
 
     /// Removes a member from its group.
     pub async fn leave(&self, call: ParsedMetadata, request: v1::LeaveRequest) -> Result<v1::LeaveResponse> {
-        self.run("leave", call, OperationClass::Ordinary, async |Caller { request: id, minted: _, deadline }| {
+        self.run("leave", call, OperationClass::Upkeep, async |Caller { request: id, minted: _, deadline }| {
             let location = self.locate_group(&request.group, &request.partition_group, deadline).await?;
             let member = MemberId(request.member);
             let presences = &self.backend().presences;
@@ -207,7 +207,7 @@ impl Ops {
 
     /// Reports that the leader has stopped acting.
     pub async fn release(&self, call: ParsedMetadata, request: v1::ReleaseRequest) -> Result<v1::Group> {
-        self.run("release", call, OperationClass::Ordinary, async |Caller { request: id, minted: _, deadline }| {
+        self.run("release", call, OperationClass::Upkeep, async |Caller { request: id, minted: _, deadline }| {
             if request.term == 0 {
                 return Err(invalid("term", "is missing; give the term that is released"));
             }

@@ -30,8 +30,11 @@ impl Ops {
     }
 
     /// Acquires a lock with a lease.
-    pub async fn acquire(&self, call: ParsedMetadata, request: v1::AcquireRequest) -> Result<v1::AcquireResponse> {
-        self.run("acquire", call, OperationClass::NewClaim, async |caller| {
+    pub async fn acquire(mut self, call: ParsedMetadata, request: v1::AcquireRequest) -> Result<v1::AcquireResponse> {
+        let class = if request.wait_ms > 0 { OperationClass::WaitingAcquire } else { OperationClass::NewClaim };
+        // A waiter gives up the permit under which its HTTP body was read.
+        self.permit.take_if(|_| class == OperationClass::WaitingAcquire);
+        self.run("acquire", call, class, async |caller| {
             let ttl_ms = if request.ttl_ms == 0 { SESSION_TTL_MS_DEFAULT } else { request.ttl_ms };
             // A unary caller is gone after its deadline, so do not wait longer.
             let left = caller.deadline.remaining(&self.backend().env).as_millis();
@@ -117,21 +120,21 @@ impl Ops {
         call: ParsedMetadata,
         request: v1::RenewLockRequest,
     ) -> Result<v1::RenewLockResponse> {
-        self.run("renew_lock", call, OperationClass::Ordinary, async |_| {
+        self.run("renew_lock", call, OperationClass::Upkeep, async |_| {
             let location = self.locate(PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-            self.renew_lock_at(&location, &request)
+            self.renew_lock_at(&location, &request).await
         })
         .await
     }
 
     /// Renews the lease of a located lock.
-    pub(in crate::services::api) fn renew_lock_at(
+    pub(in crate::services::api) async fn renew_lock_at(
         &self,
         location: &PrimitiveLocation,
         request: &v1::RenewLockRequest,
     ) -> Result<v1::RenewLockResponse> {
         let token = token(request.token, request.share)?;
-        let renewed = self.backend().locks.renew_lease(&location.partition, &location.lock_name(), token);
+        let renewed = self.backend().locks.renew_lease(&location.partition, &location.lock_name(), token).await;
         Ok(v1::RenewLockResponse { ttl_ms: renewed.map_err(name_share(request.share))? })
     }
 
@@ -141,7 +144,7 @@ impl Ops {
         call: ParsedMetadata,
         request: v1::ReleaseLockRequest,
     ) -> Result<v1::ReleaseLockResponse> {
-        self.run("release_lock", call, OperationClass::Ordinary, async |caller| {
+        self.run("release_lock", call, OperationClass::Upkeep, async |caller| {
             let location = self.locate(PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
             self.release_lock_at(&caller, &location, &request).await
         })

@@ -95,7 +95,7 @@ impl Ops {
 
     /// Replies to a message.
     pub async fn reply(&self, call: ParsedMetadata, request: v1::ReplyRequest) -> Result<v1::ReplyResponse> {
-        self.run(REPLY, call, OperationClass::Ordinary, async |_| self.send_reply(request)).await
+        self.run(REPLY, call, OperationClass::Upkeep, async |_| self.send_reply(request)).await
     }
 
     /// Replies to a message, as an operation of a stream. It never waits, so it needs no permit and no deadline.

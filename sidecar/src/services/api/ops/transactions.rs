@@ -47,7 +47,7 @@ impl Ops {
 
     /// Restarts the time to live of an entry.
     pub async fn touch(&self, call: ParsedMetadata, request: v1::TouchRequest) -> Result<v1::TouchResponse> {
-        self.run("touch_entry", call, OperationClass::Ordinary, async |caller| {
+        self.run("touch_entry", call, OperationClass::Upkeep, async |caller| {
             let v1::TouchRequest { map, partition_group, key, ttl_ms, if_revision, fence } = request;
             let change = EntryChange::Touch { ttl_ms };
             let transaction = Transaction::single(key.into(), condition(if_revision, false)?, change);

@@ -1,7 +1,8 @@
-//! Starts the operations of a stream on groups, task queues and messages. Most run as their unary calls.
+//! Starts the operations of a stream on locks, groups, task queues and messages. Most run as their unary calls.
 //!
 //! An operation that waits for another application leaves the window meanwhile, because that application may respond
-//! over this same stream. This applies to the result of a task and the reply to a message. Each has its own limit.
+//! over this same stream. This applies to a lock, the result of a task and the reply to a message. Each
+//! has its own limit.
 
 use coterie_core::{PrimitiveKind, Rejection};
 use coterie_proto::v1;
@@ -38,7 +39,7 @@ fn watch_messages<T: 'static>(
 }
 
 impl OperationStream {
-    /// Starts an operation on a group, a task queue or a message. Returns any other request to the caller.
+    /// Starts an operation on a lock, a group, a task queue or a message. Returns any other request to the caller.
     pub(super) fn start_unary(
         &mut self,
         id: u64,
@@ -77,6 +78,9 @@ impl OperationStream {
             };
         }
         match request {
+            Request::Acquire(request) => self.start_acquire(id, call, request)?,
+            Request::RenewLock(request) => self.start_renewal(id, call, request)?,
+            Request::ReleaseLock(request) => self.start_release(id, call, request)?,
             Request::Submit(request) => self.start_submission(id, bytes, call, request),
             Request::WaitTask(request) => waits!(WaitTask, wait_task, request),
             Request::Consume(request) => watch!(Consume, consume, request),

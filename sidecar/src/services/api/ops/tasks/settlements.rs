@@ -102,7 +102,7 @@ impl Ops {
         call: ParsedMetadata,
         request: SettleRequest,
     ) -> Result<v1::SettleResponse> {
-        self.run(request.operation, call, OperationClass::Ordinary, async |caller| {
+        self.run(request.operation, call, OperationClass::Upkeep, async |caller| {
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
             let (command, pending) = PendingSettlement::prepare(address, request)?;
             let router = &self.backend().router;
@@ -115,7 +115,7 @@ impl Ops {
     /// Extends the time for which a consumer holds a task.
     pub async fn extend(&self, call: ParsedMetadata, request: v1::ExtendRequest) -> Result<v1::SettleResponse> {
         let requested_ms = self.backend().env.clock.monotonic_ms();
-        self.run("extend_task", call, OperationClass::Ordinary, async |caller| {
+        self.run("extend_task", call, OperationClass::Upkeep, async |caller| {
             let v1::ExtendRequest { group, partition_group, queue, task, attempt, hold_ms } = request;
             let address = self.locate_queue(&group, &partition_group, &queue, &caller).await?;
             let task = held_task(task, attempt)?;

@@ -1,0 +1,129 @@
+//! The acquires, renewals and releases of a stream.
+//!
+//! An acquire that may wait leaves the window, because the release that it waits for may come over this same stream.
+
+use coterie_core::{PrimitiveKind, Rejection};
+use coterie_proto::v1;
+use coterie_proto::v1::result::Response;
+use futures_util::future::Either;
+use tokio::time::Instant;
+
+use super::encoding::response;
+use super::{OperationStream, Progress};
+use crate::applications::locks::LockGuard;
+use crate::routing::location::PrimitiveLocation;
+use crate::services::api::call::RequestMetadata;
+use crate::services::api::ops::{Caller, OperationClass, Ops};
+
+/// A granted lock, with its guard if the stream owns it.
+pub(super) type LockGrant = (Option<LockGuard>, v1::AcquireResponse);
+
+impl OperationStream {
+    pub(super) fn start_acquire(
+        &mut self,
+        id: u64,
+        call: RequestMetadata,
+        request: v1::AcquireRequest,
+    ) -> Result<(), Rejection> {
+        let (ops, is_in_window) = (self.ops.clone(), request.wait_ms == 0);
+        ops.check_state(OperationClass::NewClaim)?;
+        let permit = match is_in_window {
+            true => Either::Left(ops.admit_operation(0)?),
+            false => Either::Right(ops.admit_request(OperationClass::WaitingAcquire, call.timeout_ms)?),
+        };
+        let location = self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
+        let cancelled = self.cancellable(id)?;
+        if !is_in_window {
+            self.leave_window(0);
+        }
+
+        let (mut caller, started) = (ops.stream_caller(call), Instant::now());
+        let span = ops.start_span("acquire", call.trace, &mut caller);
+        self.run_after_batches(async move {
+            let _permit = permit;
+            let outcome = tokio::select! {
+                acquired = acquire(&ops, &caller, &location, request) => Some(acquired),
+                _ = cancelled => None,
+            };
+            if let Some(acquired) = &outcome {
+                span.finish(acquired);
+                ops.count("acquire", started.elapsed(), acquired);
+            }
+            Progress::AcquireEnded { id, is_in_window, outcome }
+        });
+        Ok(())
+    }
+
+    /// Returns the response to an acquire, and keeps a lock that the stream owns.
+    pub(super) fn accept_grant(&mut self, acquired: Result<LockGrant, Rejection>) -> Response {
+        let granted = acquired.and_then(|(guard, granted)| {
+            let Some(guard) = guard else { return Ok(granted) };
+            let ttl_ms = self.ops.backend().locks.promise(&guard)?;
+            // Locks that were released by other calls must not pile up.
+            if self.lock_guards.len() == self.lock_guards.capacity() {
+                self.lock_guards.retain(LockGuard::is_active);
+            }
+            self.lock_guards.push(guard);
+            Ok(v1::AcquireResponse { ttl_ms, ..granted })
+        });
+        response(granted, Response::Acquire)
+    }
+
+    /// Only the window bounds renewals, which are over soon whatever the state of their partition.
+    pub(super) fn start_renewal(
+        &mut self,
+        id: u64,
+        call: RequestMetadata,
+        request: v1::RenewLockRequest,
+    ) -> Result<(), Rejection> {
+        let ops = self.ops.clone();
+        ops.check_state(OperationClass::Upkeep)?;
+        let location = self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
+
+        let span = ops.tracer().request("renew_lock", call.trace);
+        self.run(id, 0, "renew_lock", span, Response::RenewLock, async move {
+            (ops.renew_lock_at(&location, &request).await, ops)
+        });
+        Ok(())
+    }
+
+    pub(super) fn start_release(
+        &mut self,
+        id: u64,
+        call: RequestMetadata,
+        request: v1::ReleaseLockRequest,
+    ) -> Result<(), Rejection> {
+        let ops = self.ops.clone();
+        ops.check_state(OperationClass::Upkeep)?;
+        let permit = match ops.admit_operation(0) {
+            Ok(permit) => Either::Left(permit),
+            Err(_) => Either::Right(ops.admit_request(OperationClass::Upkeep, call.timeout_ms)?),
+        };
+        let location = self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
+
+        let (mut caller, started) = (ops.stream_caller(call), Instant::now());
+        self.run_after_batches(async move {
+            let _permit = permit;
+            let span = ops.start_span("release_lock", call.trace, &mut caller);
+            let released = ops.release_lock_at(&caller, &location, &request).await;
+            span.finish(&released);
+            ops.count("release_lock", started.elapsed(), &released);
+            Progress::LockReleased { id, response: response(released, Response::ReleaseLock) }
+        });
+        Ok(())
+    }
+}
+
+/// Acquires a lock, which the stream owns unless the request has a lease.
+async fn acquire(
+    ops: &Ops,
+    caller: &Caller,
+    location: &PrimitiveLocation,
+    request: v1::AcquireRequest,
+) -> Result<LockGrant, Rejection> {
+    if request.ttl_ms > 0 {
+        return Ok((None, ops.acquire_with_lease(caller, location, request).await?));
+    }
+    let (guard, granted) = ops.acquire_guard(caller, location, &request).await?;
+    Ok((Some(guard), granted))
+}
