@@ -189,6 +189,10 @@ impl Watch {
             };
             match update {
                 SourceUpdate::Opened => self.stale_at = None,
+                // A lagging replica's view would take the watcher back, and that replica has its events still to come.
+                SourceUpdate::Item(WatchItem::Snapshot(view)) if Some(view.resume_after()) < self.after => {
+                    (self.gap, self.source) = (GapReport::Nothing, WatchSource::None(None));
+                }
                 SourceUpdate::Item(item) => return Some(self.advance(item)),
                 SourceUpdate::Stale(is_stale) if is_stale == self.is_stale => {}
                 SourceUpdate::Stale(is_stale) => {
@@ -198,7 +202,7 @@ impl Watch {
                 }
                 SourceUpdate::Ended(SourceEnd::Disconnected) => self.disconnect(),
                 SourceUpdate::Ended(SourceEnd::Overflowed) => {
-                    (self.after, self.gap, self.source) = (None, GapReport::Resync, WatchSource::None(None));
+                    (self.gap, self.source) = (GapReport::Resync, WatchSource::None(None));
                 }
                 SourceUpdate::Ended(SourceEnd::GroupUnknown(_)) => {
                     self.disconnect();
@@ -290,11 +294,12 @@ impl Watch {
         }
 
         let (router, scope) = (&self.router.0, self.scope.clone());
+        let after = self.after.filter(|_| self.gap == GapReport::Nothing);
         if let Some(local) = local {
             if self.after.is_none() && self.gap == GapReport::Nothing {
                 check_exists(&local, &self.primitive).map_err(SourceEnd::GroupUnknown)?;
             }
-            return Ok(WatchSource::Local(router.replica_watches.open(&local, &self.primitive, scope, self.after)));
+            return Ok(WatchSource::Local(router.replica_watches.open(&local, &self.primitive, scope, after)));
         }
 
         let subject = WatchSubject {
@@ -304,6 +309,6 @@ impl Watch {
             generation: self.generation,
             epoch_id: router.peers.fork().epoch_id(),
         };
-        router.remote_watches.subscribe(subject, self.after).map(WatchSource::Remote).ok_or(SourceEnd::Disconnected)
+        router.remote_watches.subscribe(subject, after).map(WatchSource::Remote).ok_or(SourceEnd::Disconnected)
     }
 }

@@ -25,6 +25,10 @@ pub const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How long an `EventSource` waits before it reconnects: about one election.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
+/// A stream lets other tasks run after this much JSON. On a sidecar that is short of CPU, streams with a backlog would
+/// otherwise hold up keep-alives until their sockets are full.
+const TURN_BYTES: usize = 32 * 1024;
+
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 /// A server-sent event before it is framed.
@@ -67,7 +71,17 @@ impl From<JsonEvent<'_>> for Event {
 
 /// Responds with a stream of messages.
 pub fn respond<T: Reflect + 'static>(messages: BoxStream<'static, T>) -> Response {
-    let events = messages.map(|message| Ok::<_, Infallible>(Event::from(JsonEvent::from_message(&message))));
+    let events = futures_util::stream::unfold((messages, 0), |(mut messages, mut turn_bytes)| async move {
+        if turn_bytes >= TURN_BYTES {
+            tokio::task::yield_now().await;
+            turn_bytes = 0;
+        }
+
+        let message = messages.next().await?;
+        let event = JsonEvent::from_message(&message);
+        turn_bytes += event.data.len();
+        Some((Ok::<_, Infallible>(Event::from(event)), (messages, turn_bytes)))
+    });
     Sse::new(events).keep_alive(KeepAlive::new().interval(HEARTBEAT)).into_response()
 }
 
