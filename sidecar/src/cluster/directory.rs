@@ -22,7 +22,8 @@ pub(crate) fn serve(
 
     let mut response = without_registry(context, &view);
     // Forks of an in-memory management group count the same revisions.
-    if request.known_revision == 0 || view.revision.0 > request.known_revision || view.leader_epoch.is_some() {
+    let is_known = (view.revision.0.max(1)..).contains(&request.known_revision) && view.leader_epoch.is_none();
+    if !is_known && request.known_revision != u64::MAX {
         response.directory = encode(&view.registry);
     }
     if request.machine_version < view.machine_version {

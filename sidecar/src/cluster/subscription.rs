@@ -15,12 +15,16 @@ use crate::membership::peer_monitor::ReachabilityReport;
 use crate::routing::cluster_view::RegistryView;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(limits::REGISTRY_POLL_MS);
+/// How often the stay at a stale member grows.
+const STAYS_MAX: u32 = 4;
 
 struct Subscription {
     context: ClusterContext,
     other_fork_since_ms: Option<u64>,
     /// Whether the last member that answered has no subscriptions.
     is_polling: bool,
+    /// The members that were left as stale since the last current topology.
+    stale_members: u32,
     /// When the last subscription ended, or the last poll.
     informed: Instant,
 }
@@ -31,6 +35,7 @@ pub(super) async fn run(context: ClusterContext) {
         context: context.clone(),
         other_fork_since_ms: None,
         is_polling: false,
+        stale_members: 0,
         informed: Instant::now(),
     };
     // Sidecars start with different members, which spreads the load.
@@ -57,6 +62,13 @@ pub(super) async fn run(context: ClusterContext) {
         let pause = (round / members.len().max(1) as u32).max(Duration::from_millis(limits::BACKOFF_MS_MIN));
         sleep(if subscription.is_polling { POLL_INTERVAL } else { pause + spread }).await;
     }
+}
+
+/// Returns whether a member's view lacks a change that this sidecar knows. The member would not report that change being
+/// undone.
+fn lags(context: &ClusterContext, theirs: &peer::DirectoryResponse) -> bool {
+    let own = context.cluster_view().view();
+    own.is_ok_and(|own| theirs.revision < own.revision.0 && theirs.directory != directory::encode(&own.registry))
 }
 
 impl Subscription {
@@ -109,13 +121,17 @@ impl Subscription {
                 topology = topologies.message() => {
                     let topology = topology.map_err(|status| status.message().to_owned())?.ok_or("it has stopped")?;
                     leaders = topology.view.as_ref().map(|view| view.leading.clone()).unwrap_or_default();
-                    is_stale = topology.is_stale;
+                    is_stale = topology.is_stale || topology.view.as_ref().is_some_and(|view| lags(&context, view));
+                    if !is_stale {
+                        (self.stale_members, review) = (0, None);
+                    }
                     self.apply(member, topology).await?;
                 }
                 () = &mut silence => return Err("it is silent".to_owned()),
                 _ = local_leaders.changed() => {}
                 () = sleep_until(review.unwrap_or_else(Instant::now)), if review.is_some() => {
                     if is_stale {
+                        self.stale_members += 1;
                         return Err("it has lost contact with the management group's leader".to_owned());
                     }
                     // A failed request forgets a leader or follows a wrong hint, and the member sends only changes.
@@ -125,7 +141,11 @@ impl Subscription {
                     continue;
                 }
             }
-            review.get_or_insert_with(|| Instant::now() + POLL_INTERVAL);
+            // Without a quorum all members are stale, and a fleet that keeps moving would slow the election.
+            review.get_or_insert_with(|| {
+                let stay = (POLL_INTERVAL + context.peers().jitter(Duration::MAX)) * self.stale_members.min(STAYS_MAX);
+                Instant::now() + POLL_INTERVAL + stay
+            });
         }
     }
 

@@ -270,6 +270,8 @@ impl Watch {
         let has_lasted =
             self.stale_at.is_none() && now - self.connected_at > Duration::from_millis(WATCH_BACKOFF_MS_MAX);
         self.backoff_ms = WATCH_BACKOFF_MS_MAX.min(2 * if has_lasted { BACKOFF_MS_MIN } else { self.backoff_ms });
+        // A fleet spreads out, and still reconnects before its watchers count as stale.
+        let now = now + self.router.0.peers.jitter(Duration::from_millis(WATCH_BACKOFF_MS_MAX));
         self.source = WatchSource::None(Some(now + jittered(&self.router.0.env, self.backoff_ms)));
         self.stale_at.get_or_insert(now + Duration::from_millis(WATCH_RECONNECT_MS));
     }

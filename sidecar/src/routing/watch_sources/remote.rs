@@ -182,6 +182,7 @@ impl UpstreamReader {
             Ok(frames) => frames,
             Err(end) => return end,
         };
+        let _listening = self.watches.0.peers.listen_to(&self.request.member);
         self.pass_on(UpstreamInput::Opened);
 
         let (mut chunks, mut leave_at) = (Entries::default(), None);
@@ -220,8 +221,9 @@ impl UpstreamReader {
             wants_caught_up: true,
         };
 
-        let mut client = self.watches.0.peers.client(&self.request.member).map_err(|_| SourceEnd::Disconnected)?;
-        match timeout(Duration::from_millis(ATTEMPT_MS_MAX), client.watch(request)).await {
+        let (peers, member) = (&self.watches.0.peers, &self.request.member);
+        let mut client = peers.client(member).map_err(|_| SourceEnd::Disconnected)?;
+        match timeout(Duration::from_millis(ATTEMPT_MS_MAX), peers.observe(member, client.watch(request))).await {
             Ok(Ok(frames)) => Ok(frames.into_inner()),
             Ok(Err(status)) if status.code() == tonic::Code::NotFound => {
                 Err(SourceEnd::GroupUnknown(Rejection::new(ErrorCode::GroupUnknown, status.message())))

@@ -58,7 +58,8 @@ async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberN
                 (pause_ms * 2).min(limits::RECONNECT_BACKOFF_MS_MAX)
             }
         };
-        tokio::time::sleep(Duration::from_millis(pause_ms) + context.peers().jitter(Duration::MAX)).await;
+        let (pause, has_receivers) = (Duration::from_millis(pause_ms), *open_links.receivers().borrow() > 0);
+        tokio::time::sleep(pause + context.peers().jitter(if has_receivers { pause } else { Duration::MAX })).await;
     }
     member
 }
