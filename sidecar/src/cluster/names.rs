@@ -46,7 +46,10 @@ pub(super) async fn evict_unused(context: ClusterContext) {
             let _ = tokio::time::timeout(PAUSE, updated).await;
         }
         if evicted < EVICTIONS_MIN {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(PAUSE).await;
+            let count = view.registry.primitives.live_count();
+            let grown = context.cluster_view().wait_for(|later| later.registry.primitives.live_count() > count + BATCH);
+            let _ = tokio::time::timeout(pause - PAUSE, grown).await;
         }
     }
 }

@@ -93,9 +93,13 @@ impl PrimitiveRecord {
     /// Returns whether the record says only that the name exists: a sidecar that lacks it finds the same partition, and
     /// accepts the same new names.
     pub fn is_ordinary(&self, address: &PrimitiveAddress) -> bool {
-        self.options == ReplicationOptions::default()
-            && crate::names::is_canonical(&address.name)
-            && !address.is_watermark()
+        self.is_default(address) && crate::names::is_canonical(&address.name)
+    }
+
+    /// Returns whether the record names a primitive and sets nothing. Unlike the rule for names, this does not depend on
+    /// a binary's Unicode tables, so the state machine may use it.
+    pub(crate) fn is_default(&self, address: &PrimitiveAddress) -> bool {
+        self.options == ReplicationOptions::default() && !address.is_watermark()
     }
 }
 

@@ -102,7 +102,7 @@ impl ClusterRegistry {
     /// ordinary. Below machine version 8, a name that is deleted and used again gets such a record.
     pub(in crate::machine) fn complete_options(&mut self) {
         let records = self.primitives.clone();
-        for (address, record) in records.iter().filter(|(address, record)| record.is_ordinary(address)) {
+        for (address, record) in records.iter().filter(|(address, record)| record.is_default(address)) {
             let Some(group) = self.partition_groups.get(&address.partition_group) else { continue };
             if record.set != record.options.set_index(group, &address.kind)
                 && let Some(PartitionSet { backups, is_asynchronous }) = group.sets().nth(record.set as usize)
@@ -115,7 +115,7 @@ impl ClusterRegistry {
 
     pub(super) fn evict_primitives(&mut self, addresses: &[PrimitiveAddress], as_of: Revision, context: &ApplyContext) {
         for address in addresses {
-            if self.primitives.get(address).is_some_and(|record| record.since <= as_of && record.is_ordinary(address)) {
+            if self.primitives.get(address).is_some_and(|record| record.since <= as_of && record.is_default(address)) {
                 self.primitives.remove(address);
                 self.primitives.set_watermark(&address.partition_group, context.revision);
             }
