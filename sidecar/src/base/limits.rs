@@ -133,7 +133,7 @@ pub const WATCHED_ENTRIES_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const DRAIN_MS_MAX: u64 = 20_000;
 /// Application requests in flight. A stream stops counting once it has started.
 pub const REQUESTS_MAX: usize = 1_024;
-/// Further requests that keep or end a claim, such as renewals and releases. The others may all wait for a quorum.
+/// Further requests that keep or end a claim, such as releases. Renewals of leases have as many of their own.
 pub const UPKEEP_REQUESTS_MAX: usize = 1_024;
 /// Acquires that may wait for their lock. They count neither as requests nor as operations.
 pub const WAITING_ACQUIRES_MAX: usize = 8_192;

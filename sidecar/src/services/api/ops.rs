@@ -57,6 +57,7 @@ struct Inner {
     counters: RequestCounters,
     requests: Arc<Semaphore>,
     upkeep_requests: Arc<Semaphore>,
+    renewals: Arc<Semaphore>,
     waiting_acquires: Arc<Semaphore>,
     watches: Arc<Semaphore>,
     fan_out: FanOut,
@@ -98,7 +99,7 @@ pub(super) struct Caller {
 }
 
 /// In which states the sidecar accepts an operation, and which limit counts it.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OperationClass {
     /// Once the cluster is known, and also while draining, so that leaders can release.
     Ordinary,
@@ -108,13 +109,19 @@ pub(super) enum OperationClass {
     WaitingAcquire,
     /// An ordinary operation that keeps or ends a claim, or that another call waits for. It has a reserve.
     Upkeep,
+    /// The renewal of a lease. It needs no quorum, so it does not share a limit with calls that wait for one.
+    Renewal,
 }
 
 /// Checks that a sidecar in this state accepts an operation of this class.
 fn admit(state: &SidecarState, class: OperationClass) -> Result<()> {
     match state {
         SidecarState::Running => Ok(()),
-        SidecarState::Draining if matches!(class, OperationClass::Ordinary | OperationClass::Upkeep) => Ok(()),
+        SidecarState::Draining
+            if matches!(class, OperationClass::Ordinary | OperationClass::Upkeep | OperationClass::Renewal) =>
+        {
+            Ok(())
+        }
         SidecarState::Draining => {
             Err(Rejection::new(ErrorCode::ShuttingDown, "the sidecar is draining and accepts no new members"))
         }
@@ -140,6 +147,7 @@ impl Ops {
             counters,
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             upkeep_requests: Arc::new(Semaphore::new(UPKEEP_REQUESTS_MAX)),
+            renewals: Arc::new(Semaphore::new(UPKEEP_REQUESTS_MAX)),
             waiting_acquires: Arc::new(Semaphore::new(WAITING_ACQUIRES_MAX)),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             operations: Arc::default(),
@@ -152,11 +160,12 @@ impl Ops {
     /// # Errors
     /// `overloaded`.
     pub(super) fn admit_request(&self, class: OperationClass, timeout_ms: u64) -> Result<Arc<RequestPermit>> {
-        let Inner { requests, upkeep_requests, waiting_acquires, .. } = &*self.inner;
+        let Inner { requests, upkeep_requests, renewals, waiting_acquires, .. } = &*self.inner;
         let take = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned();
         let (permit, limit, calls) = match class {
             OperationClass::Ordinary | OperationClass::NewClaim => (take(requests), REQUESTS_MAX, "requests"),
             OperationClass::WaitingAcquire => (take(waiting_acquires), WAITING_ACQUIRES_MAX, "acquires with wait_ms"),
+            OperationClass::Renewal => (take(renewals), UPKEEP_REQUESTS_MAX, "renewals"),
             OperationClass::Upkeep => {
                 (take(upkeep_requests).or_else(|_| take(requests)), REQUESTS_MAX + UPKEEP_REQUESTS_MAX, "requests")
             }

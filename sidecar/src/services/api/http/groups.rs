@@ -33,7 +33,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("DELETE", "/v1/groups/{group}/members/{member}", "leaveGroup", "Groups.Leave", unary!(leave))
         .upkeep(),
     Route::new("POST", "/v1/groups/{group}/members/{member}/renew", "renewMember", "Groups.Renew", unary!(renew))
-        .upkeep(),
+        .renewal(),
     Route::new("PUT", "/v1/groups/{group}/members/{member}/metadata", "setMetadata", "Groups.SetMetadata",
         unary!(set_metadata))
         .json_body("SetMetadata", &["metadata", "if_term"])

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use super::request::HttpRequest;
 use super::route::Route;
 use crate::services::api::call::{ParsedMetadata, RequestMetadata};
-use crate::services::api::ops::{OperationClass, Ops};
+use crate::services::api::ops::Ops;
 use crate::services::api::{error, json};
 
 /// The handler of a unary operation: `unary!(method of Ops)`. An optional second argument is a function that decodes the
@@ -64,12 +64,12 @@ pub(super) fn serve(
 ) -> MethodRouter<Ops> {
     let method =
         Method::from_bytes(route.method.as_bytes()).ok().and_then(|method| MethodFilter::try_from(method).ok());
-    let class = if route.is_upkeep { OperationClass::Upkeep } else { OperationClass::Ordinary };
     on(method.expect("routes use standard methods"), move |State(ops): State<Ops>, request: Request| async move {
-        let handled = match HttpRequest::read(route, request, |timeout_ms| ops.admit_request(class, timeout_ms)).await {
-            Ok(request) => function(ops.clone(), request).await,
-            Err(rejection) => Err(rejection),
-        };
+        let handled =
+            match HttpRequest::read(route, request, |timeout_ms| ops.admit_request(route.class, timeout_ms)).await {
+                Ok(request) => function(ops.clone(), request).await,
+                Err(rejection) => Err(rejection),
+            };
         handled.unwrap_or_else(|rejection| {
             ops.count_rejection(&rejection);
             error::problem(&rejection)

@@ -15,7 +15,7 @@ pub(super) static ROUTES: &[Route] = &[
         .nonzero(&["permits", "of"])
         .zero_advice("give 1 or more, or leave it out for all"),
     Route::new("POST", "/v1/locks/{lock}/renew", "renewLock", "Locks.Renew", unary!(renew_lock))
-        .upkeep()
+        .renewal()
         .json_body("WithToken", &["token", "share"]),
     Route::new("POST", "/v1/locks/{lock}/release", "releaseLock", "Locks.Release", unary!(release_lock))
         .upkeep()

@@ -11,7 +11,7 @@
 use axum::http::StatusCode;
 use axum::routing::MethodRouter;
 
-use crate::services::api::ops::Ops;
+use crate::services::api::ops::{OperationClass, Ops};
 
 /// Builds the axum handler of a route. The macros in `handler.rs` produce these functions.
 pub type Handler = fn(&'static Route) -> MethodRouter<Ops>;
@@ -45,8 +45,8 @@ pub struct Route {
     pub status: StatusCode,
     /// Fields of the response message that the JSON leaves out.
     pub omitted: &'static [&'static str],
-    /// Whether the body is read under a permit for operations that keep or end a claim.
-    pub is_upkeep: bool,
+    /// The limit under which the body is read.
+    pub(super) class: OperationClass,
 }
 
 /// The format of a request body.
@@ -106,7 +106,7 @@ impl Route {
             extra_parameters: &[],
             status: StatusCode::OK,
             omitted: &[],
-            is_upkeep: false,
+            class: OperationClass::Ordinary,
         }
     }
 
@@ -161,9 +161,14 @@ impl Route {
         !in_body && !self.skipped.contains(&field) && self.path_parameters().all(|name| name != field)
     }
 
-    /// Sets [`Route::is_upkeep`].
+    /// Marks an operation that keeps or ends a claim.
     pub(super) const fn upkeep(self) -> Self {
-        Self { is_upkeep: true, ..self }
+        Self { class: OperationClass::Upkeep, ..self }
+    }
+
+    /// Marks the renewal of a lease.
+    pub(super) const fn renewal(self) -> Self {
+        Self { class: OperationClass::Renewal, ..self }
     }
 }
 

@@ -142,7 +142,7 @@ impl Ops {
 
     /// Renews the lease of a local membership.
     pub async fn renew(&self, call: ParsedMetadata, request: v1::RenewRequest) -> Result<v1::RenewResponse> {
-        self.run("renew", call, OperationClass::Upkeep, async |caller| {
+        self.run("renew", call, OperationClass::Renewal, async |caller| {
             let location = self.locate_group(&request.group, &request.partition_group, caller.deadline).await?;
             let presences = &self.backend().presences;
             let (ttl_ms, session) = presences.renew_lease(&location.group_address(), MemberId(request.member))?;

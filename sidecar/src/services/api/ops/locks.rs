@@ -120,7 +120,7 @@ impl Ops {
         call: ParsedMetadata,
         request: v1::RenewLockRequest,
     ) -> Result<v1::RenewLockResponse> {
-        self.run("renew_lock", call, OperationClass::Upkeep, async |_| {
+        self.run("renew_lock", call, OperationClass::Renewal, async |_| {
             let location = self.locate(PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
             self.renew_lock_at(&location, &request).await
         })
