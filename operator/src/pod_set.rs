@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coterie_operator_core::apply_result::ApplyResult;
+use coterie_operator_core::cluster::eviction::is_replaced_without_verdict;
 use coterie_operator_core::cluster::plan::DesiredPodSet;
 use coterie_operator_core::cluster::volumes::Resize;
 use coterie_operator_core::cluster::{ObservedState, ValidatedCluster};
@@ -294,9 +295,9 @@ async fn exempt_if_unready(
 ) -> Result<(), eviction::Error> {
     let Some(pod) = observed.pods.get(name).filter(|pod| !pod.is_ready) else { return Ok(()) };
     let Some(budget) = eviction::budget(client, &cluster.namespace, &cluster.set_name()).await? else { return Ok(()) };
-    match members_client.filter(|_| pod.is_sidecar_ready) {
-        Some(members) => eviction::exempt_if_safe(client, &cluster.owner(), members, &budget, name, false).await,
-        // The member counts as down already, so no drain gets the turn for one of its peers.
-        None => Ok(eviction::set_exempt(client, &cluster.namespace, name, pod, true).await?),
+    if is_replaced_without_verdict(observed, pod) {
+        return Ok(eviction::set_exempt(client, &cluster.namespace, name, pod, true).await?);
     }
+    let Some(members) = members_client else { return Ok(()) };
+    eviction::exempt_if_safe(client, &cluster.owner(), members, &budget, name, false).await
 }

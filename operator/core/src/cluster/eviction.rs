@@ -70,6 +70,12 @@ pub fn judge(observed: &ObservedState, name: &str) -> Verdict {
     }
 }
 
+/// Returns whether a rollout may replace an unready pod whatever the state of the partitions. A sidecar that runs and is
+/// not ready may vote, and be what keeps the quorum of a member that serves.
+pub fn is_replaced_without_verdict(observed: &ObservedState, pod: &Pod) -> bool {
+    !pod.is_sidecar_running || observed.members().all(|(_, member)| !member.is_sidecar_ready)
+}
+
 fn hosts(partition: &Partition) -> impl Iterator<Item = &String> {
     partition.replicas.iter().chain(&partition.leaving)
 }
