@@ -470,17 +470,6 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-    fn the_difference_of_two_maps_names_the_added_changed_and_removed_keys() {
-        let before: ChunkedMap<u32, u32> = (0..2_000).map(|key| (2 * key, 0)).collect();
-        let mut after = before.clone();
-        after.extend([(7, 0), (1_000, 1), (2_000, 0)]);
-        after.remove(&3_998);
-        assert_eq!(Vec::from_iter(after.keys_differing_from(&before)), [&7, &1_000]);
-        assert_eq!(Vec::from_iter(before.keys_differing_from(&after)), [&1_000, &3_998]);
-        assert_eq!(before.keys_differing_from(&ChunkedMap::default()).count(), 2_000);
-    }
-
-    #[test]
         fn a_chunked_map_behaves_like_a_btree_map(
             changes in proptest::collection::vec((0..1_500_u16, 0..4_u8), 0..4_000),
             from in 0..1_600_u16,
@@ -537,5 +526,16 @@ mod tests {
             let bytes = postcard::to_allocvec(&list.as_slice()).unwrap();
             assert!(postcard::from_bytes::<ChunkedMap<u8, u8>>(&bytes).is_err());
         }
+    }
+
+    #[test]
+    fn the_difference_of_two_maps_names_the_added_changed_and_removed_keys() {
+        let before: ChunkedMap<u32, u32> = (0..2_000).map(|key| (2 * key, 0)).collect();
+        let mut after = before.clone();
+        after.extend([(7, 0), (1_000, 1), (2_000, 0)]);
+        after.remove(&3_998);
+        assert_eq!(Vec::from_iter(after.keys_differing_from(&before)), [&7, &1_000]);
+        assert_eq!(Vec::from_iter(before.keys_differing_from(&after)), [&1_000, &3_998]);
+        assert_eq!(before.keys_differing_from(&ChunkedMap::default()).count(), 2_000);
     }
 }

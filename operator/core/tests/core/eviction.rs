@@ -80,3 +80,13 @@ fn an_exemption_that_no_eviction_follows_is_taken_back() {
     pod.labels.insert("coterie.dev/evictable".to_owned(), "100".to_owned());
     assert_eq!([101, 110].map(|second| has_unused_exemption(&pod, time(second))), [false, true]);
 }
+
+#[test]
+fn a_rollout_needs_a_verdict_for_a_member_that_catches_up_while_another_serves() {
+    use coterie_operator_core::cluster::eviction::is_replaced_without_verdict;
+    let mut observed = crash_looping();
+    observed.pods.get_mut("orders-1").unwrap().is_sidecar_ready = false;
+    assert!(!is_replaced_without_verdict(&observed, &observed.pods["orders-1"]));
+    observed.pods.values_mut().for_each(|pod| pod.is_sidecar_ready = false);
+    assert!(is_replaced_without_verdict(&observed, &observed.pods["orders-1"]));
+}

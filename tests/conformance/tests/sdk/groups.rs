@@ -227,7 +227,8 @@ fn s40_term_and_leader_are_readable_on_demand() {
 fn d11_a_write_is_repeated_with_its_own_request_id() {
     run(async {
         let options = ClientOptions::default();
-        let connect = async |index| Client::connect_with(&shared_sidecars().await[index].endpoint(), options.clone());
+        let connect =
+            async |index: usize| Client::connect_with(&shared_sidecars().await[index].endpoint(), options.clone());
         let (a, b) = (connect(0).await.expect("connect"), connect(1).await.expect("connect"));
         let group = unique_name("sdk-d11");
         let created = a.group(&group).create(None).await.expect("create");

@@ -216,7 +216,8 @@ fn unread_watches_block_no_other_request() {
 fn d11_a_write_is_repeated_with_its_own_request_id_also_through_another_member() {
     run(async {
         let options = ClientOptions::default();
-        let connect = async |index| Client::connect_with(&shared_sidecars().await[index].endpoint(), options.clone());
+        let connect =
+            async |index: usize| Client::connect_with(&shared_sidecars().await[index].endpoint(), options.clone());
         let (a, b) = (connect(0).await.expect("connect"), connect(1).await.expect("connect"));
         let (map, request) = (unique_name("sdk-once"), RequestId::mint());
         let first = a.map(&map).with_request(request).put_if_absent("k", "v").await.expect("a response");
