@@ -101,6 +101,14 @@ pub enum Mutant {
     ApplyPartOfTransaction,
     /// Some steps of a schedule submit a task without recording its due time.
     RepeatDueTime,
+    /// A sidecar without a replica renews a lock that was released through another sidecar.
+    MissForcedRelease,
+    /// A sidecar without a replica counts a keep-alive that got no response as confirmed.
+    TrustUnansweredKeepAlive,
+    /// A watch that resumes on another sidecar's replica skips some revisions.
+    SkipOnReconnect,
+    /// A client sidecar does not reopen a reverse link that has ended.
+    AbandonReverseLink,
 }
 
 impl Mutant {
@@ -129,8 +137,12 @@ impl Mutant {
     /// Bugs in the handling of copied volumes. The simulator's scenario of copies detects them.
     pub const COPIES: [Self; 2] = [Self::RestoreOldTimeline, Self::ContinueOldestCopy];
 
+    /// Those of [`Mutant::ALL`] that need a simulation with client sidecars.
+    pub const CLIENTS: [Self; 4] =
+        [Self::MissForcedRelease, Self::TrustUnansweredKeepAlive, Self::SkipOnReconnect, Self::AbandonReverseLink];
+
     /// Bugs that the simulator detects.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 34] = [
         Self::AcknowledgeBeforeFlush,
         Self::SkipFence,
         Self::SkipCondition,
@@ -161,6 +173,10 @@ impl Mutant {
         Self::AddBeyondBounds,
         Self::ApplyPartOfTransaction,
         Self::RepeatDueTime,
+        Self::MissForcedRelease,
+        Self::TrustUnansweredKeepAlive,
+        Self::SkipOnReconnect,
+        Self::AbandonReverseLink,
     ];
 }
 

@@ -32,7 +32,7 @@ const DUE_TIMES_MIN: u64 = 10;
 const CHANGES_MIN: u64 = 2;
 /// The minimum of faults in the median run.
 const FAULTS_MIN: u64 = 5;
-/// Seeds that have found a bug. Every batch runs them too.
+/// Seeds that have found a bug without client sidecars. Every batch runs them too.
 const REGRESSION_SEEDS: [u64; 18] = [
     2, 3, 11, 35, 49, 64, 114, 120, 1036, 31416135, 82926196, 987654486, 1309530926, 1407602449, 1797527079,
     1797528353, 1797538442, 4240214358,
@@ -41,6 +41,11 @@ const REGRESSION_SEEDS: [u64; 18] = [
 const IN_MEMORY: &str = "--in-memory";
 /// The regression seeds for `--in-memory`. Seed 2 adds a torn crash, so that these alone have every kind of fault.
 const REGRESSION_SEEDS_IN_MEMORY: [u64; 7] = [2, 1011, 1014, 1122, 61037, 306534, 20261250];
+/// The flag that adds client sidecars. All fresh seeds of a batch have it.
+const CLIENTS: &str = "--clients";
+/// The regression seeds for `--clients`. Each list alone has every kind of fault of client sidecars.
+const CLIENT_REGRESSION_SEEDS: &[u64] = &[1, 2];
+const CLIENT_REGRESSION_SEEDS_IN_MEMORY: &[u64] = &[1, 2];
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The interval between checks whether a child process has exited.
@@ -75,26 +80,37 @@ pub fn run(batch: Batch) -> Result<()> {
     let binary = std::env::current_exe().context("find the simulator binary")?;
     let started = Instant::now();
     let end = batch.from.checked_add(batch.seeds).context("--from and --seeds")?;
-    let (extra_args, regression_seeds) = match batch.storage {
-        StorageMode::OnDisk => (None, &REGRESSION_SEEDS[..]),
-        StorageMode::InMemory | StorageMode::DataGrid => (Some(IN_MEMORY), &REGRESSION_SEEDS_IN_MEMORY[..]),
+    let (storage, of_members, with_clients) = match batch.storage {
+        StorageMode::OnDisk => ("", &REGRESSION_SEEDS[..], CLIENT_REGRESSION_SEEDS),
+        StorageMode::InMemory | StorageMode::DataGrid => {
+            (IN_MEMORY, &REGRESSION_SEEDS_IN_MEMORY[..], CLIENT_REGRESSION_SEEDS_IN_MEMORY)
+        }
     };
-    let seeds: Vec<u64> = regression_seeds.iter().copied().chain(batch.from..end).collect();
-    println!("seeds {regression_seeds:?} (regressions) and {} to {}", batch.from, end.saturating_sub(1));
+    println!(
+        "regression seeds {of_members:?}; with clients, {with_clients:?} and {} to {}",
+        batch.from,
+        end.saturating_sub(1)
+    );
+
+    let of_members = of_members.iter().map(|seed| format!("{seed} {storage}"));
+    let with_clients =
+        with_clients.iter().copied().chain(batch.from..end).map(|seed| format!("{seed} {CLIENTS} {storage}"));
+    let seeds: Vec<String> = of_members.chain(with_clients).map(|words| words.trim_end().to_owned()).collect();
     let ran = in_parallel(batch.jobs, &seeds, |seed| {
-        let ran = run_process(Command::new(&binary).arg(seed.to_string()).args(extra_args));
+        let ran = run_process(Command::new(&binary).args(seed.split(' ')));
         if let Err(error) = &ran {
-            println!("seed {seed} FAILED: {error:#}\nreplay: {}\n", replay(*seed, extra_args));
+            println!("seed {seed} FAILED: {error:#}\nreplay: cd tests/sim && cargo run --release -- {seed}\n");
         }
         ran
     });
+
     let (passed, failed): (Vec<_>, Vec<_>) = seeds.iter().zip(ran).partition(|(_, ran)| ran.is_ok());
     let passed: Vec<Summary> = passed.into_iter().filter_map(|(_, ran)| ran.ok()).collect();
     println!("{} seeds in {} s\n{}", seeds.len(), started.elapsed().as_secs(), format_statistics(&passed));
     let mut problems = coverage_gaps(&passed, batch.storage);
     if !failed.is_empty() {
         let failed: Vec<String> = failed.iter().map(|(seed, _)| seed.to_string()).collect();
-        problems.insert(0, format!("seeds that failed: {}", failed.join(" ")));
+        problems.insert(0, format!("seeds that failed: {}", failed.join(", ")));
     }
     if problems.is_empty() { Ok(()) } else { bail!("{}", problems.join("\n")) }
 }
@@ -139,9 +155,10 @@ pub fn mutants(batch: Batch, mutants: &[Mutant]) -> Result<()> {
 /// Runs one seed with a seeded bug and returns the failure message, or `None` if the run passes. Returns an error if
 /// the failure is not the expected one, or if the seed also fails without the bug.
 fn try_detect(mutant: Mutant, seed: u64) -> Option<Result<String, String>> {
+    let clients = Mutant::CLIENTS.contains(&mutant).then_some(CLIENTS);
     let run = |extra_args: &[&str]| {
         let binary = std::env::current_exe().context("find the simulator binary")?;
-        run_process(Command::new(binary).arg(seed.to_string()).args(extra_args))
+        run_process(Command::new(binary).arg(seed.to_string()).args(clients).args(extra_args))
     };
     let first_line =
         |stderr: &str| stderr.lines().next().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect::<String>();
@@ -171,12 +188,6 @@ fn in_parallel<T: Sync, R: Send>(jobs: usize, of: &[T], run: impl Fn(&T) -> R + 
         }
     });
     ran.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect()
-}
-
-/// Returns the command that replays a seed.
-fn replay(seed: u64, extra_args: Option<&str>) -> String {
-    let words = ["cd tests/sim && cargo run --release --", &seed.to_string()].map(str::to_owned);
-    words.into_iter().chain(extra_args.map(str::to_owned)).collect::<Vec<_>>().join(" ")
 }
 
 /// Runs one simulation process until it exits or times out.
@@ -316,8 +327,8 @@ fn coverage_gaps(runs: &[Summary], storage: StorageMode) -> Vec<String> {
         }
     }
     if storage == StorageMode::InMemory {
-        let kinds =
-            by_kind(runs).filter(|(name, _)| FaultKind::drawn(storage).iter().any(|kind| *name == format!("{kind:?}")));
+        let possible = [FaultKind::drawn(storage), FaultKind::of_clients()].concat();
+        let kinds = by_kind(runs).filter(|(name, _)| possible.iter().any(|kind| *name == format!("{kind:?}")));
         coverage_gaps.extend(kinds.filter(|(_, count)| *count == 0).map(|(what, _)| format!("{what}: never happened")));
         return coverage_gaps;
     }

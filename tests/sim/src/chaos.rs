@@ -12,6 +12,8 @@ use coterie_proto::v1;
 use coterie_proto::v1::maps_client::MapsClient;
 use coterie_workloads::checkers::linearizability::Operation;
 use coterie_workloads::context::ClientContext;
+use coterie_workloads::progress::Activity;
+use coterie_workloads::removals;
 use coterie_workloads::rng::SeededRng;
 use coterie_workloads::totals::Totals;
 
@@ -19,7 +21,7 @@ use crate::cluster::{self, Cluster, CrashLoss, FlushMode, HostRun, Release, Stor
 use crate::faults::{FaultKind, Faults};
 use crate::history::SnapshotOrigin;
 use crate::invariants::states::StateDigest;
-use crate::world::HOSTS;
+use crate::world::{HOSTS, QUIET_HOST};
 use crate::{application, inspector, world};
 
 /// The duration of the fault phase.
@@ -28,6 +30,16 @@ const FAULT_PHASE: Duration = Duration::from_secs(15);
 const SIMULATED_TIME_MAX: Duration = Duration::from_secs(300);
 /// How many writes must be acknowledged on each host, both before the faults and after healing.
 const WRITES_MIN: usize = 10;
+
+/// The sidecars of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sidecars {
+    /// Three members.
+    Members,
+    /// Also three client sidecars with faults of their own. Applications remove each other's claims by force.
+    WithClients,
+}
+
 /// The result of a run that passed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
@@ -61,9 +73,13 @@ pub struct Failure {
 }
 
 /// Runs the simulation of this seed.
-pub fn run(seed: u64, storage: StorageMode, flush: FlushMode) -> Result<Report, Failure> {
+pub fn run(seed: u64, storage: StorageMode, sidecars: Sidecars, flush: FlushMode) -> Result<Report, Failure> {
+    let applications = match sidecars {
+        Sidecars::Members => applications,
+        Sidecars::WithClients => applications_with_removals,
+    };
     let mut cluster = Cluster::start(seed, SIMULATED_TIME_MAX, storage, applications);
-    let ran = simulate(seed, &mut cluster, flush);
+    let ran = simulate(seed, &mut cluster, sidecars, flush);
     ran.map_err(|cause| {
         let seen = cluster.history.clients.observations();
         // Put the first recorded violation in front: it is the likely cause.
@@ -75,11 +91,17 @@ pub fn run(seed: u64, storage: StorageMode, flush: FlushMode) -> Result<Report, 
     })
 }
 
-fn simulate(seed: u64, cluster: &mut Cluster<'_>, flush: FlushMode) -> Result<Report> {
+fn simulate(seed: u64, cluster: &mut Cluster<'_>, sidecars: Sidecars, flush: FlushMode) -> Result<Report> {
     let (history, clients) = (cluster.history.clone(), cluster.history.clients.clone());
     let mut faults = Faults::from_seed(seed, cluster.storage);
     faults.upgrade.begin(cluster);
-    cluster.wait_for("the first writes", || clients.have_acknowledged_writes(&HOSTS, WRITES_MIN, &BTreeMap::new()))?;
+    let last_release = if faults.upgrade.happens { Release::Newer } else { Release::Older };
+    if sidecars == Sidecars::WithClients {
+        cluster.add_clients(seed, last_release, applications_with_removals);
+    }
+
+    let busy = busy_hosts(cluster);
+    cluster.wait_for("the first writes", || clients.have_acknowledged_writes(&busy, WRITES_MIN, &BTreeMap::new()))?;
     if flush == FlushMode::Removed {
         cluster.remove_flush();
     }
@@ -93,7 +115,7 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, flush: FlushMode) -> Result<Re
     faults.shut_down_replica_if_due(cluster)?;
     if let Some(dead) = faults.dead(cluster) {
         // The process keeps running until a request reaches the dead replica. The other hosts must do without it.
-        let others: Vec<_> = HOSTS.into_iter().filter(|host| *host != dead.host).collect();
+        let others: Vec<_> = busy.iter().copied().filter(|host| *host != dead.host).collect();
         cluster.wait_for("a new leader after a dead replica", || history.has_new_leader(dead))?;
         cluster.wait_for("writes without a dead replica", || {
             clients.have_acknowledged_writes(&others, WRITES_MIN, &before)
@@ -104,9 +126,12 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, flush: FlushMode) -> Result<Re
     faults.upgrade.end(cluster)?;
     // Earlier writes prove nothing about the processes that the upgrade has just started.
     let before = clients.observations().acknowledged_writes.clone();
-    cluster.wait_for("writes after healing", || clients.have_acknowledged_writes(&HOSTS, WRITES_MIN, &before))?;
+    cluster.wait_for("writes after healing", || clients.have_acknowledged_writes(&busy, WRITES_MIN, &before))?;
+    if sidecars == Sidecars::WithClients {
+        wait_for_progress(cluster)?;
+    }
     cluster.wait_for("the former voters", || history.observations().members.is_reached())?;
-    let configured = finish(seed, cluster, if faults.upgrade.happens { Release::Newer } else { Release::Older })?;
+    let configured = finish(seed, cluster, last_release)?;
 
     let (seen, observed) = (history.observations(), clients.observations());
     Ok(Report {
@@ -125,6 +150,23 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, flush: FlushMode) -> Result<Re
     })
 }
 
+/// Returns the hosts that run all workloads.
+fn busy_hosts(cluster: &Cluster<'_>) -> Vec<&'static str> {
+    cluster.hosts().filter(|host| *host != QUIET_HOST).collect()
+}
+
+/// Waits until each activity has taken place anew on every host that has its workload.
+fn wait_for_progress(cluster: &mut Cluster<'_>) -> Result<()> {
+    let clients = cluster.history.clients.clone();
+    clients.observations().progress.clear();
+
+    let busy = busy_hosts(cluster).into_iter().flat_map(|host| Activity::ALL.map(|activity| (host, activity)));
+    for (host, activity) in busy.chain([(QUIET_HOST, Activity::RemovalNoticed)]) {
+        cluster.wait_for(&format!("{activity:?} on {host}"), || clients.has_progressed(host, activity))?;
+    }
+    Ok(())
+}
+
 /// Waits until every partition has the machine version of `release`, stops the clients, and checks the replicas and the
 /// clients' history. Returns the names of the partitions.
 pub(crate) fn finish(seed: u64, cluster: &mut Cluster<'_>, release: Release) -> Result<Vec<String>> {
@@ -134,8 +176,9 @@ pub(crate) fn finish(seed: u64, cluster: &mut Cluster<'_>, release: Release) -> 
         history.observations().versions.common(&configured, &HOSTS) == Some(release.versions().machine)
     })?;
     clients.stop_clients();
+    let busy = busy_hosts(cluster);
     for (what, holds) in coterie_workloads::history::END_CONDITIONS {
-        cluster.wait_for(what, || holds(&clients.observations(), &HOSTS))?;
+        cluster.wait_for(what, || holds(&clients.observations(), &busy))?;
     }
     let agree = || check_replicas_agree(&configured, &history.observations().digests);
     cluster.wait_for("replicas that agree", || agree().is_ok()).map_err(|error| match agree() {
@@ -171,6 +214,14 @@ pub(crate) fn applications(host_run: HostRun) {
         coterie_workloads::start(&side);
     });
     tokio::spawn(inspector::inspect(host_run));
+}
+
+/// Like [`applications`], with forced removals. The quiet host has only those.
+fn applications_with_removals(host_run: HostRun) {
+    removals::start(&client_context(&host_run));
+    if host_run.host != QUIET_HOST {
+        applications(host_run);
+    }
 }
 
 /// Creates a map with synchronous replication, so that no acknowledged write may be lost.

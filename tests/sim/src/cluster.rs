@@ -1,4 +1,4 @@
-//! Three simulated hosts, each with a disk, a clock, a sidecar and its applications, and the driver that steps them.
+//! The simulated hosts, each with a disk, a clock, a sidecar and its applications, and the driver that steps them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use crate::history::{ClusterObservations, History};
 use crate::process::Process;
 use crate::volume::Volume;
-use crate::world::{self, API_PORT, ClockDrift, ClockSkew, HOSTS};
+use crate::world::{self, API_PORT, CLIENT_HOSTS, ClockDrift, ClockSkew, HOSTS};
 
 /// The simulated time after which a wait fails.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -110,6 +110,25 @@ pub struct SimHost {
 }
 
 impl SimHost {
+    /// Creates a host with an empty disk. Hosts with different numbers draw different IDs.
+    fn new(seed: u64, number: u64, host: &'static str, storage: StorageMode) -> Self {
+        Self {
+            host,
+            disk: MemDisk::default(),
+            volume_id: String::new(),
+            skew: ClockSkew::new(drift(seed, host)),
+            process: Process::new(seed, host),
+            sizes: sizes(seed),
+            storage,
+            random: Arc::new(SeededRandom::new(seed.wrapping_mul(31).wrapping_add(number))),
+            release: Mutex::new(Release::Older),
+            run_count: AtomicU32::new(0),
+            stops: watch::Sender::new(0),
+            is_ready: AtomicBool::default(),
+            has_exited: AtomicBool::default(),
+        }
+    }
+
     /// Returns how often the sidecar was started.
     pub fn run_count(&self) -> u32 {
         self.run_count.load(Ordering::Relaxed)
@@ -209,7 +228,7 @@ impl Cluster<'_> {
         // The processes must not draw the IDs of the other cluster again.
         let (volume_id, first_number) = if copies.is_empty() { ("original", 1) } else { ("copy", 11) };
         let history = History::default();
-        let mut sim = turmoil::Builder::new()
+        let sim = turmoil::Builder::new()
             .rng_seed(seed)
             .simulation_duration(simulated)
             .tick_duration(Duration::from_millis(1))
@@ -217,36 +236,36 @@ impl Cluster<'_> {
             .max_message_latency(LATENCY_MAX)
             .tcp_capacity(4096)
             .build();
-        let sizes = sizes(seed);
-        let sim_host = |(number, host): (u64, &'static str)| {
-            let random = Arc::new(SeededRandom::new(seed.wrapping_mul(31).wrapping_add(number)));
-            let (disk, skew) = (copies.remove(host).unwrap_or_default(), ClockSkew::new(drift(seed, host)));
-            let (run_count, stops) = (AtomicU32::new(0), watch::Sender::new(0));
-            let (is_ready, has_exited, process) =
-                (AtomicBool::default(), AtomicBool::default(), Process::new(seed, host));
-            let sim_host = SimHost {
-                host,
-                disk,
-                volume_id: volume_id.to_owned(),
-                skew,
-                process,
-                sizes,
-                storage,
-                random,
-                release: Mutex::new(Release::Older),
-                run_count,
-                stops,
-                is_ready,
-                has_exited,
-            };
-            (host, Arc::new(sim_host))
-        };
-        let sim_hosts: BTreeMap<_, _> = (first_number..).zip(HOSTS).map(sim_host).collect();
-        for (host, sim_host) in &sim_hosts {
-            let (sim_host, history) = (sim_host.clone(), history.clone());
-            sim.host(*host, move || run_host(seed, sim_host.clone(), history.clone(), applications));
+        let mut cluster = Self { sim, storage, history, sim_hosts: BTreeMap::new(), ended: Vec::new() };
+        for (number, host) in (first_number..).zip(HOSTS) {
+            let (disk, volume_id) = (copies.remove(host).unwrap_or_default(), volume_id.to_owned());
+            cluster.add(seed, SimHost { disk, volume_id, ..SimHost::new(seed, number, host, storage) }, applications);
         }
-        Self { sim, storage, history, sim_hosts, ended: Vec::new() }
+        cluster
+    }
+
+    /// Adds the hosts of the client sidecars, which run `release` and `applications`.
+    pub fn add_clients(&mut self, seed: u64, release: Release, applications: Applications) {
+        for (number, host) in (1 + HOSTS.len() as u64..).zip(CLIENT_HOSTS) {
+            self.add(seed, SimHost::new(seed, number, host, self.storage), applications);
+            self.sim_host(host).install(release);
+        }
+    }
+
+    fn add(&mut self, seed: u64, sim_host: SimHost, applications: Applications) {
+        let (sim_host, history) = (Arc::new(sim_host), self.history.clone());
+        self.sim_hosts.insert(sim_host.host, sim_host.clone());
+        self.sim.host(sim_host.host, move || run_host(seed, sim_host.clone(), history.clone(), applications));
+    }
+
+    /// Returns whether the cluster has client sidecars.
+    pub fn has_clients(&self) -> bool {
+        self.sim_hosts.len() > HOSTS.len()
+    }
+
+    /// Returns the names of the members' and the clients' hosts.
+    pub fn hosts(&self) -> impl Iterator<Item = &'static str> + use<> {
+        HOSTS.into_iter().chain(CLIENT_HOSTS).take(self.sim_hosts.len())
     }
 
     /// Returns whether a process can die without the loss of acknowledged data. With Raft, it always can.
@@ -261,9 +280,9 @@ impl Cluster<'_> {
         &self.sim_hosts[host]
     }
 
-    /// Returns all hosts.
+    /// Returns the members' hosts.
     pub fn sim_hosts(&self) -> impl Iterator<Item = &SimHost> {
-        self.sim_hosts.values().map(|sim_host| &**sim_host)
+        HOSTS.into_iter().map(|host| self.sim_host(host))
     }
 
     /// Makes every disk report successful flushes without flushing.
@@ -329,7 +348,7 @@ impl Cluster<'_> {
     fn step(&mut self) -> Result<()> {
         self.history.set_now_ms(u64::try_from(self.sim.elapsed().as_millis()).unwrap_or(u64::MAX));
         self.sim.step().map_err(|error| anyhow::anyhow!("{error}\n{}", self.tail()))?;
-        for host in HOSTS {
+        for host in self.hosts() {
             if self.sim_hosts[host].has_exited.swap(false, Ordering::Relaxed) {
                 // Harsher than a process exit, which loses no written data. The applications die too.
                 self.crash(host, CrashLoss::Unflushed);
@@ -385,13 +404,16 @@ pub fn is_asynchronous(seed: u64, storage: StorageMode) -> bool {
     storage == StorageMode::InMemory && SeededRng::new(seed, "replication").below(2) == 0
 }
 
-/// Returns a member's configuration.
-fn config(host: &str, seed: u64, storage: StorageMode) -> Result<Config> {
+/// Returns a sidecar's configuration. Any name but a member's makes it a client.
+fn config(name: &str, seed: u64, storage: StorageMode) -> Result<Config> {
     let timing = timing(seed);
     let members: String =
         HOSTS.iter().map(|host| format!("    {host}: {{type: persistent, address: \"{host}:7301\"}}\n")).collect();
     let (all, backups) = (HOSTS.join(", "), HOSTS.len() - 1);
+    let is_member = HOSTS.contains(&name);
+    let peer = if is_member { "peer: {bind: \"0.0.0.0:7301\"}\n" } else { "" };
     let groups = match storage {
+        _ if !is_member => "profiles: [client]".to_owned(),
         StorageMode::OnDisk => "profiles: [consensus]".to_owned(),
         // Like the profile `data-grid`, with all data on every member.
         StorageMode::DataGrid => format!(
@@ -405,8 +427,8 @@ fn config(host: &str, seed: u64, storage: StorageMode) -> Result<Config> {
         ),
     };
     let file = format!(
-        "cluster:\n  local-member: {{name: {host}}}\n  members:\n{members}{groups}\n\
-         api: {{port: {API_PORT}}}\npeer: {{bind: \"0.0.0.0:7301\"}}\nhealth: {{port: 7302}}\nsecurity: {{plaintext: true}}\ntiming: {timing}\n",
+        "cluster:\n  local-member: {{name: {name}}}\n  members:\n{members}{groups}\n\
+         api: {{port: {API_PORT}}}\n{peer}health: {{port: 7302}}\nsecurity: {{plaintext: true}}\ntiming: {timing}\n",
     );
     let mut config = Config::from_yaml(&file, &Overrides::default())?;
     config.partition_groups.values_mut().for_each(|group| group.partitions = Some(partition_count(seed)));
@@ -465,11 +487,13 @@ async fn run_sidecar(
     let release = sim_host.release();
     history.note(host, &format!("STARTS {release:?} {:?} timing={}", sim_host.sizes, timing(seed)));
     history.observations().versions.record_start(host, release.versions().machine);
+    // A client's container restarts under its name, and every second time a new pod takes its place.
+    let name = if HOSTS.contains(&host) { host.to_owned() } else { format!("{host}-{}", number / 2) };
     let options = Options {
         env: world::env(volume, &sim_host.random, &sim_host.skew, &sim_host.process),
         config: Config {
             volume_id: sim_host.volume_id.clone(),
-            ..config(host, seed, sim_host.storage).map_err(format_with_causes)?
+            ..config(&name, seed, sim_host.storage).map_err(format_with_causes)?
         },
         data_directory: PathBuf::from("/data"),
         api_socket: None,

@@ -56,6 +56,12 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         Mutant::AddBeyondBounds => &["with its additions, is not", "with its transactions, is not"],
         Mutant::ApplyPartOfTransaction => &["with its transactions, is not linearizable"],
         Mutant::RepeatDueTime => &["has more than one task"],
+        Mutant::MissForcedRelease => &["still confirmed it"],
+        Mutant::TrustUnansweredKeepAlive => {
+            &["held by two", BEYOND_PERMITS, "two led at one time", "found a live session", "still confirmed it"]
+        }
+        Mutant::SkipOnReconnect => &["did not receive", "has waited longer", "still confirmed it"],
+        Mutant::AbandonReverseLink => &["MessageReceived on client"],
         // The model in `tests/primary_backup.rs` detects these. Seeded bugs are simulated with Raft only.
         Mutant::AcceptStaleEpoch
         | Mutant::AcknowledgeAlone

@@ -12,10 +12,14 @@ use crate::inspector::POLL_INTERVAL;
 use crate::volume::{self, SpaceFault};
 use crate::world::{ClockDrift, HOSTS};
 
+mod clients;
+mod kind;
 mod links;
 mod rolling_restart;
 mod upgrade;
 
+use clients::ClientFaults;
+pub use kind::FaultKind;
 use links::{LinkEffect, LinkFault};
 use rolling_restart::RollingRestart;
 use upgrade::Upgrade;
@@ -50,125 +54,6 @@ const BLINK_MS: (u64, u64) = (1, 30);
 const STEPPED_MS: (u64, u64) = (100, 10_000);
 const STEP_MS: i64 = 3_600_000;
 
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FaultKind {
-    /// A host loses power and all unflushed data.
-    Crash,
-    /// A host loses power in the middle of writes.
-    TornCrash,
-    /// All hosts lose power at once.
-    Outage,
-    /// The link between two hosts drops all messages.
-    Cut,
-    /// The link between two hosts drops the messages of one direction.
-    OneWay,
-    /// A host is cut off from all others.
-    Isolation,
-    /// Messages between two hosts are held, then delivered at once.
-    Hold,
-    /// Messages between two hosts are delayed.
-    Delay,
-    /// A host's wall clock jumps.
-    ClockStep,
-    /// A volume reports no free space.
-    FullDisk,
-    /// A volume accepts a little more data and is then full.
-    TightDisk,
-    /// A host transfers its leaderships, and may be cut off during the transfer.
-    HandOver,
-    /// Two hosts are partitioned and the third briefly loses power. A leader among the two may be deposed without
-    /// knowing it.
-    Squeeze,
-    /// A host loses its volume, at most once a run. It must rejoin as a new member and never under its old identity.
-    LostVolume,
-    /// A sidecar stops gracefully and is restarted.
-    Stop,
-    /// All sidecars restart in turn, each once the previous one is ready or has timed out.
-    RollingRestart,
-    /// A sidecar's process is paused while its applications keep running.
-    Pause,
-    /// Each disk step of a sidecar is slow.
-    SlowDisk,
-    /// Messages have random latencies, so connections overtake each other.
-    Jitter,
-    /// Connections between a host and the others are reset.
-    Reset,
-    /// The link between two hosts drops messages for a few milliseconds.
-    Blink,
-    /// The hosts' clocks run at different rates and their wall clocks differ, for the whole run.
-    Drift,
-    /// A leading replica is shut down without its process noticing, at most once a run.
-    DeadReplica,
-    /// A host's replicas are removed from the voters and added back.
-    Members,
-    /// In every second run, hosts run two releases. Each stops gracefully and restarts with the newer one. Some roll
-    /// back while the upgrade is incomplete.
-    Upgrade,
-}
-
-impl FaultKind {
-    /// All kinds.
-    pub const ALL: [Self; 25] = [
-        Self::Crash,
-        Self::TornCrash,
-        Self::Outage,
-        Self::Cut,
-        Self::OneWay,
-        Self::Isolation,
-        Self::Hold,
-        Self::Delay,
-        Self::ClockStep,
-        Self::FullDisk,
-        Self::TightDisk,
-        Self::HandOver,
-        Self::Squeeze,
-        Self::LostVolume,
-        Self::Stop,
-        Self::RollingRestart,
-        Self::Pause,
-        Self::SlowDisk,
-        Self::Jitter,
-        Self::Reset,
-        Self::Blink,
-        Self::Drift,
-        Self::DeadReplica,
-        Self::Members,
-        Self::Upgrade,
-    ];
-
-    /// How many kinds are drawn at random. Upgrades have their own schedule.
-    const DRAWN: usize = Self::ALL.len() - 1;
-
-    /// The kinds that destroy no in-memory data, or only data that other replicas hold.
-    const IN_MEMORY: [Self; 16] = [
-        Self::Crash,
-        Self::TornCrash,
-        Self::Cut,
-        Self::OneWay,
-        Self::Isolation,
-        Self::Hold,
-        Self::Delay,
-        Self::ClockStep,
-        Self::HandOver,
-        Self::Stop,
-        Self::Pause,
-        Self::SlowDisk,
-        Self::Jitter,
-        Self::Reset,
-        Self::Blink,
-        Self::Members,
-    ];
-
-    /// Returns the kinds that are drawn at random.
-    pub fn drawn(storage: StorageMode) -> &'static [Self] {
-        match storage {
-            StorageMode::OnDisk => &Self::ALL[..Self::DRAWN],
-            StorageMode::InMemory | StorageMode::DataGrid => &Self::IN_MEMORY,
-        }
-    }
-}
-
 /// The action that ends or advances an active fault.
 #[derive(Clone, Copy, Debug)]
 enum Remedy {
@@ -187,6 +72,8 @@ enum Remedy {
     Members,
     /// Change the release of one host.
     Upgrade,
+    /// Inject a fault of a client sidecar.
+    NextClientFault,
 }
 
 /// The fault injector.
@@ -196,6 +83,7 @@ pub struct Faults {
     pub injected: BTreeMap<FaultKind, u32>,
     /// The upgrade schedule.
     pub upgrade: Upgrade,
+    clients: ClientFaults,
     /// The replica that was shut down, and its host's run count at that time.
     replica_shutdown: Option<(DeadReplica, u32)>,
     may_lose_volume: bool,
@@ -226,6 +114,7 @@ impl Faults {
             rng,
             injected,
             upgrade,
+            clients: ClientFaults::from_seed(seed),
             replica_shutdown: None,
             may_lose_volume,
             may_kill_replica,
@@ -274,6 +163,7 @@ impl Faults {
             self.injected.insert(FaultKind::Drift, 1);
         }
         self.active.extend(self.upgrade.next(cluster).map(|due| (due, Remedy::Upgrade)));
+        self.active.extend(self.clients.next(cluster).map(|due| (due, Remedy::NextClientFault)));
         while cluster.sim.elapsed() < end {
             let next = cluster.sim.elapsed() + self.rng.millis(GAP_MS_MIN, self.gap_ms_max);
             while let Some(due) = self.due(next) {
@@ -297,7 +187,7 @@ impl Faults {
     pub fn end(&mut self, cluster: &mut Cluster<'_>) -> Result<()> {
         self.heal(cluster, Duration::MAX);
         cluster.advance(POLL_INTERVAL)?;
-        while HOSTS.into_iter().any(|host| cluster.sim_host(host).is_stopping() || !cluster.sim.is_host_running(host)) {
+        while cluster.hosts().any(|host| cluster.sim_host(host).is_stopping() || !cluster.sim.is_host_running(host)) {
             cluster.advance(POLL_INTERVAL)?;
         }
         // A restarted host runs only from the next step on.
@@ -335,7 +225,13 @@ impl Faults {
                     cluster.history.note("all", "MEMBERS");
                     cluster.history.observations().members.want(None);
                 }
-                Remedy::RollingRestart(_) | Remedy::Upgrade if until == Duration::MAX => {}
+                Remedy::RollingRestart(_) | Remedy::Upgrade | Remedy::NextClientFault if until == Duration::MAX => {}
+                Remedy::NextClientFault => {
+                    if let Some((kind, end, remedies)) = self.clients.inject(cluster) {
+                        self.activate(cluster, kind, end, remedies);
+                    }
+                    self.active.extend(self.clients.next(cluster).map(|due| (due, Remedy::NextClientFault)));
+                }
                 Remedy::Upgrade => {
                     if self.upgrade.advance(cluster) {
                         *self.injected.entry(FaultKind::Upgrade).or_default() += 1;
@@ -375,6 +271,27 @@ impl Faults {
             _ => None,
         };
         self.active.iter().filter_map(of_link).collect()
+    }
+
+    /// Counts a fault, and puts its effects in force until `until`.
+    fn activate(&mut self, cluster: &mut Cluster<'_>, kind: FaultKind, until: Duration, remedies: Vec<Remedy>) {
+        *self.injected.entry(kind).or_default() += 1;
+        for remedy in remedies {
+            let before = self.link_faults();
+            self.active.push((until, remedy));
+            match remedy {
+                Remedy::Link(fault) => links::set(&mut cluster.sim, &fault, &before, &self.link_faults()),
+                Remedy::Space(host, _) => self.apply_space_faults(cluster, host),
+                Remedy::Disk(host, _) => self.apply_disk_latency(cluster, host),
+                Remedy::Restart(_)
+                | Remedy::RollingRestart(_)
+                | Remedy::Resume(_)
+                | Remedy::Clock(_)
+                | Remedy::Members
+                | Remedy::Upgrade
+                | Remedy::NextClientFault => {}
+            }
+        }
     }
 
     fn inject(&mut self, cluster: &mut Cluster<'_>, kind: FaultKind) -> Result<()> {
@@ -489,7 +406,7 @@ impl Faults {
             {
                 remedies.push(Remedy::RollingRestart(RollingRestart::from(host)));
             }
-            // These cannot be injected now, or are set up when the hosts start.
+            // These cannot be injected now, are set up when the hosts start, or have their own schedule.
             FaultKind::Crash
             | FaultKind::TornCrash
             | FaultKind::LostVolume
@@ -500,25 +417,18 @@ impl Faults {
             | FaultKind::DeadReplica
             | FaultKind::Members
             | FaultKind::Drift
-            | FaultKind::Upgrade => return Ok(()),
+            | FaultKind::Upgrade
+            | FaultKind::ClientCrash
+            | FaultKind::ClientStop
+            | FaultKind::ClientPause
+            | FaultKind::ClientReset
+            | FaultKind::ClientIsolation
+            | FaultKind::ClientDeaf
+            | FaultKind::ClientMute
+            | FaultKind::ClientLink => return Ok(()),
         }
-        *self.injected.entry(kind).or_default() += 1;
         cluster.history.note(host, &format!("FAULT {kind:?} {other}"));
-        for remedy in remedies {
-            let before = self.link_faults();
-            self.active.push((until, remedy));
-            match remedy {
-                Remedy::Link(fault) => links::set(&mut cluster.sim, &fault, &before, &self.link_faults()),
-                Remedy::Space(host, _) => self.apply_space_faults(cluster, host),
-                Remedy::Disk(host, _) => self.apply_disk_latency(cluster, host),
-                Remedy::Restart(_)
-                | Remedy::RollingRestart(_)
-                | Remedy::Resume(_)
-                | Remedy::Clock(_)
-                | Remedy::Members
-                | Remedy::Upgrade => {}
-            }
-        }
+        self.activate(cluster, kind, until, remedies);
         if kind == FaultKind::Squeeze {
             cluster.advance(self.rng.millis(SQUEEZE_MS.0, SQUEEZE_MS.1))?;
             let third =

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use coterie_mutants::Mutant;
+use coterie_sim::chaos::Sidecars;
 use coterie_sim::cluster::{FlushMode, StorageMode};
 use coterie_sim::summary::Summary;
 use coterie_sim::{chaos, data_grid, histories, restore, smoke, stop, upgrade};
@@ -15,7 +16,7 @@ mod batch;
 use batch::Batch;
 
 const USAGE: &str =
-    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --copies | --grid | --in-memory | --histories FOLDER] [--without-flush] [--mutant NAME]
+    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --copies | --grid | --in-memory | --histories FOLDER] [--clients] [--without-flush] [--mutant NAME]
        coterie-sim --seeds COUNT [--from SEED] [--jobs COUNT] [--in-memory | --histories FOLDER]
        coterie-sim --mutants COUNT [--from SEED] [--jobs COUNT] [--first NUMBER --every COUNT]";
 
@@ -29,7 +30,7 @@ enum Invocation {
 
 enum Simulation {
     /// With the folder for its histories, if requested.
-    Chaos(StorageMode, Option<PathBuf>),
+    Chaos(StorageMode, Sidecars, Option<PathBuf>),
     Smoke,
     Stop,
     Upgrade,
@@ -61,8 +62,8 @@ fn main() -> ExitCode {
 /// Runs one simulation, and prints its trace and a summary line.
 fn run_one(seed: u64, simulation: Simulation, flush: FlushMode) -> Result<()> {
     let (trace, summary) = match simulation {
-        Simulation::Chaos(storage, folder) => {
-            let ran = chaos::run(seed, storage, flush);
+        Simulation::Chaos(storage, sidecars, folder) => {
+            let ran = chaos::run(seed, storage, sidecars, flush);
             if let Some(folder) = folder {
                 let operations = ran.as_ref().map_or_else(|failure| &failure.operations, |report| &report.operations);
                 histories::write(&folder, seed, operations).context("write histories")?;
@@ -96,7 +97,7 @@ fn arguments() -> Result<Invocation> {
     let (mut seed, mut scripted, mut flush, mut folder) = (None, None, FlushMode::Honest, None);
     let (mut seeds, mut from, mut jobs) = (None, 1, std::thread::available_parallelism().map_or(1, usize::from));
     let (mut mutant, mut mutants, mut storage) = (None, None, StorageMode::OnDisk);
-    let (mut first, mut every) = (1, 1);
+    let (mut first, mut every, mut sidecars) = (1, 1, Sidecars::Members);
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         let mut word = || arguments.next().with_context(|| format!("{argument} needs a value"));
@@ -105,6 +106,7 @@ fn arguments() -> Result<Invocation> {
         match argument.as_str() {
             "--smoke" => scripted = Some(Simulation::Smoke),
             "--in-memory" => storage = StorageMode::InMemory,
+            "--clients" => sidecars = Sidecars::WithClients,
             "--stop" => scripted = Some(Simulation::Stop),
             "--upgrade" => scripted = Some(Simulation::Upgrade),
             "--copies" => scripted = Some(Simulation::Copies),
@@ -125,6 +127,7 @@ fn arguments() -> Result<Invocation> {
             other => bail!("{other:?} is one argument too many"),
         }
     }
+    ensure!(scripted.is_none() || sidecars == Sidecars::Members, "--clients goes with the chaos scenario only");
     if let Some(mutant) = mutant {
         if seed.is_none() {
             bail!("--mutant goes with one seed");
@@ -133,7 +136,9 @@ fn arguments() -> Result<Invocation> {
     }
     match (seed, scripted, seeds, mutants, folder) {
         (Some(seed), Some(scripted), None, None, None) => Ok(Invocation::One(seed, scripted, flush)),
-        (Some(seed), None, None, None, folder) => Ok(Invocation::One(seed, Simulation::Chaos(storage, folder), flush)),
+        (Some(seed), None, None, None, folder) => {
+            Ok(Invocation::One(seed, Simulation::Chaos(storage, sidecars, folder), flush))
+        }
         (None, None, Some(seeds), None, None) => Ok(Invocation::Many(Batch { from, seeds, jobs, storage })),
         (None, None, Some(seeds), None, Some(folder)) => {
             Ok(Invocation::Histories(Batch { from, seeds, jobs, storage }, folder))

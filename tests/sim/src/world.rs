@@ -14,6 +14,10 @@ use crate::process::Process;
 
 /// The cluster's members. Each runs on a host of the same name.
 pub const HOSTS: [&str; 3] = ["member-1", "member-2", "member-3"];
+/// The hosts of the client sidecars, in a simulation that has them.
+pub const CLIENT_HOSTS: [&str; 3] = ["client-1", "client-2", QUIET_HOST];
+/// The client host whose applications make few requests, so that no traffic hides what an idle sidecar misses.
+pub const QUIET_HOST: &str = "client-3";
 /// The application API port of every simulated sidecar.
 pub const API_PORT: u16 = 7300;
 /// Unix time at the start of every simulation.

@@ -6,6 +6,7 @@
 use coterie_core::command::{EventKind, LockEvent, LockRequestState, PrimitiveView, WatchScope};
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, Revision};
+use coterie_mutants::{Mutant, is_on};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{LockGuard, Locks, TokenKey};
@@ -46,7 +47,7 @@ impl Locks {
         }
 
         let mut tokens = self.tokens();
-        let entry = tokens.get_mut(key).filter(|entry| entry.watch.is_none())?;
+        let entry = tokens.get_mut(key).filter(|entry| entry.watch.is_none() && !is_on(Mutant::MissForcedRelease))?;
         let stop = self.0.stopping.child_token();
         entry.watch = Some(HolderWatch { _stop: stop.clone().drop_guard() });
         drop(tokens);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use coterie_core::command::{self, Entries, WatchScope};
 use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, Rejection};
 use coterie_env::Env;
+use coterie_mutants::{Mutant, is_on};
 use coterie_proto::peer;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Streaming;
@@ -207,11 +208,15 @@ impl UpstreamReader {
 
     async fn open(&self) -> Result<Streaming<peer::WatchFrame>, SourceEnd> {
         let WatchSubject { primitive, scope, partition, generation, epoch_id } = &*self.subject;
+        let mut after = self.request.after;
+        if let Some(after) = after.as_mut().filter(|_| is_on(Mutant::SkipOnReconnect)) {
+            after.revision.0 += 2;
+        }
         let request = peer::WatchRequest {
             generation: *generation,
             partition: Some(to_wire(partition)),
             key: primitive.to_string(),
-            after: self.request.after.map(|after| command::encode(&after).into()).unwrap_or_default(),
+            after: after.map(|after| command::encode(&after).into()).unwrap_or_default(),
             side: *epoch_id,
             watcher: self.watches.0.own.0.clone(),
             prefix: scope.prefix().to_owned(),

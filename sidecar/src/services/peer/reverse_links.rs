@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coterie_core::MemberName;
+use coterie_mutants::{Mutant, is_on};
 use coterie_proto::peer::frame::Body;
 use coterie_proto::peer::{Frame, Frames, Reached};
 use futures_util::StreamExt as _;
@@ -52,6 +53,7 @@ async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberN
     tokio::time::sleep(delay).await;
     while context.peers().client(&member).is_ok() && context.is_up(&member) {
         pause_ms = match Box::pin(serve(service, open_links, &member)).await {
+            Ok(()) if is_on(Mutant::AbandonReverseLink) => std::future::pending().await,
             Ok(()) => limits::BACKOFF_MS_MAX,
             Err(why) => {
                 tracing::debug!(%member, why, "opening a reverse link failed, retrying");

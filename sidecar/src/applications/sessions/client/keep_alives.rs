@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use coterie_core::machine::PendingRelease;
 use coterie_core::{GroupName, MemberName, PartitionId, SessionId, Term};
-use coterie_mutants::{Point, rarely};
+use coterie_mutants::{Mutant, Point, is_on, rarely};
 use coterie_proto::peer;
 use coterie_proto::peer::frame::Body;
 use futures_util::StreamExt as _;
@@ -200,6 +200,11 @@ impl Sessions {
                 tracing::warn!(%partition, session = id.0, "session lost");
                 slot.lose(now_ms);
                 table.sessions.remove(partition);
+            }
+            KeepAliveResult::NotLeader(None)
+                if is_on(Mutant::TrustUnansweredKeepAlive) && self.parts.partitions.get(partition).is_none() =>
+            {
+                slot.publish(self.status_after_keep_alive(sent_ms), now_ms);
             }
             KeepAliveResult::NotLeader(_) => {
                 let mut status = *slot.status.borrow();
