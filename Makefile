@@ -26,6 +26,13 @@ BUILD := $(CARGO) build --workspace --bins --examples
 TEST := $(CARGO) test --workspace
 # The unit tests, and the test binaries that start no cluster.
 UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --test reference --test api_reference --test conventions
+# What clippy checks in `make lint`, and in `make test`. Where both run, the first check serves the second too.
+LINT_TARGETS := --all-targets --features coterie-fuzz/targets
+QUICK_LINT_TARGETS := --lib --bins --examples
+# The runs of the conformance suite beside that on Raft through members: protocol and sidecars.
+SUITES := raft/clients primary-backup/members primary-backup/clients
+# Those that run each test on all three wires. The others run it on one.
+ALL_WIRES ?= $(SUITES)
 # SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
@@ -70,7 +77,7 @@ bench-backup: needs-cargo ## how a backup delays other requests, and its memory:
 
 test: needs-cargo ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --lib --bins --examples -- -D warnings
+	$(CARGO) clippy --workspace $(QUICK_LINT_TARGETS) -- -D warnings
 	$(CARGO) build --workspace --bin coterie --bin coterie-sidecar --test wires
 	$(TEST) $(UNIT_TESTS) --test wires -- --skip ::also_
 
@@ -80,7 +87,8 @@ test-all: needs-go needs-python test lint deny test-sim ## every test that needs
 	client/python/test.sh
 	$(TEST) --test '*'
 	$(TEST) --doc
-	COTERIE_TEST_PROTOCOL=primary-backup $(TEST) --test wires
+	$(foreach suite,$(SUITES),COTERIE_TEST_PROTOCOL=$(subst /, COTERIE_TEST_SIDECARS=,$(suite)) \
+		$(TEST) --test wires $(if $(filter $(suite),$(ALL_WIRES)),,-- --skip ::also_);)
 	target/debug/coterie demo
 
 test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
@@ -158,7 +166,7 @@ lint: needs-cargo ## formatting, clippy and ShellCheck, warnings are errors
 	else echo 'ShellCheck: SKIPPED, it is missing: sudo apt-get install shellcheck'; fi
 	release/version.sh --check
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets --features coterie-fuzz/targets -- -D warnings
+	$(CARGO) clippy --workspace $(LINT_TARGETS) -- -D warnings
 
 fmt: needs-cargo ## format everything
 	$(CARGO) fmt --all
