@@ -8,10 +8,12 @@ mod usage;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
 use coterie_bench::machine;
 use coterie_core::limits::{PRIMITIVES_MAX, RESULT_AGE_MS_MAX, SESSION_TTL_MS_DEFAULT};
+use coterie_proto::v1;
+use coterie_proto::v1::groups_client::GroupsClient;
 
 use crate::pods::Fleet;
 use crate::usage::Usage;
@@ -23,7 +25,7 @@ const REPLACED_PODS: usize = 100;
 
 #[derive(Parser)]
 struct Options {
-    #[arg(default_values = ["processes", "large", "churn"])]
+    #[arg(default_values = ["processes", "large", "unused-names", "churn"])]
     parts: Vec<Part>,
     /// The pods of `processes`.
     #[arg(long, default_value_t = 1_000)]
@@ -54,6 +56,8 @@ enum Part {
     Processes,
     /// Many sidecars in few processes: the voters at rest and in a failover.
     Large,
+    /// More unused names than the cluster's limit.
+    UnusedNames,
     /// The voters' memory after many pods have come and gone. Half of them crash.
     Churn,
 }
@@ -67,6 +71,7 @@ async fn main() -> Result<()> {
         match part {
             Part::Processes => processes(&options).await?,
             Part::Large => large(&options).await?,
+            Part::UnusedNames => unused_names(&options).await?,
             Part::Churn => churn(&options).await?,
         }
     }
@@ -105,7 +110,7 @@ async fn processes(options: &Options) -> Result<()> {
     }
     failover(&fleet).await?;
 
-    fleet.create_maps(options.names.saturating_sub(1)).await?;
+    fleet.create_maps(options.names.saturating_sub(1), false).await?;
     let idle = at_rest(&fleet, options).await?.of_a_client();
     println!("| {} | an idle client after that, with {} names | {idle} |", fleet.len(), options.names);
     Ok(())
@@ -144,6 +149,20 @@ async fn failover(fleet: &Fleet) -> Result<()> {
         fleet.len(),
         suspended.unwrap_or_default()
     );
+    Ok(())
+}
+
+async fn unused_names(options: &Options) -> Result<()> {
+    let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
+    fleet.add_pod().await?;
+    let mut groups = GroupsClient::new(fleet.channel(pods::VOTERS)?);
+    groups.create(v1::CreateGroupRequest { group: "empty".into(), ..Default::default() }).await?;
+
+    let names = PRIMITIVES_MAX + PRIMITIVES_MAX / 10;
+    fleet.create_maps(names, true).await?;
+    groups.get(v1::GetGroupRequest { group: "empty".into(), ..Default::default() }).await?;
+    ensure!(fleet.group().await?.members.len() == 1, "the group that is in use has lost its member");
+    println!("| 1 | the voters' memory after {names} empty maps | {:.0?} MiB |", usage::voters_mib(&fleet)?);
     Ok(())
 }
 

@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::transport::Channel;
 
-const VOTERS: usize = 3;
+pub(crate) const VOTERS: usize = 3;
 const GROUP: &str = "workers";
 const PUTS_IN_FLIGHT: usize = 128;
 
@@ -74,7 +74,7 @@ impl Fleet {
             .add(&name, &name, |_, builder| builder.profile(Profile::Client).session_timeout_ms(timeout_ms))?)
     }
 
-    fn channel(&self, index: usize) -> Result<Channel> {
+    pub(crate) fn channel(&self, index: usize) -> Result<Channel> {
         Ok(Channel::from_shared(self.cluster.endpoint(index))?.connect_lazy())
     }
 
@@ -153,15 +153,19 @@ impl Fleet {
         (0..VOTERS).find(|index| self.cluster.member(*index).name == *leader).context("there is no leader")
     }
 
-    /// Creates maps of one entry each.
-    pub(crate) async fn create_maps(&self, count: usize) -> Result<()> {
+    /// Creates maps, empty or of one entry each.
+    pub(crate) async fn create_maps(&self, count: usize, are_empty: bool) -> Result<()> {
         let (maps, mut writers) = (MapsClient::new(self.channel(0)?), JoinSet::new());
         for first in 0..PUTS_IN_FLIGHT {
             let mut maps = maps.clone();
             writers.spawn(async move {
                 for number in (first..count).step_by(PUTS_IN_FLIGHT) {
                     let map = format!("customer-{number:011}");
-                    maps.put(v1::PutRequest { map, key: "key".into(), ..Default::default() }).await?;
+                    if are_empty {
+                        maps.create(v1::CreateMapRequest { map, ..Default::default() }).await?;
+                    } else {
+                        maps.put(v1::PutRequest { map, key: "key".into(), ..Default::default() }).await?;
+                    }
                 }
                 Ok(())
             });

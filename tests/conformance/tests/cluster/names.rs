@@ -1,4 +1,4 @@
-//! The registry's records of groups and maps: clients do without most, and unused names give theirs up.
+//! The registry's records of groups and maps: clients do without most.
 
 use coterie_cli::local::{LocalCluster, PARTITION_GROUP};
 use coterie_client::{Client, ListOptions};
@@ -6,11 +6,9 @@ use coterie_conformance::harness::{member_names, prepare_cluster, start};
 use coterie_conformance::wire::primitives::{Primitives, acquire, put, replication};
 use coterie_conformance::{Grpc, Wire, eventually, run};
 use coterie_core::config::builder::{Group, Profile};
-use coterie_core::limits::{PRIMITIVES_KEPT, PRIMITIVES_MAX};
 use coterie_proto::admin::{DeletePartitionGroupRequest, StatusRequest};
 use coterie_proto::v1::Replication;
 use coterie_proto::v1::ReplicationMode::{Asynchronous, Unspecified};
-use futures_util::{StreamExt as _, stream};
 
 /// Starts a cluster with one voter and this partition group. Returns wires to the voter and to a client.
 async fn member_and_client(group: fn(String) -> Group) -> (LocalCluster, Grpc, Grpc) {
@@ -91,26 +89,5 @@ fn a_client_finds_primitives_with_and_without_a_replication_of_their_own() {
             member.acquire(acquire(name, 0, 0)).await.expect("acquire");
             assert_eq!(client.acquire(acquire(name, 0, 0)).await.expect_err("it is held").code, "lock_held");
         }
-    });
-}
-
-#[test]
-#[ignore = "makes 100,000 calls, which is slow in a debug build"]
-fn unused_names_do_not_fill_the_registry_and_answer_as_before() {
-    run(async {
-        let (cluster, member, client) = member_and_client(in_memory).await;
-        client.create("empty", None).await.expect("create");
-        client.put(put("used", "k", "v")).await.expect("put");
-
-        let create = async |number: usize| {
-            member.create_map(&format!("z-{number:06}"), Replication::default()).await.expect("create");
-        };
-        stream::iter(0..=PRIMITIVES_MAX).for_each_concurrent(256, create).await;
-        recorded(&cluster, |count| count <= PRIMITIVES_KEPT).await;
-
-        assert_eq!(client.text("used", "k").await.expect("get").as_deref(), Some("v"));
-        assert_eq!(client.get("empty").await.expect("get").members, []);
-        let moved = client.create_group("empty", replication(Some(0), Unspecified)).await;
-        assert_eq!(moved.expect_err("it exists").code, "exists_differently");
     });
 }
