@@ -10,7 +10,7 @@ use coterie_replication::Error;
 
 const NEXT: u32 = MACHINE_VERSION + 1;
 const UNREADABLE_MESSAGE: &str =
-    "partition data/1 has machine version 8; this binary supports up to 7: run a newer version";
+    "partition data/1 has machine version 9; this binary supports up to 8: run a newer version";
 
 /// Returns three replicas whose active machine version is the next one. The third does not support it, and has stopped
 /// before the change.
