@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_core::{GroupName, MemberId, validate};
+use coterie_core::{ErrorCode, GroupName, MemberId, validate};
 use coterie_proto::v1;
 use coterie_proto::v1::receive_response::Kind;
 use futures_util::stream::BoxStream;
@@ -35,22 +35,29 @@ impl Ops {
     ) -> Result<v1::SendResponse> {
         self.run_without_id("send_message", call, OperationClass::Ordinary, async |_, deadline| {
             let v1::SendRequest { group, partition_group, member, connection, value } = request;
-            let location = match known {
-                Some(location) if location.is_settled => location,
-                known => {
-                    let known = known.map(Arc::unwrap_or_clone);
-                    let known = known.map_or_else(|| self.known_group_location(&group, &partition_group), Ok)?;
-                    // Boxed, because every message of a stream would otherwise carry the size of this path.
-                    Arc::new(Box::pin(self.backend().router.confirm_location(known, deadline)).await?)
-                }
-            };
+            let mut location =
+                known.map_or_else(|| self.known_group_location(&group, &partition_group).map(Arc::new), Ok)?;
             validate::name("connection", &connection)?;
             validate::value(value.len())?;
             let to = if member == 0 { Recipient::Leader } else { Recipient::Member(MemberId(member)) };
-            let (partition, group) = (&location.partition, &GroupName(group));
-            let message = OutgoingMessage { partition, group, to, connection: &connection, value: &value, deadline };
-            let (member, reply) = self.backend().messages.send(message).await?;
-            Ok(v1::SendResponse { member: member.0, reply })
+            let (group, connection, value) = (&GroupName(group), &*connection, &value);
+
+            // Lookups of a record end in any order, so a message waits for one only if its group is not where expected.
+            loop {
+                let message =
+                    OutgoingMessage { partition: &location.partition, group, to, connection, value, deadline };
+                let rejection = match self.backend().messages.send(message).await {
+                    Err(rejection) if rejection.code == ErrorCode::GroupUnknown && !location.is_settled => rejection,
+                    sent => return sent.map(|(member, reply)| v1::SendResponse { member: member.0, reply }),
+                };
+
+                // Boxed, because every message of a stream would otherwise carry the size of this path.
+                let confirmed = Box::pin(self.backend().router.confirm_location((*location).clone(), deadline)).await?;
+                if confirmed.partition == location.partition {
+                    return Err(rejection);
+                }
+                location = Arc::new(confirmed);
+            }
         })
         .await
     }
