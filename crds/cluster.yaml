@@ -227,6 +227,15 @@ spec:
                         maxProperties: 16
                         type: object
                     type: object
+                  sessionTimeoutSeconds:
+                    description: |-
+                      The time without a keep-alive after which the memberships, locks and tasks of an injected sidecar pass on. A longer
+                      one lets the voters serve more pods. It applies to sidecars that start later. Default: 5.
+                    format: int32
+                    maximum: 3600.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                 type: object
               dataMembers:
                 description: |-

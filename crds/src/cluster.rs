@@ -356,6 +356,11 @@ pub struct Clients {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub image_pull_secrets: Vec<PullSecret>,
+    /// The time without a keep-alive after which the memberships, locks and tasks of an injected sidecar pass on. A longer
+    /// one lets the voters serve more pods. It applies to sidecars that start later. Default: 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3_600))]
+    pub session_timeout_seconds: Option<i32>,
 }
 
 /// A Secret with the credentials of an image registry.

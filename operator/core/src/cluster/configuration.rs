@@ -85,7 +85,11 @@ pub fn replicas(cluster: &ValidatedCluster) -> BTreeMap<String, u32> {
 /// Returns the client sidecars' configuration. It lists the first pods as seeds, each of which knows the other members.
 pub fn client(cluster: &ValidatedCluster) -> Builder {
     let members = (0..cluster.voters).map(|index| member(cluster, &names::pod(&cluster.name, index)));
-    with_default_group(cluster, members.fold(base(cluster).profile(Profile::Client), Builder::member))
+    let mut builder = members.fold(base(cluster).profile(Profile::Client), Builder::member);
+    if let Some(timeout_ms) = cluster.client_session_timeout_ms {
+        builder = builder.session_timeout_ms(timeout_ms);
+    }
+    with_default_group(cluster, builder)
 }
 
 /// Renders the members' configuration file.

@@ -101,6 +101,8 @@ pub struct ValidatedCluster {
     pub client_resources: Option<Value>,
     /// The pull secrets that injected pods get.
     pub client_pull_secrets: Vec<PullSecret>,
+    /// The session timeout of client sidecars, if it is not the default.
+    pub client_session_timeout_ms: Option<u64>,
     /// The IDs that the Cluster's pods leave to the platform.
     pub assigned_ids: Option<AssignedIds>,
     /// The members' timing profile.
@@ -328,7 +330,7 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
     let data_members = cluster.spec.data_members();
     let founders = cluster.status.as_ref().and_then(|status| status.founding_voters);
     let Security { network_policy, certificate_minutes, api_token_secret } = security;
-    let Clients { namespaces, resources: client_resources, image_pull_secrets } = clients;
+    let Clients { namespaces, resources: client_resources, image_pull_secrets, session_timeout_seconds } = clients;
     let name = cluster.metadata.name.clone().unwrap_or_default();
     if name.is_empty() || name.len() > 48 || name.contains('.') {
         problems.push("metadata.name must have 1 to 48 characters and no `.`: choose another name".to_owned());
@@ -387,6 +389,7 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
         sidecar,
         client_resources: client_resources.as_ref().map(amounts),
         client_pull_secrets: image_pull_secrets.clone(),
+        client_session_timeout_ms: session_timeout_seconds.map(|seconds| 1_000 * u64::from(seconds.unsigned_abs())),
         assigned_ids: cluster.status.as_ref().and_then(|status| status.assigned_ids),
         timing,
         network_policy: *network_policy,

@@ -178,3 +178,10 @@ fn a_client_sidecar_runs_as_the_applications_user_but_never_as_root() {
         assert_eq!(pod["spec"]["initContainers"][0]["securityContext"]["runAsUser"].as_i64(), expected);
     }
 }
+
+#[test]
+fn the_session_timeout_of_clients_leaves_the_members_as_they_are() {
+    let cluster = validated(json!({"clients": {"sessionTimeoutSeconds": 30}}));
+    assert_eq!(configuration::client(&cluster).local_member("pod").build().unwrap().session_timeout_ms, 30_000);
+    assert_eq!(configuration::file(&cluster), configuration::file(&validated(json!({}))));
+}
