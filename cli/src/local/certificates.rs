@@ -9,6 +9,8 @@ use rcgen::{
 use super::error::Error;
 use super::files::{create_directory, write_file};
 
+/// The DNS name in a client sidecar's certificate.
+pub(super) const CLIENT_DNS_NAME: &str = "client.coterie.internal";
 /// The DNS name in an administrator's certificate.
 pub(super) const OPERATOR_DNS_NAME: &str = "operator.coterie.internal";
 

@@ -3,7 +3,7 @@
 //! ```text
 //! <home>/tls/ca.pem                 the certificate authority of this cluster
 //! <home>/tls/tls.{pem,key}          the administrator's certificate, for [`crate::admin`]
-//! <home>/<member>/tls.{pem,key}     the member's certificate, for member.coterie.internal
+//! <home>/<member>/tls.{pem,key}     its certificate, for member.coterie.internal or client.coterie.internal
 //! <home>/<member>/config.yaml       written by the typed builder (D21, S114)
 //! <home>/<member>/data/             the data directory
 //! <home>/<member>/coterie.sock      the application API
@@ -36,6 +36,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use coterie_core::config::builder::{Builder, Member, Security};
+use coterie_core::registry::MemberKind;
 
 use crate::admin::{AdminAccess, MEMBER_DNS_NAME};
 use certificates::Authority;
@@ -320,9 +321,13 @@ impl LocalCluster {
 
     fn write_files(&self, member: &LocalMember, builder: &Builder) -> Result<(), Error> {
         create_directory(&member.directory)?;
-        self.authority.issue(MEMBER_DNS_NAME, &member.directory)?;
         // An invalid configuration declares nothing. The sidecar reports the error when it starts.
-        let declared = builder.build().map(|config| config.partition_groups).unwrap_or_default();
+        let config = builder.build();
+        let is_client = config.as_ref().is_ok_and(|config| config.local.kind == MemberKind::Ephemeral);
+        let role = if is_client { certificates::CLIENT_DNS_NAME } else { MEMBER_DNS_NAME };
+        self.authority.issue(role, &member.directory)?;
+
+        let declared = config.map(|config| config.partition_groups).unwrap_or_default();
         let declared = declared.into_keys().map(|name| name.to_string()).collect();
         locked(&self.groups).insert(member.name.clone(), declared);
         write_file(&member.config_file(), &builder.to_yaml())
