@@ -16,7 +16,7 @@ pub const LINK_CALLS_MAX: usize = 4 * 1024;
 pub const APPEND_STREAM_QUEUE_MAX: usize = 128;
 /// Snapshot messages queued for their connection. The sender bounds how far it reads ahead.
 pub const SNAPSHOT_QUEUE_MAX: usize = 1;
-/// How long connecting to a peer may take.
+/// How long connecting to a peer, a hello or opening a stream may take. A client sidecar adds its fleet's spread.
 pub const PEER_CONNECT_MS_MAX: u64 = 1_000;
 /// The interval and the timeout of HTTP/2 pings. A peer that misses one is dialled again, as its address may have
 /// changed.
@@ -28,11 +28,16 @@ pub const ACCEPTED_KEEP_ALIVE_MS: u64 = 10_000;
 pub const ROUTE_TIMERS_FACTOR_MAX: u64 = 6;
 /// Searches for a relay after which a client sidecar closes a silent route.
 pub const RELAY_SEARCHES_MAX: usize = 3;
-/// What each client sidecar adds to the time over which all of them reconnect: about a member's CPU time for that.
-pub const SPREAD_MS_PER_CLIENT: u64 = 1;
+/// What each client sidecar adds to the time over which all of them reconnect: twice a member's CPU time for that.
+pub const SPREAD_MS_PER_CLIENT: u64 = 2;
 /// The longest time over which client sidecars reconnect.
 pub const SPREAD_MS_MAX: u64 = 8_000;
-/// The least time between two topologies that a member sends to all its subscribers.
+/// How many spreads a client sidecar without receivers may take to reconnect to a member that is back. Nothing waits
+/// for that connection, and its handshake costs several times as much as a call.
+pub const IDLE_RECONNECT_SPREADS: u32 = 4;
+/// Subscribers that are sent a changed topology at once.
+pub const TOPOLOGIES_AT_ONCE: usize = 100;
+/// The pause after each such batch.
 pub const TOPOLOGY_PAUSE_MS: u64 = 50;
 /// How long the status of a client sidecar waits for the list of the others.
 pub const LIST_CLIENTS_MS_MAX: u64 = 300;
@@ -43,6 +48,8 @@ pub const ROUTE_IDLE_MS: u64 = HELLO_INTERVAL_MS + 100;
 /// How long that ping may go unanswered before other routes are tried. With the idle time, it stays far below the
 /// interval of keep-alives, a third of the default session timeout.
 pub const ROUTE_PING_MS: u64 = 200;
+/// The most that a large fleet adds to that time. A relay is still found before a session is suspended.
+pub const ROUTE_PING_SPREAD_MS_MAX: u64 = 500;
 /// Members asked to relay at once. A peer that is down costs this many pings in each search.
 pub const RELAYS_ASKED_MAX: usize = 4;
 /// Consecutive direct pings that a relayed peer must answer before its route becomes direct again.
@@ -71,12 +78,12 @@ pub const CERTIFICATE_RETRY_MS_MIN: u64 = 1_000;
 pub const CERTIFICATE_SPREAD_MS_MIN: u64 = 4_000;
 /// The longest backoff between certificate requests.
 pub const CERTIFICATE_RETRY_MS_MAX: u64 = 30_000;
-/// Concurrent TLS handshakes.
-pub const HANDSHAKES_MAX: usize = 256;
+/// Concurrent TLS handshakes. Further connections wait in the kernel's backlog.
+pub const HANDSHAKES_MAX: usize = 1_024;
+/// How long an accepted connection may take for its handshake, which includes the wait for its turns.
+pub const HANDSHAKE_MS_MAX: u64 = 5_000;
 /// The interval between hellos, and so the precision of reachability.
 pub const HELLO_INTERVAL_MS: u64 = 500;
-/// How long a hello may take.
-pub const HELLO_TIMEOUT_MS: u64 = 1_000;
 /// How long an in-memory management group may lack a leader before it is formed without the missing members.
 pub const MEMORY_MANAGEMENT_WAIT_MS: u64 = 3_000;
 /// How long the peers' reports must agree before a member takes over an in-memory management group or drops its state:
@@ -124,7 +131,7 @@ pub const STALE_REPLICA_SWITCH_MS: u64 = 5_000;
 pub const FAILED_REPLICA_MS: u64 = 10_000;
 /// How long a watch may look for another replica before its watcher is told that its view may be stale.
 pub const WATCH_RECONNECT_MS: u64 = 500;
-/// The longest backoff before a watch tries another replica. A whole fleet may be trying.
+/// The longest backoff before a watch tries another replica, before jitter.
 pub const WATCH_BACKOFF_MS_MAX: u64 = 1_000;
 /// Bytes of the watched entries that a sidecar without a replica keeps for later watchers. Beyond that, each downloads
 /// its own snapshot.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use coterie_core::ErrorCode;
 use coterie_core::code::Retry;
+use coterie_env::Env;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::limits::{BACKOFF_MS_MAX, BACKOFF_MS_MIN};
@@ -26,6 +27,14 @@ impl Backoff {
             () = stopping.cancelled() => {}
         }
         self.next_ms = (self.next_ms * 2).min(BACKOFF_MS_MAX);
+    }
+}
+
+/// Returns a random time from `min` up to `max`.
+pub(crate) fn random_between(env: &Env, min: Duration, max: Duration) -> Duration {
+    match (max - min).as_nanos() {
+        0 => min,
+        range => min + Duration::from_nanos_u128(u128::from(env.random.next_u64()) % range),
     }
 }
 

@@ -53,15 +53,23 @@ pub(super) async fn run(context: ClusterContext) {
         }
 
         let uninformed = subscription.informed.elapsed();
-        let spread = context.peers().jitter(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
+        let spread = context.peers().spread().jitter_within(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
         if subscription.is_polling || uninformed > Duration::from_millis(limits::REACHABLE_MS) + spread {
-            context.peer_monitor().set_report(None);
+            set_report(&context, None);
         }
         // The backoff grows with the outage, and is that of a round over all members.
         let round = (uninformed / 2).min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
         let pause = (round / members.len().max(1) as u32).max(Duration::from_millis(limits::BACKOFF_MS_MIN));
         sleep(if subscription.is_polling { POLL_INTERVAL } else { pause + spread }).await;
     }
+}
+
+fn set_report(context: &ClusterContext, report: Option<ReachabilityReport>) {
+    let is_down = |member: &MemberName| report.as_ref().is_some_and(|report| !report.reachable.contains(&member.0));
+    let down = context.peers().members().into_iter().filter(is_down).collect();
+    context.peers().set_reported_down(&down);
+    context.cluster_view().set_reported_down(down);
+    context.peer_monitor().set_report(report);
 }
 
 /// Returns whether a member's view lacks a change that this sidecar knows. The member would not report that change being
@@ -106,7 +114,7 @@ impl Subscription {
         }
         let mut client = self.context.peers().client(member).map_err(|it| Status::unavailable(it.message))?;
         let call = client.subscribe(peer::SubscribeRequest { member: self.context.name().0.clone() });
-        let response = timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call).await;
+        let response = timeout(self.context.peers().spread().open_timeout(), call).await;
         Ok(response.map_err(|_| Status::unavailable("timed out"))??.into_inner())
     }
 
@@ -143,7 +151,7 @@ impl Subscription {
             }
             // Without a quorum all members are stale, and a fleet that keeps moving would slow the election.
             review.get_or_insert_with(|| {
-                let stay = (POLL_INTERVAL + context.peers().jitter(Duration::MAX)) * self.stale_members.min(STAYS_MAX);
+                let stay = (POLL_INTERVAL + context.peers().spread().jitter()) * self.stale_members.min(STAYS_MAX);
                 Instant::now() + POLL_INTERVAL + stay
             });
         }
@@ -166,8 +174,8 @@ impl Subscription {
             registry.clients.extend(own.map(|record| (record.name.clone(), record.clone())));
             context.cluster_view().update(RegistryView { registry, is_partial: true, ..*polled });
         }
-        context.peers().set_spread_ms(spread_ms);
-        context.peer_monitor().set_report(Some(ReachabilityReport { reporter: member.clone(), reachable }));
+        context.peers().spread().set_ms(spread_ms);
+        set_report(context, Some(ReachabilityReport { reporter: member.clone(), reachable }));
         Ok(())
     }
 }

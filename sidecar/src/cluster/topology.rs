@@ -1,6 +1,6 @@
 //! Publishes the topology to the client sidecars that subscribe at this member.
 //!
-//! | what changes | who is sent the topology |
+//! | what changes | recipients |
 //! |---|---|
 //! | members, partition groups, leaders, which members are reachable | every subscriber |
 //! | the record of a client sidecar | that sidecar |
@@ -15,7 +15,7 @@ use coterie_core::timeline::Timeline;
 use coterie_core::{MemberName, PartitionId, version};
 use coterie_proto::peer;
 use futures_util::Stream;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tonic::Status;
 
 use super::directory;
@@ -46,16 +46,21 @@ struct Topology {
 }
 
 impl TopologyPublisher {
-    /// Follows this member's cluster view.
+    /// Follows this member's cluster view, and sends its changes.
     pub(crate) async fn run(self, context: ClusterContext) {
+        let news = Notify::new();
+        tokio::join!(self.follow(&context, &news), self.broadcast(&news));
+    }
+
+    async fn follow(&self, context: &ClusterContext, news: &Notify) {
         let (mut views, mut leaders) =
             (context.cluster_view().subscribe(), context.cluster_view().subscribe_to_leaders());
         let mut spread_ms = 0;
         loop {
             if let Ok(view) = context.cluster_view().view() {
                 spread_ms = next_spread_ms(spread_ms, view.registry.clients.len());
-                if self.publish(Topology::new(&context, &view, spread_ms), view) {
-                    tokio::time::sleep(Duration::from_millis(limits::TOPOLOGY_PAUSE_MS)).await;
+                if self.publish(Topology::new(context, &view, spread_ms), view) {
+                    news.notify_one();
                 }
             }
             tokio::select! {
@@ -67,20 +72,30 @@ impl TopologyPublisher {
         }
     }
 
-    /// Wakes the subscribers that a change concerns. Returns whether those are all.
+    /// Wakes all subscribers after each change, a batch at a time. The changes of a failover thus share their messages,
+    /// and the fleet does not react at one moment.
+    async fn broadcast(&self, news: &Notify) {
+        loop {
+            news.notified().await;
+            let subscribers: Vec<_> = self.lock().subscribers.values().cloned().collect();
+            for batch in subscribers.chunks(limits::TOPOLOGIES_AT_ONCE) {
+                batch.iter().for_each(|subscriber| subscriber.send_replace(()));
+                tokio::time::sleep(Duration::from_millis(limits::TOPOLOGY_PAUSE_MS)).await;
+            }
+        }
+    }
+
+    /// Stores the topology, and wakes the subscribers whose own record has changed. Returns whether anything else has.
     fn publish(&self, topology: Topology, view: Arc<RegistryView>) -> bool {
         let State { current, subscribers } = &mut *self.lock();
-        let unchanged = current.take().filter(|(_, before)| *before == topology);
-        match &unchanged {
-            Some((before, _)) => {
-                let (before, after) = (&before.registry.clients, &view.registry.clients);
-                let changed = before.keys_differing_from(after).chain(after.keys_differing_from(before));
-                changed.filter_map(|name| subscribers.get(name)).for_each(|subscriber| subscriber.send_replace(()));
-            }
-            None => subscribers.values().for_each(|subscriber| subscriber.send_replace(())),
+        let is_changed = current.as_ref().is_none_or(|(_, before)| *before != topology);
+        if let Some((before, _)) = current {
+            let (before, after) = (&before.registry.clients, &view.registry.clients);
+            let changed = before.keys_differing_from(after).chain(after.keys_differing_from(before));
+            changed.filter_map(|name| subscribers.get(name)).for_each(|subscriber| subscriber.send_replace(()));
         }
         *current = Some((view, topology));
-        unchanged.is_none()
+        is_changed
     }
 
     /// Returns the topologies for a client sidecar. A slow reader skips to the newest.
@@ -122,7 +137,8 @@ impl TopologyPublisher {
 
 impl Topology {
     fn new(context: &ClusterContext, view: &RegistryView, spread_ms: u64) -> Self {
-        let reachable = view.registry.members.keys().filter(|member| context.is_up(member));
+        let is_reachable = |member: &&MemberName| context.is_up(member) && !context.peers().has_failed(member);
+        let reachable = view.registry.members.keys().filter(is_reachable);
         let is_stale = match context.management_replica() {
             Some(replica) => replica.stale_ms() > limits::STALE_MS,
             None => context.cluster_view().leader(&PartitionId::system()).is_none_or(|it| !context.is_up(&it.member)),
@@ -169,8 +185,8 @@ mod tests {
     #[test]
     fn the_spread_follows_a_fleet_that_doubles_or_halves_and_not_a_rollout() {
         assert_eq!(
-            [999, 1_001, 1_250, 2_000, 499].map(|clients| next_spread_ms(1_000, clients)),
-            [1_000, 1_000, 1_000, 2_000, 499]
+            [999, 1_001, 1_250, 2_000, 499].map(|clients| next_spread_ms(2_000, clients)),
+            [2_000, 2_000, 2_000, 4_000, 998]
         );
     }
 }

@@ -311,7 +311,7 @@ impl PeerMonitor {
 
     /// Sends a hello to one peer and checks its response.
     pub async fn send_hello(&self, peers: Peers, member: MemberName) {
-        let limit = Duration::from_millis(limits::HELLO_TIMEOUT_MS);
+        let limit = peers.spread().open_timeout();
         let hello = self.hello();
         let was_empty = hello.from.as_ref().is_some_and(identity_check::is_empty_directory);
         let sent = tokio::time::Instant::now();

@@ -4,7 +4,7 @@
 //! from its peers, so it finds and uses partition groups that it does not host (S91). The view is only a hint: the partition's
 //! leader decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -70,6 +70,7 @@ pub struct ClusterView {
     view: Arc<watch::Sender<Option<Arc<RegistryView>>>>,
     leaders: Arc<watch::Sender<BTreeMap<PartitionId, PartitionLeader>>>,
     successions: Arc<Mutex<BTreeMap<PartitionId, Succession>>>,
+    reported_down: Arc<Mutex<BTreeSet<MemberName>>>,
 }
 
 impl ClusterView {
@@ -249,11 +250,23 @@ impl ClusterView {
         Lineage::new(cluster_id ^ u128::from(epoch_id), partition, generation)
     }
 
-    /// Returns the members that host a replica of a partition, or none if it is unknown.
+    /// Notes which members the topology reports as down. A client sidecar does not try them, which its whole fleet would.
+    pub(crate) fn set_reported_down(&self, down: BTreeSet<MemberName>) {
+        *self.reported_down() = down;
+    }
+
+    fn reported_down(&self) -> MutexGuard<'_, BTreeSet<MemberName>> {
+        self.reported_down.lock().expect("no panic while the lock is held")
+    }
+
+    /// Returns the members that host a replica of a partition, or none if it is unknown. It leaves out those that are
+    /// reported as down, unless all are.
     pub fn replicas(&self, partition: &PartitionId) -> Vec<MemberName> {
         let Some(view) = self.view.borrow().clone() else { return Vec::new() };
         let Some((_, partition)) = view.registry.partition(partition) else { return Vec::new() };
-        partition.replicas.iter().map(|(member, _)| member.clone()).collect()
+        let replicas = partition.replicas.iter().map(|(member, _)| member.clone());
+        let (down, up): (Vec<_>, Vec<_>) = replicas.partition(|member| self.reported_down().contains(member));
+        if up.is_empty() { down } else { up }
     }
 
     /// Picks the member for this attempt: the known leader on even rounds, otherwise the replicas in turn. Without
@@ -261,6 +274,7 @@ impl ClusterView {
     pub fn candidate(&self, partition: &PartitionId, own: &MemberName, round: usize) -> MemberName {
         if round.is_multiple_of(2)
             && let Some(leading) = self.leader(partition)
+            && !self.reported_down().contains(&leading.member)
         {
             return leading.member;
         }

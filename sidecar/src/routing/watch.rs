@@ -17,11 +17,12 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{BACKOFF_MS_MIN, STALE_MS, WATCH_BACKOFF_MS_MAX, WATCH_RECONNECT_MS};
 use crate::base::lineage::Lineage;
+use crate::base::retry::random_between;
 use crate::base::session_state::SessionState;
 use crate::routing::router::Router;
 pub use crate::routing::watch_sources::frames::PeerWatchFrame;
 use crate::routing::watch_sources::inbox::{SourceEnd, SourceUpdate};
-use crate::routing::watch_sources::remote::{Subscription, WatchSubject, jittered};
+use crate::routing::watch_sources::remote::{Subscription, WatchSubject};
 use crate::routing::watch_sources::replica::{ReplicaUpdate, ReplicaWatch, ReplicaWatches, check_exists};
 
 /// One update of a watch.
@@ -201,6 +202,7 @@ impl Watch {
                     return Some(WatchUpdate::Connection(state));
                 }
                 SourceUpdate::Ended(SourceEnd::Disconnected) => self.disconnect(),
+                SourceUpdate::Ended(SourceEnd::LeaderMoved) => self.reconnect_after(Duration::ZERO),
                 SourceUpdate::Ended(SourceEnd::Overflowed) => {
                     (self.gap, self.source) = (GapReport::Resync, WatchSource::None(None));
                 }
@@ -264,16 +266,23 @@ impl Watch {
         }
     }
 
-    /// Drops the source, and sets the time of the next attempt.
+    /// Drops a source that has failed, perhaps for a whole fleet.
     fn disconnect(&mut self) {
+        self.reconnect_after(self.router.0.peers.spread().jitter());
+    }
+
+    /// Drops the source, and connects again after a backoff and `jitter`.
+    fn reconnect_after(&mut self, jitter: Duration) {
         let now = Instant::now();
         let has_lasted =
             self.stale_at.is_none() && now - self.connected_at > Duration::from_millis(WATCH_BACKOFF_MS_MAX);
         self.backoff_ms = WATCH_BACKOFF_MS_MAX.min(2 * if has_lasted { BACKOFF_MS_MIN } else { self.backoff_ms });
-        // A fleet spreads out, and still reconnects before its watchers count as stale.
-        let now = now + self.router.0.peers.jitter(Duration::from_millis(WATCH_BACKOFF_MS_MAX));
-        self.source = WatchSource::None(Some(now + jittered(&self.router.0.env, self.backoff_ms)));
-        self.stale_at.get_or_insert(now + Duration::from_millis(WATCH_RECONNECT_MS));
+        let backoff = Duration::from_millis(self.backoff_ms);
+        self.source = WatchSource::None(Some(now + jitter + random_between(&self.router.0.env, backoff / 2, backoff)));
+
+        // A short wait does not make the view stale, but that of a very large fleet does.
+        let tolerated = jitter.min(Duration::from_millis(STALE_MS - WATCH_RECONNECT_MS));
+        self.stale_at.get_or_insert(now + tolerated + Duration::from_millis(WATCH_RECONNECT_MS));
     }
 
     /// Switches to `generation`, and drops the position if it belongs to another one.

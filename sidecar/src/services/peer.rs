@@ -472,6 +472,7 @@ impl Peer for Service {
         if self.context.has_address(&member) {
             return Err(Status::permission_denied(format!("{member} is a member that others dial")));
         }
+        caller.treat_as_client();
         let calls = self.context.peers().accept_reverse_link(member, opening.from_run, answers);
         Ok(Response::new(calls.map(Ok).boxed()))
     }

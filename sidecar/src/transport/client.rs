@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 use crate::base::limits;
 use crate::base::versions::WireVersions;
@@ -32,6 +32,7 @@ use crate::transport::liveness::{Liveness, RouteTimers};
 use crate::transport::order::MessageOrder;
 use crate::transport::route::{Destination, Monitor, Route};
 use crate::transport::shared_name;
+use crate::transport::spread::Spread;
 use crate::transport::tls::{self, Tls};
 
 mod failover;
@@ -67,8 +68,7 @@ struct Inner {
     plaintext: bool,
     sender: Sender,
     timers: RouteTimers,
-    /// The time over which the client sidecars of this cluster spread their reconnects.
-    spread_ms: AtomicU64,
+    spread: Spread,
     fork: Fork,
     known: Mutex<BTreeMap<MemberName, DialledPeer>>,
     /// The reverse links that sidecars have opened, each with its process's run, the newest last. Several processes may
@@ -87,13 +87,15 @@ struct DialledPeer {
     seen: Option<IpAddr>,
     /// The peer has answered a hello at its address, under its name.
     is_verified: bool,
+    /// The last hello has failed without waiting for a timeout, as it does when the process has died.
+    has_failed: bool,
     route: Arc<Route>,
     liveness: Arc<Liveness>,
 }
 
 impl DialledPeer {
     fn answers_directly(&self) -> bool {
-        self.is_verified && self.route.is_direct() && self.route.is_alive()
+        self.is_verified && !self.has_failed && self.route.is_direct() && self.route.is_alive()
     }
 }
 
@@ -119,7 +121,7 @@ impl Peers {
             plaintext,
             sender,
             timers,
-            spread_ms: AtomicU64::default(),
+            spread: Spread::new(env),
             fork: Fork::default(),
             known: Mutex::default(),
             reverse_links: Mutex::default(),
@@ -140,6 +142,11 @@ impl Peers {
         &self.0.fork
     }
 
+    /// Returns the spread of this cluster's client sidecars.
+    pub(crate) fn spread(&self) -> &Spread {
+        &self.0.spread
+    }
+
     /// Switches to the fork of this leader epoch. Traffic of other forks is dropped from then on.
     pub fn set_fork(&self, fork: u64) {
         self.0.fork.0.store(fork, Ordering::Release);
@@ -155,7 +162,10 @@ impl Peers {
                 self.open_route(Destination { member: member.clone(), address: address.to_owned(), relay: None });
             let liveness = Arc::<Liveness>::default();
             self.spawn_until_stop("failover", Box::pin(failover::run(self.clone(), route.clone(), liveness.clone())));
-            known.insert(member.clone(), DialledPeer { seen: None, is_verified: false, route, liveness });
+            known.insert(
+                member.clone(),
+                DialledPeer { seen: None, is_verified: false, has_failed: false, route, liveness },
+            );
         }
     }
 
@@ -181,7 +191,7 @@ impl Peers {
         let (monitor, link) = (Monitor::default(), Link::new(self.0.fork.clone()));
         let client = service(self.channel(destination.clone(), monitor.clone()));
         let opening = peer::Opening { route: self.0.routes.fetch_add(1, Ordering::Relaxed), ..self.0.sender.opening() };
-        self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening)));
+        self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening, self.0.spread.clone())));
         Arc::new(Route { destination, client, link, monitor })
     }
 
@@ -235,11 +245,19 @@ impl Peers {
     ) -> Result<peer::HelloResponse, Status> {
         let route = self.route(member).ok_or_else(|| Status::unavailable(no_address(member)))?;
         let hello = peer::HelloRequest { relayed: !route.is_direct(), ..hello };
-        let response = self.observe(member, route.client.clone().hello(hello)).await?.into_inner();
+        let response = self.observe(member, route.client.clone().hello(hello)).await.map(Response::into_inner);
         if let Some(known) = self.known().get_mut(member).filter(|known| Arc::ptr_eq(&known.route, &route)) {
-            known.is_verified = response.from.as_ref().is_some_and(|from| from.member == member.0);
+            known.has_failed = response.is_err();
+            if let Ok(response) = &response {
+                known.is_verified = response.from.as_ref().is_some_and(|from| from.member == member.0);
+            }
         }
-        Ok(response)
+        response
+    }
+
+    /// Returns whether the last hello to a member has failed. That shows the death of its process sooner than its silence.
+    pub(crate) fn has_failed(&self, member: &MemberName) -> bool {
+        self.known().get(member).is_some_and(|known| known.has_failed)
     }
 
     /// Forgets a member's last seen address because another member answers there. The next call resolves its name.
@@ -351,13 +369,15 @@ impl Peers {
                 endpoint.http2_keep_alive_interval(interval).keep_alive_timeout(interval).keep_alive_while_idle(true);
         }
         endpoint
-            .connect_timeout(Duration::from_millis(limits::PEER_CONNECT_MS_MAX))
             .initial_stream_window_size(1 << 20)
             // Only the streams' own windows apply backpressure, so unread streams do not stop the link.
             .initial_connection_window_size(1 << 30)
             .connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
                 let (peers, to, monitor) = (peers.clone(), to.clone(), monitor.clone());
-                async move { monitor.clone().attach(Box::pin(peers.connect(&to, &monitor))).await.map(TokioIo::new) }
+                async move {
+                    let connecting = monitor.clone().attach(Box::pin(peers.connect(&to, &monitor)));
+                    tokio::time::timeout(peers.spread().open_timeout(), connecting).await?.map(TokioIo::new)
+                }
             }))
     }
 

@@ -17,6 +17,7 @@ use tonic::transport::server::Connected;
 
 use crate::base::limits;
 use crate::transport::tls::{self, Roles, Tls};
+use crate::transport::turns::Turns;
 
 /// The other end of an accepted connection. The default is an unknown caller without any role.
 #[derive(Clone, Debug, Default)]
@@ -28,9 +29,15 @@ pub struct Caller {
     /// Its IP address.
     pub from: Option<IpAddr>,
     certificate: Option<CertificateDer<'static>>,
+    takes_turns: Arc<AtomicBool>,
 }
 
 impl Caller {
+    /// Makes the connection take turns with those of client sidecars, whatever its certificate.
+    pub(crate) fn treat_as_client(&self) {
+        self.takes_turns.store(true, Ordering::Relaxed);
+    }
+
     /// Returns whether both callers presented the same certificate, or both none.
     pub(super) fn has_certificate_of(&self, other: &Self) -> bool {
         self.certificate == other.certificate
@@ -109,6 +116,8 @@ pub(crate) async fn accept(
     connections: mpsc::Sender<io::Result<Connection>>,
 ) {
     let handshakes = Arc::new(Semaphore::new(limits::HANDSHAKES_MAX));
+    let turns = Turns::new();
+    env.spawn.spawn("turns", Box::pin(Arc::clone(&turns).run(stop.clone())));
     loop {
         let permit = handshakes.clone().acquire_owned().await.expect("the semaphore is never closed");
         let (stream, from) = tokio::select! {
@@ -122,10 +131,10 @@ pub(crate) async fn accept(
             },
             () = stop.cancelled() => return,
         };
-        let (tls, connections) = (tls.clone(), connections.clone());
+        let (tls, connections, turns) = (tls.clone(), connections.clone(), Arc::clone(&turns));
         let handshake = async move {
-            let limit = Duration::from_millis(limits::PEER_CONNECT_MS_MAX);
-            match tokio::time::timeout(limit, handshake(stream, from, tls.as_deref(), plaintext)).await {
+            let limit = Duration::from_millis(limits::HANDSHAKE_MS_MAX);
+            match tokio::time::timeout(limit, handshake(stream, from, tls.as_deref(), plaintext, &turns)).await {
                 // A full queue applies backpressure. A closed one means that the process stops.
                 Ok(Ok(connection)) => drop(connections.send(Ok(connection)).await),
                 Ok(Err(error)) => tracing::debug!(%from, %error, "peer handshake failed"),
@@ -142,10 +151,17 @@ async fn handshake(
     from: SocketAddr,
     tls: Option<&Tls>,
     plaintext: bool,
+    turns: &Arc<Turns>,
 ) -> io::Result<Connection> {
     let from = from.ip().to_canonical();
-    let open = Arc::new(AtomicBool::new(true));
-    let caller = |roles, certificate| Caller { roles, open, from: Some(from), certificate };
+    // Until its certificate is known, a caller may be one of a fleet.
+    let (open, takes_turns) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(true)));
+    let stream = Box::new(turns.pace(stream, Arc::clone(&takes_turns)));
+    let caller = |roles: Roles, certificate| {
+        takes_turns.store(!roles.member, Ordering::Relaxed);
+        Caller { roles, open, from: Some(from), certificate, takes_turns }
+    };
+
     let Some(tls) = tls else {
         if !plaintext && !from.is_loopback() {
             return Err(io::Error::other("plain text is for loopback addresses only: set `security`"));

@@ -36,6 +36,7 @@ use tonic::transport::Uri;
 
 use crate::base::deadline::Deadline;
 use crate::base::limits;
+use crate::base::retry::random_between;
 use crate::transport::tls::{Files, Tls, roots};
 
 mod volume;
@@ -121,7 +122,7 @@ impl IssuedCertificate {
                 tracing::warn!(why, "first certificate request failed, retrying");
             }
             last_failure = Some(why);
-            sleep(Duration::from_millis(self.spread_ms(2 * limits::CERTIFICATE_RETRY_MS_MIN))).await;
+            sleep(self.random_pause(2 * limits::CERTIFICATE_RETRY_MS_MIN)).await;
         }
         Ok(())
     }
@@ -132,7 +133,7 @@ impl IssuedCertificate {
         let mut window_ms = limits::CERTIFICATE_SPREAD_MS_MIN;
         loop {
             let authorities = self.env.disk.read(&self.files().ca).ok();
-            let pause_ms = match self.renew().await {
+            let pause = match self.renew().await {
                 Ok(pause_ms) => {
                     tls.reload();
                     if self.env.disk.read(&self.files().ca).ok() != authorities {
@@ -143,7 +144,8 @@ impl IssuedCertificate {
                     }
                     retry_ms = limits::CERTIFICATE_RETRY_MS_MIN;
                     // Add jitter, because sidecars may have started together.
-                    pause_ms - self.env.random.next_u64() % (pause_ms / 4).max(1)
+                    let pause = Duration::from_millis(pause_ms);
+                    random_between(&self.env, pause - pause / 4, pause)
                 }
                 Err(why) => {
                     let expires_s = self.expires_s();
@@ -151,17 +153,17 @@ impl IssuedCertificate {
                     retry_ms = (retry_ms * 2).min(limits::CERTIFICATE_RETRY_MS_MAX);
                     // No answer has shown that asking is in vain.
                     window_ms = window_ms.min(2 * limits::CERTIFICATE_SPREAD_MS_MIN);
-                    self.spread_ms(retry_ms)
+                    self.random_pause(retry_ms)
                 }
             };
 
             let distrusted = async {
                 let why = tls.next_distrust().await;
                 tracing::warn!(why, "member's certificate is not trusted, asking the operator for new certificates");
-                sleep(Duration::from_millis(self.spread_ms(window_ms))).await;
+                sleep(self.random_pause(window_ms)).await;
             };
             window_ms = tokio::select! {
-                () = sleep(Duration::from_millis(pause_ms)) => limits::CERTIFICATE_SPREAD_MS_MIN,
+                () = sleep(pause) => limits::CERTIFICATE_SPREAD_MS_MIN,
                 () = distrusted => (window_ms * 2).min(limits::CERTIFICATE_RETRY_MS_MAX),
                 () = stop.cancelled() => return,
             };
@@ -169,8 +171,9 @@ impl IssuedCertificate {
     }
 
     /// Returns a random pause of at least an eighth of the window, and at most all of it.
-    fn spread_ms(&self, window_ms: u64) -> u64 {
-        window_ms - self.env.random.next_u64() % (window_ms - window_ms / 8)
+    fn random_pause(&self, window_ms: u64) -> Duration {
+        let window = Duration::from_millis(window_ms);
+        random_between(&self.env, window / 8, window)
     }
 
     /// Requests a certificate and stores it. Returns the milliseconds until the next request.

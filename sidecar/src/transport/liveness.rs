@@ -43,9 +43,16 @@ impl RouteTimers {
         Duration::from_millis(self.factor * limits::ROUTE_IDLE_MS)
     }
 
-    /// Returns how long that ping may take.
-    pub(super) fn ping(self) -> Duration {
-        Duration::from_millis(self.factor * limits::ROUTE_PING_MS)
+    /// Returns how long that ping may take. A member that serves a whole fleet is late, and a relay would only add to its
+    /// work.
+    pub(super) fn ping(self, spread: Duration) -> Duration {
+        let spread_max = Duration::from_millis(self.factor * limits::ROUTE_PING_SPREAD_MS_MAX);
+        Duration::from_millis(self.factor * limits::ROUTE_PING_MS) + spread.min(spread_max)
+    }
+
+    /// Returns how long a keep-alive may take.
+    pub(super) fn keep_alive(self) -> Duration {
+        Duration::from_millis(self.factor * limits::ATTEMPT_MS_MAX)
     }
 
     fn silence_max(self, is_listening: bool) -> Duration {
@@ -58,6 +65,7 @@ impl RouteTimers {
 #[derive(Default)]
 pub(crate) struct Liveness {
     is_suspect: AtomicBool,
+    is_reported_down: AtomicBool,
     listeners: AtomicUsize,
     changed: Notify,
     /// Notified when a check fails.
@@ -87,6 +95,15 @@ impl Liveness {
     fn set_suspect(&self, is_suspect: bool) {
         self.is_suspect.store(is_suspect, Ordering::Relaxed);
         self.changed.notify_one();
+    }
+
+    pub(super) fn set_reported_down(&self, is_down: bool) {
+        self.is_reported_down.store(is_down, Ordering::Relaxed);
+    }
+
+    /// Returns whether the members do not reach the peer either, so that none of them can relay to it.
+    pub(super) fn is_reported_down(&self) -> bool {
+        self.is_reported_down.load(Ordering::Relaxed)
     }
 
     /// Waits for a reason to check a quiet route.

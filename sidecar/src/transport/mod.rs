@@ -8,6 +8,7 @@
 //! | `link` | the stream that carries all small and frequent messages: client, server and send queue |
 //! | [`reverse_links`], `shared_name` | sidecars without an address; several of them under one name |
 //! | [`connection`] | accepts connections and identifies their callers |
+//! | `turns`, `spread` | a member serves a burst of client sidecars in turns; they spread their reconnects |
 //! | [`tls`], `issued` | certificates and their roles; certificates from the operator |
 //! | [`fork`] | separates the forks of an in-memory management group |
 
@@ -23,6 +24,8 @@ pub(crate) mod otlp;
 pub mod reverse_links;
 mod route;
 mod shared_name;
+pub(crate) mod spread;
 pub mod tls;
+mod turns;
 
 pub use link::client::CallError;

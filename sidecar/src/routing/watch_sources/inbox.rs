@@ -25,6 +25,8 @@ pub(crate) enum SourceUpdate {
 pub(crate) enum SourceEnd {
     /// The watch can resume elsewhere.
     Disconnected,
+    /// The watch follows its partition's leader to another member, and has waited for its turn.
+    LeaderMoved,
     /// The watcher was too slow, and needs a resync.
     Overflowed,
     /// The replica has no view to start with.

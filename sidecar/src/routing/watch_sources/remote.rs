@@ -13,13 +13,14 @@ use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, Rejec
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
 use coterie_proto::peer;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Streaming;
 
 use super::frames::{PeerWatchFrame, join_view};
 use super::inbox::{Inbox, SourceEnd, SourceUpdate};
 use super::upstream::{UpstreamInput, UpstreamRequest, Upstreams};
-use crate::base::limits::{ATTEMPT_MS_MAX, FAILED_REPLICA_MS, STALE_MS, STALE_REPLICA_SWITCH_MS};
+use crate::base::limits::{FAILED_REPLICA_MS, STALE_MS, STALE_REPLICA_SWITCH_MS};
+use crate::base::retry::random_between;
 use crate::routing::cluster_view::ClusterView;
 use crate::transport::client::{Peers, to_wire};
 
@@ -76,11 +77,6 @@ impl Drop for Subscription {
     fn drop(&mut self) {
         self.watches.change(&self.subject, |upstreams| upstreams.remove(self.id));
     }
-}
-
-/// Returns a random time between half of `ms` and all of it.
-pub(crate) fn jittered(env: &Env, ms: u64) -> Duration {
-    Duration::from_millis(ms - env.random.next_u64() % (ms / 2 + 1))
 }
 
 impl RemoteWatches {
@@ -158,7 +154,7 @@ impl UpstreamReader {
                 }
                 end
             }
-            () = self.leader_moved(leader) => SourceEnd::Disconnected,
+            () = self.leader_moved(leader) => SourceEnd::LeaderMoved,
         };
         self.pass_on(UpstreamInput::Ended(end));
     }
@@ -174,7 +170,11 @@ impl UpstreamReader {
         cluster_view
             .wait_for_leader(partition, |leader| Some(leader) != known.as_ref() || *leader == self.request.member)
             .await;
-        let leader = cluster_view.wait_for_leader(partition, |leader| *leader != self.request.member).await;
+        let is_elsewhere = |leader: &MemberName| *leader != self.request.member;
+        cluster_view.wait_for_leader(partition, is_elsewhere).await;
+        // A whole fleet moves, and the former leader's replica serves it meanwhile.
+        sleep(self.watches.0.peers.spread().jitter()).await;
+        let leader = cluster_view.wait_for_leader(partition, is_elsewhere).await;
         self.watches.table().failures.remove(&(partition.clone(), leader));
     }
 
@@ -194,8 +194,8 @@ impl UpstreamReader {
                 match input {
                     UpstreamInput::Stale(true) if leave_at.is_none() => {
                         self.record_failure();
-                        leave_at =
-                            Some(Instant::now() + jittered(&self.watches.0.env, STALE_REPLICA_SWITCH_MS - STALE_MS));
+                        let stay = Duration::from_millis(STALE_REPLICA_SWITCH_MS - STALE_MS);
+                        leave_at = Some(Instant::now() + random_between(&self.watches.0.env, stay / 2, stay));
                     }
                     UpstreamInput::Stale(false) => leave_at = None,
                     _ => {}
@@ -228,7 +228,7 @@ impl UpstreamReader {
 
         let (peers, member) = (&self.watches.0.peers, &self.request.member);
         let mut client = peers.client(member).map_err(|_| SourceEnd::Disconnected)?;
-        match timeout(Duration::from_millis(ATTEMPT_MS_MAX), peers.observe(member, client.watch(request))).await {
+        match timeout(peers.spread().open_timeout(), peers.observe(member, client.watch(request))).await {
             Ok(Ok(frames)) => Ok(frames.into_inner()),
             Ok(Err(status)) if status.code() == tonic::Code::NotFound => {
                 Err(SourceEnd::GroupUnknown(Rejection::new(ErrorCode::GroupUnknown, status.message())))

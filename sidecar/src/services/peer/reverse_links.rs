@@ -35,7 +35,7 @@ pub(crate) async fn run(service: Service, open_links: ReverseLinks) {
         for member in context.peers().members() {
             if context.is_up(&member) && known.insert(member.clone()) {
                 // All client sidecars learn together that a member is back.
-                let delay = if is_first { Duration::ZERO } else { context.peers().jitter(Duration::MAX) };
+                let delay = if is_first { Duration::ZERO } else { context.peers().spread().jitter() };
                 links.push(keep_open(&service, &open_links, member, delay));
             }
         }
@@ -51,6 +51,10 @@ pub(crate) async fn run(service: Service, open_links: ReverseLinks) {
 async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberName, delay: Duration) -> MemberName {
     let (context, mut pause_ms) = (&service.context, limits::BACKOFF_MS_MAX);
     tokio::time::sleep(delay).await;
+    let idle_delay = delay * (limits::IDLE_RECONNECT_SPREADS - 1);
+    // A receiver ends the delay.
+    let _ = tokio::time::timeout(idle_delay, open_links.receivers().wait_for(|receivers| *receivers > 0)).await;
+
     while context.peers().client(&member).is_ok() && context.is_up(&member) {
         pause_ms = match Box::pin(serve(service, open_links, &member)).await {
             Ok(()) if is_on(Mutant::AbandonReverseLink) => std::future::pending().await,
@@ -61,7 +65,10 @@ async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberN
             }
         };
         let (pause, has_receivers) = (Duration::from_millis(pause_ms), *open_links.receivers().borrow() > 0);
-        tokio::time::sleep(pause + context.peers().jitter(if has_receivers { pause } else { Duration::MAX })).await;
+        tokio::time::sleep(
+            pause + context.peers().spread().jitter_within(if has_receivers { pause } else { Duration::MAX }),
+        )
+        .await;
     }
     member
 }
@@ -79,9 +86,8 @@ async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName
         side: context.peers().fork().epoch_id(),
     };
     let answers = stream::once(ready(first)).chain(answers.filter_map(|frames| ready(frames.ok())));
-    let connect = Duration::from_millis(limits::PEER_CONNECT_MS_MAX);
     let opening = async {
-        let opened = tokio::time::timeout(connect, client.reach(answers)).await;
+        let opened = tokio::time::timeout(context.peers().spread().open_timeout(), client.reach(answers)).await;
         opened.unwrap_or_else(|_| Err(Status::unavailable("not connected in time")))
     };
     let calls = context.peers().observe(member, opening).await;

@@ -1,14 +1,12 @@
-//! What the callers on a client sidecar tell its quiet routes, and how it spreads its reconnects. On a member, none of
-//! this has an effect.
+//! What the callers on a client sidecar tell its quiet routes. On a member, none of this has an effect.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coterie_core::MemberName;
 use futures_util::future::Either;
 
-use crate::base::limits;
 use crate::transport::client::Peers;
 use crate::transport::liveness::{Listening, Liveness};
 
@@ -40,17 +38,15 @@ impl Peers {
         }
     }
 
-    /// Sets the time over which the client sidecars of this cluster spread their reconnects.
-    pub(crate) fn set_spread_ms(&self, spread_ms: u64) {
-        self.0.spread_ms.store(spread_ms.min(limits::SPREAD_MS_MAX), Ordering::Relaxed);
+    /// Notes which members the topology reports as down.
+    pub(crate) fn set_reported_down(&self, down: &BTreeSet<MemberName>) {
+        for (member, known) in self.known().iter() {
+            known.liveness.set_reported_down(down.contains(member));
+        }
     }
 
-    /// Returns a random delay within that time, and within `max`.
-    pub(crate) fn jitter(&self, max: Duration) -> Duration {
-        let spread = Duration::from_millis(self.0.spread_ms.load(Ordering::Relaxed)).min(max);
-        if spread.is_zero() {
-            return spread;
-        }
-        Duration::from_nanos_u128(u128::from(self.0.env.random.next_u64()) % spread.as_nanos())
+    /// Returns how long a keep-alive may take.
+    pub(crate) fn keep_alive_timeout(&self) -> Duration {
+        self.0.timers.keep_alive()
     }
 }

@@ -29,6 +29,7 @@ use tonic::transport::Channel;
 use crate::base::limits;
 use crate::transport::fork::Fork;
 use crate::transport::link::queue::{Class, Queue, Reader};
+use crate::transport::spread::Spread;
 
 /// Why a call has no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -180,10 +181,10 @@ impl Link {
     }
 
     /// Connects whenever there is something to send, until [`Link::close`].
-    pub(in crate::transport) async fn run(self, client: PeerClient<Channel>, opening: Opening) {
+    pub(in crate::transport) async fn run(self, client: PeerClient<Channel>, opening: Opening, spread: Spread) {
         while !self.0.queue.is_closed() {
             self.0.queue.ready().await;
-            let why = self.connect(client.clone(), opening).await;
+            let why = self.connect(client.clone(), opening, spread.open_timeout()).await;
             self.0.connected.store(false, Ordering::Relaxed);
             // Replace the reader, so that the ended connection takes no more frames.
             self.0.queue.reader();
@@ -193,10 +194,9 @@ impl Link {
     }
 
     /// Runs one connection, and returns why it ended.
-    async fn connect(&self, mut client: PeerClient<Channel>, opening: Opening) -> String {
+    async fn connect(&self, mut client: PeerClient<Channel>, opening: Opening, timeout: Duration) -> String {
         let outbound = Outbound { shared: self.0.clone(), reader: self.0.queue.reader(), opening: Some(opening) };
-        let connect = Duration::from_millis(limits::PEER_CONNECT_MS_MAX);
-        let inbound = match tokio::time::timeout(connect, client.link(outbound)).await {
+        let inbound = match tokio::time::timeout(timeout, client.link(outbound)).await {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => return status.message().to_owned(),
             Err(_) => return "not connected in time".to_owned(),

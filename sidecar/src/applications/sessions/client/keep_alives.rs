@@ -21,7 +21,6 @@ use tokio::time::Instant;
 use super::Sessions;
 use super::schedule::{KeepAliveBatch, KeepAliveSchedule, ScheduleRequest};
 use crate::applications::sessions::tracker::{KeepAlive, KeepAliveResult, ReleaseAck};
-use crate::base::limits;
 use crate::base::session_state::SessionState;
 use crate::transport::CallError;
 use crate::transport::client::to_wire;
@@ -71,7 +70,7 @@ impl Sessions {
             tokio::time::sleep(Duration::from_millis(self.parts.ttl_ms / 3)).await;
         }
         let sent_ms = self.parts.env.clock.monotonic_ms();
-        let timeout = Duration::from_millis(limits::ATTEMPT_MS_MAX.min(self.parts.ttl_ms / 3));
+        let timeout = self.parts.peers.keep_alive_timeout().min(Duration::from_millis(self.parts.ttl_ms / 3));
         let results = match &*batch.sessions {
             [(partition, _)] if self.is_deleted(partition) => vec![KeepAliveResult::Lost],
             [session] if batch.member == self.parts.own => vec![self.keep_alive_locally(session, timeout).await],
@@ -173,9 +172,11 @@ impl Sessions {
                 }
                 KeepAliveResult::Alive(_) | KeepAliveResult::Lost => {}
             }
-            // During an election, a whole fleet retries. Several attempts must fit before the session is suspended.
+            // During an election, a whole fleet retries. Several attempts must fit before the session's deadline.
+            let (spread, timeout) = (parts.peers.spread(), Duration::from_millis(parts.ttl_ms));
             let jitter = match result {
-                KeepAliveResult::NotLeader(_) => parts.peers.jitter(Duration::from_millis(parts.ttl_ms / 12)),
+                KeepAliveResult::NotLeader(None) => spread.backoff_within(timeout / 5),
+                KeepAliveResult::NotLeader(Some(_)) => spread.jitter_within(timeout / 12),
                 KeepAliveResult::Alive(_) | KeepAliveResult::Lost => Duration::ZERO,
             };
             if schedule.record_result(&member, &partition, id, &result, Instant::now() + jitter) {
