@@ -65,10 +65,19 @@ fn diskstat(line: &str) -> Option<DiskStats> {
 
 /// Returns the resident memory of a process, in MiB.
 pub fn rss_mib(pid: u32) -> Result<f64> {
+    status_mib(pid, "VmRSS:")
+}
+
+/// Returns the most resident memory that a process has had, in MiB.
+pub fn peak_rss_mib(pid: u32) -> Result<f64> {
+    status_mib(pid, "VmHWM:")
+}
+
+fn status_mib(pid: u32, field: &str) -> Result<f64> {
     let status =
         fs::read_to_string(format!("/proc/{pid}/status")).with_context(|| format!("read /proc for process {pid}"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the process has no VmRSS")?;
-    let kib: f64 = line.trim().trim_end_matches(" kB").parse().context("read VmRSS")?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).with_context(|| format!("find {field}"))?;
+    let kib: f64 = line.trim().trim_end_matches(" kB").parse().with_context(|| format!("read {field}"))?;
     Ok(kib / 1024.0)
 }
 

@@ -1,7 +1,8 @@
 //! Runs many client sidecars in one process, each with one application in the group `workers`.
 //!
 //! Each is the real sidecar, with connections of its own to the members. Only its application reaches it in memory. The
-//! process prints `ready` once all have joined, and stops them gracefully when its standard input ends.
+//! process prints `ready` once all have joined, and then a line for each suspension of a session. It stops the sidecars
+//! gracefully when its standard input ends.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -68,7 +69,14 @@ async fn start(mut config: Config, number: usize) -> Result<(Node, JoinHandle<()
     if !status.starts_with("HTTP/1.1 2") {
         bail!("the join of pod {number} failed: {status}");
     }
-    Ok((sidecar, tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} })))
+    let application = async move {
+        while let Ok(Some(line)) = lines.next_line().await {
+            if line.contains(r#""state":"suspended""#) {
+                println!("pod {number} is suspended");
+            }
+        }
+    };
+    Ok((sidecar, tokio::spawn(application)))
 }
 
 /// A network that opens no ports. Its first listener, which is that of the API, accepts the application.

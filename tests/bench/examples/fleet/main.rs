@@ -21,7 +21,6 @@ use crate::usage::Usage;
 /// Each has three connections, and a process has a limit of open files.
 const PODS_PER_PROCESS: usize = 2_500;
 const CHURN_BATCH: usize = 1_000;
-const REPLACED_PODS: usize = 100;
 
 #[derive(Parser)]
 struct Options {
@@ -30,6 +29,9 @@ struct Options {
     /// The pods of `processes`.
     #[arg(long, default_value_t = 1_000)]
     processes: usize,
+    /// The pods that `processes` replaces at each size.
+    #[arg(long, default_value_t = 100)]
+    replaced: usize,
     /// The names that `processes` ends with.
     #[arg(long, default_value_t = PRIMITIVES_MAX)]
     names: usize,
@@ -39,6 +41,9 @@ struct Options {
     /// The session timeout of `large`.
     #[arg(long, default_value_t = 30_000)]
     session_timeout_ms: u64,
+    /// The memory that a voter of `large` may take.
+    #[arg(long, default_value_t = 1_024.0)]
+    memory_limit_mib: f64,
     /// The pods of `churn`.
     #[arg(long, default_value_t = 100_000)]
     churn: usize,
@@ -65,7 +70,7 @@ enum Part {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let options = Options::parse();
-    usage::raise_open_files_limit()?;
+    coterie_env::real::raise_open_files_limit()?;
     println!("{}\n\n| pods | what | result |\n|---|---|---|", machine::describe());
     for part in &options.parts {
         match part {
@@ -102,10 +107,10 @@ async fn processes(options: &Options) -> Result<()> {
         println!("| {pods} | the busiest voter, for each idle client | {} |", idle.of_the_busiest_voter(&alone, pods));
 
         let started = usage::Sample::take(&fleet)?;
-        for _ in 0..REPLACED_PODS {
+        for _ in 0..options.replaced {
             fleet.replace_pod().await?;
         }
-        let cost = started.usage_since(&fleet)?.beyond(&idle, REPLACED_PODS);
+        let cost = started.usage_since(&fleet)?.beyond(&idle, options.replaced);
         println!("| {pods} | replacing one pod | {cost} |");
     }
     failover(&fleet).await?;
@@ -126,28 +131,47 @@ async fn large(options: &Options) -> Result<()> {
     let (idle, pods) = (at_rest(&fleet, options).await?, fleet.len());
     println!("| {pods} | an idle client | {:.3} kB/s |", idle.clients_kb_per_second() / pods as f64);
     println!("| {pods} | the busiest voter, for each idle client | {} |", idle.of_the_busiest_voter(&alone, pods));
+    let peak_mib = usage::voters_peak_mib(&fleet)?;
     failover(&fleet).await?;
-    println!("| {pods} | the voters' memory after that | {:.0?} MiB |", usage::voters_mib(&fleet)?);
+    let peak_mib = usage::voters_peak_mib(&fleet)?.max(peak_mib);
+    println!("| {pods} | a voter's highest memory | {peak_mib:.0} MiB |");
+    ensure!(peak_mib < options.memory_limit_mib, "a voter has exceeded {} MiB", options.memory_limit_mib);
     Ok(())
 }
 
+/// Kills the Raft leader and brings it back. Then restarts each voter, as a rollout does.
 async fn failover(fleet: &Fleet) -> Result<()> {
-    let (before, leader) = (fleet.group().await?, fleet.raft_leader().await?);
-    let suspended_before = fleet.suspensions();
-    fleet.cluster.kill(leader)?;
-    pass(Duration::from_millis(2 * fleet.session_timeout_ms)).await;
-    fleet.restart_voter(leader).await?;
-    pass(Duration::from_millis(fleet.session_timeout_ms)).await;
+    let session_timeout = Duration::from_millis(fleet.session_timeout_ms);
+    let crash = async {
+        let (leader, _) = fleet.raft_leader().await?;
+        fleet.cluster.kill(leader)?;
+        pass(2 * session_timeout).await;
+        fleet.restart_voter(leader).await
+    };
+    report_losses(fleet, "kill -9 of the Raft leader, and its return", crash).await?;
 
-    // No application joins again, so this also counts the sessions that were lost at rest.
+    let rollout = async {
+        for voter in 0..pods::VOTERS {
+            fleet.cluster.stop(voter).await?;
+            fleet.restart_voter(voter).await?;
+        }
+        Ok(())
+    };
+    report_losses(fleet, "a rolling restart of the voters", rollout).await
+}
+
+async fn report_losses(fleet: &Fleet, what: &str, fault: impl Future<Output = Result<()>>) -> Result<()> {
+    let (before, (_, raft_term), suspended) = (fleet.group().await?, fleet.raft_leader().await?, fleet.suspensions());
+    fault.await?;
+    pass(Duration::from_millis(2 * fleet.session_timeout_ms)).await;
+
+    // No application joins again, so this also counts the sessions that were lost earlier.
     let after = fleet.group().await?;
     let (lost, terms) = (fleet.len() - after.members.len(), after.term - before.term);
-    let suspended =
-        fleet.suspensions().zip(suspended_before).map(|(after, before)| format!(", {} suspended", after - before));
+    let (suspended, raft_terms) = (fleet.suspensions() - suspended, fleet.raft_leader().await?.1 - raft_term);
     println!(
-        "| {} | kill -9 of the Raft leader, and its return | {lost} sessions lost{}, {terms} changes of the group's leader |",
+        "| {} | {what} | {lost} sessions lost, {suspended} suspended, {terms} changes of the group's leader, {raft_terms} Raft terms |",
         fleet.len(),
-        suspended.unwrap_or_default()
     );
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use coterie_cli::local::{LocalCluster, PARTITION_GROUP, Plan, READY_TIMEOUT, standard_groups};
 use coterie_core::config::builder::Profile;
 use coterie_proto::v1;
@@ -62,9 +62,9 @@ impl Fleet {
         pods.chain(self.batches.iter().filter_map(|(process, _)| process.id()))
     }
 
-    /// Returns how often the applications were told of a suspended session. Those of batches do not report it.
-    pub(crate) fn suspensions(&self) -> Option<usize> {
-        self.batches.is_empty().then(|| self.suspensions.load(Ordering::Relaxed))
+    /// Returns how often the applications were told of a suspended session.
+    pub(crate) fn suspensions(&self) -> usize {
+        self.suspensions.load(Ordering::Relaxed)
     }
 
     fn configure_client(&self) -> Result<usize> {
@@ -119,7 +119,14 @@ impl Fleet {
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
 
         let output = process.stdout.take().context("the output is piped")?;
-        BufReader::new(output).lines().next_line().await?.context("coterie-pods has failed")?;
+        let (mut lines, suspensions) = (BufReader::new(output).lines(), self.suspensions.clone());
+        while lines.next_line().await?.context("coterie-pods has failed")? != "ready" {}
+        tokio::spawn(async move {
+            while let Ok(Some(_suspended)) = lines.next_line().await {
+                suspensions.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+
         self.started += count;
         self.batches.push((process, count));
         Ok(())
@@ -145,12 +152,15 @@ impl Fleet {
         Ok(GroupsClient::new(self.channel(0)?).get(request).await?.into_inner())
     }
 
-    /// Returns the index of the voter that leads the partition of the sessions.
-    pub(crate) async fn raft_leader(&self) -> Result<usize> {
+    /// Returns the index of the voter that leads the partition of the sessions, and its term.
+    pub(crate) async fn raft_leader(&self) -> Result<(usize, u64)> {
         let status = ClusterInfoClient::new(self.channel(0)?).status(v1::StatusRequest {}).await?.into_inner();
         let group = status.partition_groups.iter().find(|group| group.name == PARTITION_GROUP);
-        let leader = &group.context("there is no partition group")?.partitions[0].leader;
-        (0..VOTERS).find(|index| self.cluster.member(*index).name == *leader).context("there is no leader")
+        let [partition] = &group.context("there is no partition group")?.partitions[..] else {
+            bail!("the sessions may be in any of several partitions");
+        };
+        let leader = (0..VOTERS).find(|index| self.cluster.member(*index).name == partition.leader);
+        Ok((leader.context("there is no leader")?, partition.term))
     }
 
     /// Creates maps, empty or of one entry each.

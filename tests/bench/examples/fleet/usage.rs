@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use coterie_bench::machine;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::pods::Fleet;
 
@@ -88,9 +87,9 @@ pub(crate) fn voters_mib(fleet: &Fleet) -> Result<Vec<f64>> {
     fleet.voter_pids().map(machine::rss_mib).collect()
 }
 
-pub(crate) fn raise_open_files_limit() -> Result<()> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
+/// Returns the most memory that a voter has had since its start.
+pub(crate) fn voters_peak_mib(fleet: &Fleet) -> Result<f64> {
+    fleet.voter_pids().try_fold(0.0, |peak, pid| Ok(machine::peak_rss_mib(pid)?.max(peak)))
 }
 
 /// Returns the CPU time of a process's threads. An idle client uses less than the 10 ms in which [`machine::cpu`] counts.
