@@ -347,7 +347,8 @@ impl Cluster<'_> {
 
     fn step(&mut self) -> Result<()> {
         self.history.set_now_ms(u64::try_from(self.sim.elapsed().as_millis()).unwrap_or(u64::MAX));
-        self.sim.step().map_err(|error| anyhow::anyhow!("{error}\n{}", self.tail()))?;
+        let stepped = crate::std_clock::stopped_at(self.sim.elapsed(), || self.sim.step());
+        stepped.map_err(|error| anyhow::anyhow!("{error}\n{}", self.tail()))?;
         for host in self.hosts() {
             if self.sim_hosts[host].has_exited.swap(false, Ordering::Relaxed) {
                 // Harsher than a process exit, which loses no written data. The applications die too.

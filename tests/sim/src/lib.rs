@@ -30,6 +30,7 @@ pub mod members;
 pub mod process;
 pub mod restore;
 pub mod smoke;
+mod std_clock;
 pub mod stop;
 pub mod summary;
 pub mod upgrade;

@@ -19,7 +19,7 @@ fn s113_map_histories_are_linearizable_and_replicas_agree_under_faults() {
 
 #[test]
 fn the_same_seed_gives_the_same_chaos() {
-    repeated(&["4"]);
+    repeated(&["4", "--clients"]);
 }
 
 #[test]
