@@ -93,8 +93,12 @@ struct TokenState {
 impl TokenState {
     /// Promises the lock to its holder for at most `ttl_ms`, bounded by the session's deadline and by `limit_ms`.
     /// Returns the promised milliseconds, never 0. The promise holds even if the session is lost.
-    fn promise(&mut self, ttl_ms: u64, now_ms: u64, limit_ms: u64) -> Result<u64, Rejection> {
+    fn promise(&mut self, key: &TokenKey, ttl_ms: u64, now_ms: u64, limit_ms: u64) -> Result<u64, Rejection> {
         let guaranteed_ms = self.session.status().borrow().valid_until_ms;
+        if self.session.listed_claims().has_ended(key.token.0, self.revision) {
+            return Err(key.token_unknown());
+        }
+
         let until_ms = guaranteed_ms.min(now_ms.saturating_add(ttl_ms)).min(limit_ms);
         if until_ms > now_ms || is_on(Mutant::GrantPastDeadline) {
             self.promised_until_ms = self.promised_until_ms.max(until_ms);
@@ -346,7 +350,7 @@ impl Locks {
         if entry.lease.as_ref().is_some_and(|lease| !lease.extend(now_ms, ttl_ms)) {
             return Err(guard.key.token_unknown());
         }
-        let guaranteed_ms = entry.promise(ttl_ms, now_ms, self.0.promise_limit.get())?;
+        let guaranteed_ms = entry.promise(&guard.key, ttl_ms, now_ms, self.0.promise_limit.get())?;
         if entry.lease.is_some() {
             return Ok(guaranteed_ms);
         }
@@ -387,7 +391,7 @@ impl Locks {
     pub fn promise(&self, guard: &LockGuard) -> Result<u64, Rejection> {
         let mut tokens = self.tokens();
         let entry = tokens.get_mut(&guard.key).ok_or_else(|| guard.key.token_unknown())?;
-        entry.promise(u64::MAX, self.0.env.clock.monotonic_ms(), self.0.promise_limit.get())
+        entry.promise(&guard.key, u64::MAX, self.0.env.clock.monotonic_ms(), self.0.promise_limit.get())
     }
 
     /// Renews a lock's lease, if it has one, and returns for how many milliseconds the lock is promised. A lock on a
@@ -418,7 +422,7 @@ impl Locks {
             Some(lease) if lease.extend(now_ms, lease.ttl_ms) => lease.ttl_ms,
             Some(_) => return Err(key.token_unknown()),
         };
-        entry.promise(ttl_ms, now_ms, self.0.promise_limit.get())
+        entry.promise(key, ttl_ms, now_ms, self.0.promise_limit.get())
     }
 
     /// Releases a lock or removes a waiter. The token may belong to another sidecar.

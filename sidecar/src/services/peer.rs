@@ -236,7 +236,7 @@ impl Service {
         quorum_timeout: Option<Duration>,
     ) -> peer::SessionAlive {
         use peer::session_alive::Result as Answer;
-        let mut releases = Vec::new();
+        let (mut releases, mut claims) = (Vec::new(), None);
         let result = match self.local(partition) {
             Err(ProposeError::NotLeader(leader)) => Answer::NotLeader(not_leader(leader)),
             Err(ProposeError::Rejected(rejection)) => Answer::Failure(failure(&rejection)),
@@ -254,6 +254,10 @@ impl Service {
                 match result {
                     KeepAliveResult::Alive(pending) => {
                         releases = pending.into_iter().map(release_to_wire).collect();
+                        claims = Some(local.with_machine(|machine| peer::SessionClaims {
+                            revision: machine.revision().0,
+                            ids: machine.claim_ids(keep_alive.session),
+                        }));
                         Answer::Alive(true)
                     }
                     KeepAliveResult::Lost => Answer::Lost(true),
@@ -261,7 +265,7 @@ impl Service {
                 }
             }
         };
-        peer::SessionAlive { result: Some(result), releases }
+        peer::SessionAlive { result: Some(result), releases, claims }
     }
 }
 

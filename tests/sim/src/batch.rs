@@ -44,7 +44,7 @@ const REGRESSION_SEEDS_IN_MEMORY: [u64; 7] = [2, 1011, 1014, 1122, 61037, 306534
 /// The flag that adds client sidecars. All fresh seeds of a batch have it.
 const CLIENTS: &str = "--clients";
 /// The regression seeds for `--clients`. Each list alone has every kind of fault of client sidecars.
-const CLIENT_REGRESSION_SEEDS: &[u64] = &[1, 2, 4];
+const CLIENT_REGRESSION_SEEDS: &[u64] = &[1, 2, 4, 2452867537];
 const CLIENT_REGRESSION_SEEDS_IN_MEMORY: &[u64] = &[1, 2, 4];
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);

@@ -478,6 +478,11 @@ impl Machine {
         (session.member == *member && session.incarnation == incarnation).then_some(session.ttl_ms)
     }
 
+    /// Returns the member IDs and lock tokens of a session.
+    pub fn claim_ids(&self, session: SessionId) -> Vec<u64> {
+        self.sessions.claim_ids(session).collect()
+    }
+
     /// Returns the number of live sessions.
     pub fn session_count(&self) -> usize {
         self.sessions.live().len()

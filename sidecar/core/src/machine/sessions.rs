@@ -117,12 +117,26 @@ impl Sessions {
         members.collect()
     }
 
+    /// Iterates over the resources of a session.
+    fn resources_of(&self, id: SessionId) -> impl Iterator<Item = &(SessionId, SessionResource)> {
+        let first = (id, SessionResource::Member(GroupName::default(), MemberId(0)));
+        self.resources.range(first..).take_while(move |(of, _)| *of == id)
+    }
+
+    /// Iterates over the member IDs and tokens of a session.
+    pub(super) fn claim_ids(&self, id: SessionId) -> impl Iterator<Item = u64> {
+        self.resources_of(id).filter_map(|(_, resource)| match resource {
+            SessionResource::Member(_, member) => Some(member.0),
+            SessionResource::LockRequest(_, token) => Some(token.0),
+            SessionResource::Consumer(..) => None,
+        })
+    }
+
     /// Removes a session and returns its resources.
     fn remove(&mut self, id: SessionId) -> Vec<SessionResource> {
         let Some(session) = self.live.remove(&id) else { return Vec::new() };
         self.by_member.remove(&(session.member, id));
-        let first = (id, SessionResource::Member(GroupName::default(), MemberId(0)));
-        let resources: Vec<_> = self.resources.range(first..).take_while(|(of, _)| *of == id).cloned().collect();
+        let resources: Vec<_> = self.resources_of(id).cloned().collect();
         for key in &resources {
             self.resources.remove(key);
         }

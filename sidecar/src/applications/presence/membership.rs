@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::command::Presence;
-use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, Term};
+use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, Revision, Term};
 use coterie_env::Env;
 use tokio::sync::{Notify, watch};
 
@@ -96,7 +96,7 @@ impl Membership {
         let control = MembershipControl { lease_until_ms, ..MembershipControl::default() };
         let status = *session.status().borrow();
         // This state is not a promise.
-        let limits = SessionLimits { status, release_until_ms: None };
+        let limits = SessionLimits { status, release_until_ms: None, is_removed: false };
         let state = watch::Sender::new(reflector.with(|group_state| decide(id, group_state, limits, &control, now_ms)));
         Self {
             id,
@@ -325,9 +325,11 @@ impl Membership {
     ) -> SelfState {
         let status = *self.session.status().borrow();
         let now_ms = self.env.clock.monotonic_ms();
+        let is_removed = self.session.listed_claims().has_ended(self.id.0, Revision(self.id.0));
         let decide = |release_until_ms: &dyn Fn(Term) -> Option<u64>| {
             self.reflector.with(|group_state| {
-                let session = SessionLimits { status, release_until_ms: release_until_ms(group_state.term) };
+                let session =
+                    SessionLimits { status, release_until_ms: release_until_ms(group_state.term), is_removed };
                 decide(self.id, group_state, session, control, now_ms)
             })
         };

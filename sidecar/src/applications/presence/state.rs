@@ -234,6 +234,8 @@ pub struct SessionLimits {
     pub status: SessionStatus,
     /// Until when a leader that was asked to release may continue, according to the last keep-alive response.
     pub release_until_ms: Option<u64>,
+    /// Whether that response has omitted the member.
+    pub is_removed: bool,
 }
 
 /// Returns a membership's state at `now_ms`.
@@ -244,8 +246,8 @@ pub fn decide(
     control: &MembershipControl,
     now_ms: u64,
 ) -> SelfState {
-    let SessionLimits { status: session, release_until_ms } = session;
-    let elected = group_state.leader == Some(member);
+    let SessionLimits { status: session, release_until_ms, is_removed } = session;
+    let elected = group_state.leader == Some(member) && !is_removed;
     let given_up = control.withdrawn
         || control.released >= Some(group_state.term)
         || control.last_term.is_some_and(|last| group_state.term > last);

@@ -61,7 +61,7 @@ fn live_until(valid_until_ms: u64) -> SessionStatus {
 }
 
 fn limits(status: SessionStatus) -> SessionLimits {
-    SessionLimits { status, release_until_ms: None }
+    SessionLimits { status, release_until_ms: None, is_removed: false }
 }
 
 fn leads(group_state: &GroupState, session: SessionStatus, control: &MembershipControl, now_ms: u64) -> Option<u64> {
@@ -119,10 +119,16 @@ fn d16_nothing_is_promised_beyond_a_release_timeout() {
 
 #[test]
 fn d16_a_release_counts_before_the_watch_reports_it() {
-    let releasing = SessionLimits { status: live_until(100), release_until_ms: Some(40) };
+    let releasing = SessionLimits { release_until_ms: Some(40), ..limits(live_until(100)) };
     let state = decide(OWN, &led_by_own(), releasing, &MembershipControl::default(), 20);
     assert_eq!((state.leads, state.valid_until_ms), (true, 40));
     assert!(!decide(OWN, &led_by_own(), releasing, &MembershipControl::default(), 40).leads);
+}
+
+#[test]
+fn a_leader_that_its_session_has_lost_stops_before_the_watch_reports_it() {
+    let removed = SessionLimits { is_removed: true, ..limits(live_until(100)) };
+    assert!(!decide(OWN, &led_by_own(), removed, &MembershipControl::default(), 20).leads);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The session client: opens this sidecar's sessions and keeps them alive.
 
 mod keep_alives;
+mod listed_claims;
 mod releases;
 mod schedule;
 
@@ -16,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::schedule::ScheduleRequest;
 
+pub use self::listed_claims::ListedClaims;
 pub use self::releases::Releases;
 use super::deadlines::RATE_MARGIN;
 use crate::applications::sessions::tracker::SessionTrackers;
@@ -55,6 +57,7 @@ pub struct Session {
     status: watch::Receiver<SessionStatus>,
     disruptions: watch::Receiver<SessionStatus>,
     releases: Arc<Releases>,
+    claims: Arc<ListedClaims>,
     schedule: mpsc::UnboundedSender<ScheduleRequest>,
 }
 
@@ -93,6 +96,11 @@ impl Session {
     /// Returns the pending releases of group leaders on this session.
     pub fn releases(&self) -> &Releases {
         &self.releases
+    }
+
+    /// Returns the claims that the partition's leader has last listed. The list is at least as new as the status.
+    pub fn listed_claims(&self) -> &ListedClaims {
+        &self.claims
     }
 
     /// Sends a keep-alive at once, because the tracker waits for the ack of a release.
@@ -213,8 +221,8 @@ impl Sessions {
         let unproven = SessionStatus { valid_until_ms: sent_ms, ..confirmed };
         let (sender, status) = watch::channel(if is_new { confirmed } else { unproven });
         let (disrupted, disruptions) = watch::channel(*status.borrow());
-        let (releases, schedule) = (Arc::default(), self.schedule.clone());
-        let session = Session { partition: partition.clone(), id, status, disruptions, releases, schedule };
+        let (releases, claims, schedule) = (Arc::default(), Arc::default(), self.schedule.clone());
+        let session = Session { partition: partition.clone(), id, status, disruptions, releases, claims, schedule };
         let mut table = self.lock();
         if table.closed {
             // The tracker expires the new session.

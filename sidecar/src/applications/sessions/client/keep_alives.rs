@@ -127,7 +127,14 @@ impl Sessions {
         };
         let answers = self.call(member, sessions.iter().map(named).collect(), timeout).await;
         let Some(answers) = answers.filter(|answers| answers.len() == sessions.len()) else { return failed() };
-        answers.into_iter().zip(sessions).map(|(alive, (_, id))| result_from_wire(alive, *id)).collect()
+        let result = |(mut alive, (partition, id)): (peer::SessionAlive, &(PartitionId, SessionId))| {
+            let session = self.current(partition).filter(|session| session.id == *id);
+            if let Some((session, claims)) = session.zip(alive.claims.take()) {
+                session.claims.update(claims);
+            }
+            result_from_wire(alive, *id)
+        };
+        answers.into_iter().zip(sessions).map(result).collect()
     }
 
     /// Sends one message of keep-alives, and notes whether the member answers.
@@ -225,7 +232,7 @@ fn ack_to_wire(ReleaseAck { group, term, left_ms }: ReleaseAck) -> peer::Release
 }
 
 fn result_from_wire(
-    peer::SessionAlive { result, releases }: peer::SessionAlive,
+    peer::SessionAlive { result, releases, claims: _ }: peer::SessionAlive,
     session: SessionId,
 ) -> KeepAliveResult {
     use peer::session_alive::Result as Answer;
