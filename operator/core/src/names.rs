@@ -69,6 +69,8 @@ pub const SPEC_ANNOTATION: &str = "coterie.dev/spec-hash";
 pub const LEAD_PROBES_ANNOTATION: &str = "coterie.dev/lead-probes";
 /// The Cluster annotation that names a partition group to become the default although the current one holds data.
 pub const FORCE_DEFAULT_ANNOTATION: &str = "coterie.dev/force-default-partition-group";
+/// The StatefulSet annotation that repeats `status.assignedIds`, for a Cluster that loses its status.
+pub const ASSIGNED_IDS_ANNOTATION: &str = "coterie.dev/assigned-ids";
 /// The label that exempts a pod from the operator's PodDisruptionBudget. Its value says since when, in Unix seconds.
 pub const EVICTABLE_LABEL: &str = "coterie.dev/evictable";
 /// The annotation of the operator's PodDisruptionBudget that names the last exempted pod: `UID UNIX_SECONDS`.

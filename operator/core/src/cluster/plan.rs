@@ -16,7 +16,7 @@ use super::observed::{ObservedState, StatefulSet};
 use super::rollout::LeadershipTransfer;
 use super::validate::{DefaultGroup, ValidatedCluster};
 use super::volumes::{self, Resize};
-use super::{budget, configuration, default_group, maintenance, pod, rollout};
+use super::{budget, configuration, default_group, maintenance, pod, rollout, user_ids};
 use crate::members::{GroupSpec, SYSTEM};
 use crate::names;
 use crate::ownership::metadata;
@@ -285,6 +285,7 @@ fn stateful_set(cluster: &ValidatedCluster, observed: &ObservedState) -> Value {
     if let Some(record) = maintenance::spec_record(cluster, observed) {
         metadata.annotations.get_or_insert_default().insert(names::SPEC_ANNOTATION.to_owned(), record);
     }
+    user_ids::record(cluster.assigned_ids, &mut metadata);
     json!({
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",

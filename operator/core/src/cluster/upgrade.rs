@@ -69,10 +69,9 @@ pub fn hold_image(
     set: Option<&StatefulSet>,
 ) -> ValidatedCluster {
     let set = set.filter(|set| cluster.owner().owns(&set.metadata));
-    let pod = set.and_then(|set| set.spec.as_ref()?.template.spec.as_ref());
-    cluster.assigned_ids = cluster.assigned_ids.or_else(|| user_ids::assigned_in(pod?));
+    cluster.assigned_ids = cluster.assigned_ids.or_else(|| user_ids::recorded(&set?.metadata));
     let of_set = || {
-        let pod = pod?;
+        let pod = set?.spec.as_ref()?.template.spec.as_ref()?;
         let image = observed::sidecar_image(pod)?;
         Some(SidecarStatus { image, wraps_probes: probes::are_wrapped(pod), ..SidecarStatus::default() })
     };

@@ -9,7 +9,7 @@
 //! Where the application names no user, the platform assigns one, or else the image's applies.
 
 use coterie_crds::cluster::AssignedIds;
-use k8s_openapi::api::core::v1::PodSpec;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Map, Value, json};
 
 use super::json::object;
@@ -63,11 +63,16 @@ pub(super) fn add_fs_group(assigned: Option<AssignedIds>, spec: &mut Object) {
     }
 }
 
-/// Returns the IDs that an existing pod template leaves to the platform.
-pub(super) fn assigned_in(pod: &PodSpec) -> Option<AssignedIds> {
-    let sidecar = pod.init_containers.iter().flatten().chain(&pod.containers).find(|it| it.name == names::CONTAINER)?;
-    if pod.security_context.as_ref()?.fs_group.is_none() {
-        return Some(AssignedIds::UserAndFsGroup);
+/// Records on a StatefulSet the IDs that it leaves to the platform. Its template cannot tell, because a webhook may have
+/// changed the IDs in it.
+pub(super) fn record(assigned: Option<AssignedIds>, set: &mut ObjectMeta) {
+    if let Value::String(name) = json!(assigned) {
+        set.annotations.get_or_insert_default().insert(names::ASSIGNED_IDS_ANNOTATION.to_owned(), name);
     }
-    (sidecar.security_context.as_ref()?.run_as_user != Some(names::USER)).then_some(AssignedIds::User)
+}
+
+/// Returns what [`record`] has recorded.
+pub(super) fn recorded(set: &ObjectMeta) -> Option<AssignedIds> {
+    let name = set.annotations.as_ref()?.get(names::ASSIGNED_IDS_ANNOTATION)?;
+    serde_json::from_value(json!(name)).ok()
 }

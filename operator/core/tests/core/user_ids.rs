@@ -36,3 +36,16 @@ fn a_cluster_that_has_lost_its_status_keeps_the_ids_of_its_stateful_set() {
         assert_eq!(cluster.assigned_ids, assigned_ids);
     }
 }
+
+#[test]
+fn ids_that_a_webhook_has_changed_in_the_stateful_set_do_not_count_as_assigned() {
+    let context = "/spec/template/spec/securityContext";
+    let user = "/spec/template/spec/containers/0/securityContext/runAsUser";
+    for (field, value) in [(context, json!({})), (user, json!(5000))] {
+        let mut set = plan(&validated(json!({})), &nothing()).set.stateful_set;
+        *set.pointer_mut(field).unwrap() = value;
+        let set = serde_json::from_value(set).unwrap();
+        let cluster = upgrade::hold_image(validated(json!({})), &ClusterStatus::default(), Some(&set));
+        assert_eq!(cluster.assigned_ids, None, "{field}");
+    }
+}
