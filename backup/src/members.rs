@@ -35,7 +35,8 @@ impl Members {
     /// # Errors
     /// The member does not respond, or is not running.
     pub async fn status(&self) -> Result<StatusResponse> {
-        let response = AdminClient::new((self.connect)(&self.first)?).status(StatusRequest {}).await;
+        let response =
+            AdminClient::new((self.connect)(&self.first)?).status(StatusRequest { without_clients: true }).await;
         let status =
             response.map_err(member_error).with_context(|| format!("ask the member at {}", self.first))?.into_inner();
         let StatusResponse { member, state, reason, .. } = &status;

@@ -149,7 +149,7 @@ impl AdminAccess {
 }
 
 async fn read_status(client: &mut AdminClient<Channel>) -> anyhow::Result<StatusResponse> {
-    Ok(client.status(StatusRequest {}).await.map_err(member_error)?.into_inner())
+    Ok(client.status(StatusRequest::default()).await.map_err(member_error)?.into_inner())
 }
 
 /// Runs `coterie drain`.

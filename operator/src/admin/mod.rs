@@ -42,9 +42,6 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change may take. It needs a few consensus rounds of the management group.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The size limit of a response. A status takes up to 250 bytes for each client sidecar that it lists.
-const RESPONSE_BYTES_MAX: usize = 32 << 20;
-
 /// The cause that is reported for a call that timed out.
 const NO_RESPONSE: &str = "the member does not respond";
 
@@ -87,16 +84,9 @@ impl MembersClient {
     /// Requests the status of every running sidecar, concurrently.
     pub(crate) async fn poll(&self, observed: &ObservedState) -> MembersView {
         let calls = addresses(observed).into_iter().map(|(pod, ip)| async move {
-            let status =
-                self.call(ip, STATUS_TIMEOUT, |mut client| async move { client.status(StatusRequest {}).await });
-            let mut status = status.await.unwrap_or_else(|_| Err(no_response_within(STATUS_TIMEOUT)));
-            if let Ok(status) = &mut status {
-                // Each member also lists the client sidecars of other workloads, and reports are copied often.
-                status
-                    .members
-                    .retain(|member| member.r#type == "persistent" || observed.pods.contains_key(&member.name));
-            }
-            (pod, status.map(convert::report))
+            let request = StatusRequest { without_clients: true };
+            let status = self.call(ip, STATUS_TIMEOUT, |mut client| async move { client.status(request).await });
+            (pod, status.await.unwrap_or_else(|_| Err(no_response_within(STATUS_TIMEOUT))).map(convert::report))
         });
         MembersView::new(join_all(calls).await.into_iter().collect())
     }
@@ -249,7 +239,7 @@ impl MembersClient {
             .http2_keep_alive_interval(STATUS_TIMEOUT)
             .keep_alive_timeout(STATUS_TIMEOUT);
         let channel = endpoint.connect_with_connector(connector).await.map_err(|error| describe(&error))?;
-        Ok(AdminClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX))
+        Ok(AdminClient::new(channel))
     }
 }
 

@@ -38,7 +38,8 @@ impl Admin for Member {
         Ok(Response::new(stream::iter([Ok(admin::Leader { member, term: 7 })]).boxed()))
     }
 
-    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
+    async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
+        assert!(request.get_ref().without_clients, "a poll must not cost a member a list of all client sidecars");
         let leader_state = PartitionState {
             partition: 1,
             leader: "orders-0".to_owned(),

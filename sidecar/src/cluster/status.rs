@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_core::config::protocol_label;
 use coterie_core::primary_backup::Configuration;
-use coterie_core::registry::{ClusterRegistry, MemberKind, PartitionRecord, Protocol};
+use coterie_core::registry::{ClusterRegistry, MemberKind, MemberRecord, PartitionRecord, Protocol};
 use coterie_core::{MemberName, PartitionGroupName, PartitionId, Run, routing};
 use coterie_proto::{peer, v1};
 
@@ -15,6 +15,23 @@ use crate::cluster::context::ClusterContext;
 
 /// Builds the status from local knowledge, without calling any peer.
 pub fn collect(context: &ClusterContext) -> v1::StatusResponse {
+    v1::StatusResponse { members: members(context, Listing::AllSidecars), ..without_members(context) }
+}
+
+/// Builds the status without the other client sidecars, so that its cost does not grow with them.
+pub(crate) fn collect_without_clients(context: &ClusterContext) -> v1::StatusResponse {
+    v1::StatusResponse { members: members(context, Listing::MembersAndSelf), ..without_members(context) }
+}
+
+/// The sidecars that a status lists.
+#[derive(Clone, Copy)]
+enum Listing {
+    AllSidecars,
+    MembersAndSelf,
+}
+
+/// Builds the status without any list of sidecars.
+pub(crate) fn without_members(context: &ClusterContext) -> v1::StatusResponse {
     let state = context.state().borrow().clone();
     let view = context.cluster_view().view().ok();
     let identity = context.identity();
@@ -35,7 +52,7 @@ pub fn collect(context: &ClusterContext) -> v1::StatusResponse {
             .or_else(|| super::copies::closed_replica(context))
             .unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        members: members(context),
+        members: Vec::new(),
         partition_groups: partition_groups(context),
         start_counter: identity.start_counter,
         // The API adds these: probes and metrics also read this status and should not pay for the scan.
@@ -78,7 +95,7 @@ pub(crate) fn clients(context: &ClusterContext) -> Vec<peer::ClientSidecar> {
     clients.collect()
 }
 
-fn members(context: &ClusterContext) -> Vec<v1::ClusterMember> {
+fn members(context: &ClusterContext, listing: Listing) -> Vec<v1::ClusterMember> {
     let voters = match voters::management_protocol(context) {
         Protocol::Raft => management_voters(context),
         Protocol::PrimaryBackup => Vec::new(),
@@ -98,7 +115,15 @@ fn members(context: &ClusterContext) -> Vec<v1::ClusterMember> {
         members.insert(name, describe(name, member.kind, address, &member.zone));
     }
     let view = context.cluster_view().view();
-    for record in view.iter().flat_map(|view| view.registry.sidecars()) {
+    let records: Vec<&MemberRecord> = match (&view, listing) {
+        (Err(_), _) => Vec::new(),
+        (Ok(view), Listing::AllSidecars) => view.registry.sidecars().collect(),
+        (Ok(view), Listing::MembersAndSelf) => {
+            let persistent = view.registry.members.values().filter(|record| record.kind == MemberKind::Persistent);
+            persistent.chain(view.registry.sidecar(context.name())).collect()
+        }
+    };
+    for record in records {
         let name = &record.name;
         let member = describe(name, record.kind, record.address.clone(), &record.zone);
         let (version, retired) = (record.version.clone(), record.is_retired);

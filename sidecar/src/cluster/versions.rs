@@ -60,7 +60,8 @@ async fn raise(context: &ClusterContext, partition: &Partition) {
 /// Returns the version that partitions have or are about to get. A member is ready only once its replicas have it, so
 /// the first requests to a new cluster meet the current rules.
 pub(crate) fn expected(context: &ClusterContext, view: &RegistryView) -> u32 {
-    let management = context.management_replica();
+    // Without a newer version to get, a probe need not visit every client sidecar.
+    let management = context.management_replica().filter(|_| view.machine_version < context.versions().machine);
     management.map_or(version::V1, |management| cluster_wide(context, view, &management)).max(view.machine_version)
 }
 

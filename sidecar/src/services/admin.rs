@@ -233,8 +233,11 @@ impl Admin for Service {
     }
 
     async fn status(&self, request: Request<admin::StatusRequest>) -> RpcResult<admin::StatusResponse> {
-        from_operator(request)?;
-        let status = status::collect(&self.context);
+        let admin::StatusRequest { without_clients } = from_operator(request)?;
+        let status = match without_clients {
+            true => status::collect_without_clients(&self.context),
+            false => status::collect(&self.context),
+        };
         let records = self.context.cluster_view().view().ok();
         let default_group = records.as_ref().and_then(|view| view.registry.default_group.clone());
         let members = status.members.into_iter().map(|member| {

@@ -71,7 +71,7 @@ async fn scrape(State(sources): State<Sources>) -> Response {
     if sources.context.is_client() {
         sources.context.capacity().refresh(sources.context.env());
     }
-    let status = status::collect(&sources.context);
+    let status = status::without_members(&sources.context);
     let unreachable_members = status::unreachable_hosts(&sources.context, &status.partition_groups).len();
     let view = sources.context.cluster_view().view().ok();
     let scrape = metrics::Scrape {

@@ -70,7 +70,7 @@ fn s88_s116_a_new_member_gets_replicas_and_a_retired_one_loses_them_without_down
         let mut client = cluster.access(1).connect().await.expect("connect");
         let mut left = usize::MAX;
         while left > 0 {
-            let status = client.status(StatusRequest {}).await.expect("status").into_inner();
+            let status = client.status(StatusRequest::default()).await.expect("status").into_inner();
             let now = hosted_partitions(&status, "member-4").len();
             assert!(now <= left.saturating_add(1), "a retired member gets no new replicas");
             left = now;
@@ -150,7 +150,7 @@ fn s79_s108_d14_the_voters_change_and_find_each_other_after_a_full_restart() {
         retire(&cluster, "member-2", true).await.expect("retire");
         wait_for_voters(&cluster, &[0, 2, 3, 4], &["member-3", "member-4", "member-5"]).await;
         eventually("the first member hosts no replica", || async {
-            let status = client.clone().status(StatusRequest {}).await.map_err(|status| status.to_string())?;
+            let status = client.clone().status(StatusRequest::default()).await.map_err(|status| status.to_string())?;
             let carried = hosted_partitions(&status.into_inner(), "member-1");
             if carried.is_empty() { Ok(()) } else { Err(format!("{carried:?}")) }
         })
@@ -189,8 +189,12 @@ fn d14_the_sole_founder_forms_no_second_cluster_on_an_empty_data_directory() {
         let all = ["member-1", "member-2", "member-3"];
         wait_for_voters(&cluster, &[0, 1, 2], &all).await;
         eventually("every partition has three replicas", || async {
-            let status =
-                client.clone().status(StatusRequest {}).await.map_err(|status| status.to_string())?.into_inner();
+            let status = client
+                .clone()
+                .status(StatusRequest::default())
+                .await
+                .map_err(|status| status.to_string())?
+                .into_inner();
             let partitions = || status.partition_groups.iter().flat_map(|group| &group.partition_states);
             let is_done =
                 partitions().all(|it| it.replicas.len() == 3 && it.coming.is_empty() && it.leaving.is_empty());
@@ -221,7 +225,8 @@ fn s108_a_voter_that_was_down_finds_the_current_voters() {
             let request = RetireMemberRequest { member: member.to_owned(), retired: true };
             client.retire_member(request).await.expect("retire");
             eventually("the member has left the management group", || async {
-                let status = client.clone().status(StatusRequest {}).await.map_err(|status| status.to_string())?;
+                let status =
+                    client.clone().status(StatusRequest::default()).await.map_err(|status| status.to_string())?;
                 let carried = hosted_partitions(&status.into_inner(), member);
                 if carried.iter().any(|partition| partition == "system/1") {
                     Err(format!("{carried:?}"))

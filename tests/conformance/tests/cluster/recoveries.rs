@@ -216,7 +216,7 @@ fn d4_d14_a_surviving_old_leader_does_not_block_a_recovery() {
         start(&cluster, 0..5).await;
         grpc(&cluster, 0).create("kept", None).await.expect("create");
         let mut admin = cluster.access(0).connect().await.expect("connect as the operator does");
-        let status = admin.status(StatusRequest {}).await.expect("status").into_inner();
+        let status = admin.status(StatusRequest::default()).await.expect("status").into_inner();
         let management = status
             .partition_groups
             .iter()
