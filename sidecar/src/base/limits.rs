@@ -103,6 +103,10 @@ pub const MOVE_MS_MAX: u64 = 60_000;
 pub const RECONFIGURATION_STUCK_MS: u64 = MOVE_MS_MAX;
 /// How often a member polls a peer for the registry, and runs its periodic duties.
 pub const REGISTRY_POLL_MS: u64 = 500;
+/// How long a member keeps a view that it has sent, after it has sent the next. A peer that has it polls again sooner.
+pub const SENT_VIEW_MS: u64 = 10 * REGISTRY_POLL_MS;
+/// The sent views that a member keeps. A peer whose view is not among them is sent the whole registry.
+pub const SENT_VIEWS_MAX: usize = 32;
 /// The first backoff before a request is retried on another member. It doubles up to [`BACKOFF_MS_MAX`].
 pub const BACKOFF_MS_MIN: u64 = 10;
 /// The longest backoff between retries.

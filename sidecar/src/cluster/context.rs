@@ -21,6 +21,7 @@ use crate::base::limits;
 use crate::base::partitions::Partitions;
 use crate::base::state::SidecarState;
 use crate::base::versions::Versions;
+use crate::cluster::registry_changes::SentViews;
 use crate::membership::peer_monitor::PeerMonitor;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::management_client::ManagementClient;
@@ -66,6 +67,7 @@ pub(crate) struct Parts {
     pub(crate) stopping: CancellationToken,
     pub(crate) failed: watch::Sender<Option<ExitReason>>,
     pub(crate) seen_groups: Mutex<SeenGroups>,
+    pub(crate) sent_views: SentViews,
     pub(crate) staged_replicas: Mutex<StagedReplicas>,
     pub(crate) awaited_copies: Mutex<BTreeMap<PartitionId, String>>,
 }

@@ -1,16 +1,16 @@
 //! Encodes this member's cluster view for other sidecars.
 
 use coterie_core::registry::ClusterRegistry;
-use coterie_core::{command, version};
+use coterie_core::{Revision, command, version};
 use coterie_proto::peer;
 use tonic::Status;
 
-use super::memory_management;
+use super::{memory_management, registry_changes};
 use crate::cluster::context::ClusterContext;
 use crate::routing::cluster_view::RegistryView;
 use crate::transport::client::to_wire;
 
-/// Answers a sidecar that polls for the whole view.
+/// Answers a sidecar that polls for the view. It gets only the changes if it has a view that this member has sent.
 pub(crate) fn serve(
     context: &ClusterContext,
     request: peer::DirectoryRequest,
@@ -24,13 +24,23 @@ pub(crate) fn serve(
     // Forks of an in-memory management group count the same revisions.
     let is_known = (view.revision.0.max(1)..).contains(&request.known_revision) && view.leader_epoch.is_none();
     if !is_known && request.known_revision != u64::MAX {
-        response.directory = encode(&view.registry);
+        let takes_changes = request.machine_version >= version::V8 && has_changes(&view);
+        let base = takes_changes.then(|| context.0.sent_views.advance(Revision(request.known_revision), &view));
+        (response.directory, response.changes_since) = match base.flatten() {
+            Some(base) => (registry_changes::encode(&base.registry, &view.registry).into(), base.revision.0),
+            None => (encode(&view.registry), 0),
+        };
     }
     if request.machine_version < view.machine_version {
         // The caller stops at a version that it lacks. A member that is too old is refused in its hello.
         response.machine_version = version::required_of_client(view.machine_version);
     }
     Ok(response)
+}
+
+/// Returns whether a view can be followed by its changes: its revision identifies it on every member.
+pub(super) fn has_changes(view: &RegistryView) -> bool {
+    view.machine_version >= version::V8 && view.leader_epoch.is_none()
 }
 
 pub(super) fn encode(registry: &ClusterRegistry) -> bytes::Bytes {
@@ -46,6 +56,7 @@ pub(super) fn without_registry(context: &ClusterContext, view: &RegistryView) ->
     });
     peer::DirectoryResponse {
         directory: bytes::Bytes::new(),
+        changes_since: 0,
         leading: leading.collect(),
         cluster_id: view.cluster_id.to_be_bytes().to_vec().into(),
         revision: view.revision.0,
@@ -57,5 +68,5 @@ pub(super) fn without_registry(context: &ClusterContext, view: &RegistryView) ->
 
 /// Returns what every client sidecar needs of a registry.
 pub(super) fn for_clients(registry: &ClusterRegistry) -> ClusterRegistry {
-    ClusterRegistry { clients: Default::default(), primitives: registry.primitives.for_clients(), ..registry.clone() }
+    ClusterRegistry { primitives: registry.primitives.for_clients(), ..registry_changes::without_tables(registry) }
 }

@@ -11,7 +11,7 @@
 //! | [`context`] | the state that all of these share |
 //! | `bootstrap`, `voters` | form or open the management group; remember its voters |
 //! | `registration`, `clients` | record this member in the registry; unregister absent client sidecars |
-//! | `registry`, `registry_sync` | keep the cluster view current, from the local replica or from peers |
+//! | `registry`, `registry_sync`, `registry_changes` | keep the cluster view current, from the local replica or from peers |
 //! | `directory`, `topology`, `subscription` | serve the view to other sidecars; push its changes to client sidecars; receive those |
 //! | `replicas`, `cleanup`, `reconfiguration` | open, close, delete and move the replicas that the registry assigns |
 //! | `duties`, `groups`, `default_group`, `balance`, `versions` | periodic work, mostly of the management group's leader |
@@ -44,6 +44,7 @@ mod reconfiguration;
 pub(crate) mod recovery;
 mod registration;
 mod registry;
+mod registry_changes;
 mod registry_sync;
 mod replacement;
 mod replicas;

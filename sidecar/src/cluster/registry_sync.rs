@@ -10,17 +10,20 @@ use super::cleanup::delete_unused_data;
 use super::registration::register;
 use super::replicas::reconcile;
 use super::voters::{is_in_memory, is_voter};
-use super::{memory_management, replacement, versions, voters};
+use super::{directory, memory_management, registry_changes, replacement, versions, voters};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 use crate::membership::identity_check;
 use crate::routing::cluster_view::{PartitionLeader, RegistryView};
 
-/// Polls peers in turn. A member without a replica of the management group takes the whole registry. Every member takes
+/// The known revision with which a poll asks for no registry.
+const WITHOUT_REGISTRY: u64 = u64::MAX;
+
+/// Polls peers in turn. A member without a replica of the management group follows the registry. Every member takes
 /// the leaders of the partitions that it does not host.
 pub(super) async fn poll_peers(context: ClusterContext) {
     let stop = context.stopping();
-    let (mut round, mut other_fork_since_ms) = (0, None);
+    let (mut round, mut source, mut other_fork_since_ms) = (0, None, None);
     loop {
         if context.cluster_view().view().is_err() {
             learn_addresses_from_hellos(&context);
@@ -29,7 +32,7 @@ pub(super) async fn poll_peers(context: ClusterContext) {
         let reachable: Vec<_> = members.iter().filter(|member| context.peer_monitor().reachable(member)).collect();
         if let Some(member) = reachable.get(round % reachable.len().max(1))
             && needs_poll(&context)
-            && let Err(reason) = poll_peer(&context, member, &mut other_fork_since_ms).await
+            && let Err(reason) = Box::pin(poll_in_turn(&context, member, &mut source, &mut other_fork_since_ms)).await
         {
             tracing::debug!(%member, reason, "polling a peer for the registry failed");
         }
@@ -49,25 +52,71 @@ fn needs_poll(context: &ClusterContext) -> bool {
     !hosts_all || voters::is_awaiting_voters(context) || voters::may_be_removed(context)
 }
 
+/// Polls the peer whose turn it is. Only `source`, which sent the current view, can send the changes since then. So it is
+/// asked for the registry for as long as it keeps up with the other peers.
+async fn poll_in_turn(
+    context: &ClusterContext,
+    member: &MemberName,
+    source: &mut Option<MemberName>,
+    other_fork_since_ms: &mut Option<u64>,
+) -> Result<(), String> {
+    let revision = || context.cluster_view().view().map_or(0, |view| view.revision.0);
+    let follows_changes =
+        !has_replica(context) && context.cluster_view().view().is_ok_and(|view| directory::has_changes(&view));
+    let is_usable = |source: &&MemberName| *source != member && context.peer_monitor().reachable(source);
+
+    if let Some(source) = source.as_ref().filter(|_| follows_changes).filter(is_usable) {
+        let announced = fetch(context, member, WITHOUT_REGISTRY, other_fork_since_ms).await?;
+        if revision() < announced
+            && let Err(reason) = poll_peer(context, source, other_fork_since_ms).await
+        {
+            tracing::debug!(member = %source, reason, "polling a peer for the registry's changes failed");
+        }
+        if revision() >= announced {
+            return Ok(());
+        }
+    }
+
+    let before = revision();
+    poll_peer(context, member, other_fork_since_ms).await?;
+    if revision() > before {
+        *source = Some(member.clone());
+    }
+    Ok(())
+}
+
+/// Takes from a peer what this sidecar lacks.
 pub(super) async fn poll_peer(
     context: &ClusterContext,
     member: &MemberName,
     other_fork_since_ms: &mut Option<u64>,
 ) -> Result<(), String> {
-    let mut client = context.peers().client(member).map_err(|rejection| rejection.message)?;
     let known_revision = match context.cluster_view().view() {
-        Ok(_) if voters::is_awaiting_voters(context) || voters::may_be_removed(context) => 0,
-        Ok(_) if has_replica(context) => u64::MAX,
+        Ok(_) if voters::is_awaiting_voters(context) => 0,
+        Ok(_) if has_replica(context) && !voters::may_be_removed(context) => WITHOUT_REGISTRY,
         Ok(view) if !view.is_partial => view.revision.0,
         Ok(_) | Err(_) => 0,
     };
+    fetch(context, member, known_revision, other_fork_since_ms).await.map(drop)
+}
+
+/// Requests and applies a peer's view, and returns the revision of that.
+async fn fetch(
+    context: &ClusterContext,
+    member: &MemberName,
+    known_revision: u64,
+    other_fork_since_ms: &mut Option<u64>,
+) -> Result<u64, String> {
+    let mut client = context.peers().client(member).map_err(|rejection| rejection.message)?;
     let call = client.directory(peer::DirectoryRequest { machine_version: context.versions().machine, known_revision });
     let answer = tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call)
         .await
         .map_err(|_| "timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?
         .into_inner();
-    apply(context, member, answer, false, other_fork_since_ms).await
+
+    let revision = answer.revision;
+    apply(context, member, answer, false, other_fork_since_ms).await.map(|()| revision)
 }
 
 fn has_replica(context: &ClusterContext) -> bool {
@@ -118,7 +167,7 @@ pub(super) async fn apply(
     let (registry, revision) = match context.cluster_view().view() {
         Ok(_) if answer.directory.is_empty() && has_replica => return Ok(()),
         Ok(view) if answer.directory.is_empty() => (view.registry.clone(), view.revision),
-        Ok(_) | Err(_) => (decode(&answer)?, Revision(answer.revision)),
+        view => (decode(&answer, view.as_deref().ok())?, Revision(answer.revision)),
     };
     // This member's configuration may not name the leader.
     learn_addresses(context, &registry);
@@ -157,9 +206,14 @@ pub(super) async fn apply(
     record_leaders(context, &answer.leading)
 }
 
-fn decode(answer: &peer::DirectoryResponse) -> Result<ClusterRegistry, String> {
-    let mut registry: ClusterRegistry =
-        command::decode("directory", &answer.directory).map_err(|error| error.to_string())?;
+fn decode(answer: &peer::DirectoryResponse, own: Option<&RegistryView>) -> Result<ClusterRegistry, String> {
+    let mut registry: ClusterRegistry = match answer.changes_since {
+        0 => command::decode("directory", &answer.directory).map_err(|error| error.to_string())?,
+        since => {
+            let base = own.filter(|own| own.revision.0 == since).ok_or("its changes follow another view")?;
+            registry_changes::apply(&base.registry, &answer.directory)?
+        }
+    };
     registry.default_group = answer.default_partition_group.clone().map(PartitionGroupName);
     if answer.machine_version >= version::V8 {
         registry.separate_clients();

@@ -151,6 +151,7 @@ pub(super) async fn assemble(
         stopping: stopping.clone(),
         failed: watch::Sender::new(None),
         seen_groups: std::sync::Mutex::default(),
+        sent_views: Default::default(),
         awaited_copies: std::sync::Mutex::default(),
         staged_replicas: std::sync::Mutex::default(),
     }));

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_core::PartitionId;
 use coterie_core::command::{Command, RegistryOp};
+use coterie_core::{PartitionId, version};
 use coterie_env::{Env, Listener, Network, Stream};
 use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
 use coterie_proto::{peer, v1};
@@ -109,4 +109,29 @@ async fn a_client_sidecar_whose_record_is_removed_registers_again() {
     let view = member.node.context().cluster_view();
     let again = view.wait_for(|view| view.revision.0 > removed && view.registry.sidecar(&"pod".into()).is_some());
     tokio::time::timeout(LIMIT, again).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_peer_that_polls_is_sent_only_the_changes_unless_it_is_of_an_earlier_release() {
+    let scenario = async {
+        let member = ready_member().await;
+        let (client, _) = begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
+        let _other = begin_client(coterie_env::real(), "bystander", &member.node, 5_000).await;
+        let view = member.node.context().cluster_view();
+        view.wait_for(|view| view.registry.clients.len() == 2).await;
+        let mut peer = client.context().peers().client(&"one".into()).unwrap();
+        let mut poll = async |machine_version, known_revision| {
+            peer.directory(peer::DirectoryRequest { machine_version, known_revision }).await.unwrap().into_inner()
+        };
+        let first = poll(version::V8, 0).await;
+
+        let op = RegistryOp::SetZone { member: "pod".into(), zone: "moved".into() };
+        let revision = change_registry(&member.node, op).await;
+        view.wait_for(|view| view.revision.0 >= revision).await;
+        let (changes, whole) = (poll(version::V8, first.revision).await, poll(0, first.revision).await);
+        assert_eq!((changes.changes_since, whole.changes_since), (first.revision, 0));
+        let [changes, whole] = [changes, whole].map(|it| String::from_utf8_lossy(&it.directory).into_owned());
+        assert!(changes.contains("moved") && !changes.contains("bystander") && whole.contains("bystander"));
+    };
+    tokio::time::timeout(LIMIT, Box::pin(scenario)).await.unwrap();
 }
