@@ -319,3 +319,28 @@ fn status_names_only_voters_and_shows_the_lost_quorum_of_a_partition_on_other_me
         shows([true, true]).await;
     });
 }
+
+#[test]
+fn a_member_without_a_vote_follows_the_client_sidecars_and_lists_them_unless_asked_not_to() {
+    run(async {
+        let cluster = start_spreading_cluster(&[("raft", "raft", 3)]).await;
+        let fourth = add_members(&cluster, &["member-4"]).await[0];
+        let listed = async |without_clients| {
+            let mut admin = cluster.access(fourth).connect().await.expect("connect");
+            let members = admin.status(StatusRequest { without_clients }).await.expect("status").into_inner().members;
+            Vec::from_iter(members.into_iter().map(|member| member.name))
+        };
+
+        for name in ["pod-1", "pod-2"] {
+            let index = cluster.add(name, "client", |_, builder| builder.profile(Profile::Client)).expect("add");
+            start(&cluster, [index]).await;
+            eventually("the member lists the client", async || {
+                let names = listed(false).await;
+                if names.iter().any(|listed| listed == name) { Ok(()) } else { Err(format!("{names:?}")) }
+            })
+            .await;
+        }
+        assert_eq!(listed(false).await.len(), 6);
+        assert_eq!(listed(true).await, ["member-1", "member-2", "member-3", "member-4"]);
+    });
+}
