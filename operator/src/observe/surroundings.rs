@@ -110,8 +110,9 @@ pub(super) async fn assigned_ids(
     let mut refused = None;
     for (ids, pod) in pod::admission_trials(cluster) {
         if is_admitted(&pod).await? {
-            // Another obstacle, such as a quota, may have ended between the two requests.
-            return if is_admitted(&refused?).await? { None } else { ids };
+            // Another obstacle, such as a quota, may end and return between the requests.
+            let is_confirmed = !is_admitted(&refused?).await? && is_admitted(&pod).await?;
+            return ids.filter(|_| is_confirmed);
         }
         refused = Some(pod);
     }
