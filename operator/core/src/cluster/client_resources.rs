@@ -92,6 +92,17 @@ fn check_range(resources: &Value, resource: &str, range: &LimitRange) -> Result<
                 "the sidecar's {bound}.{resource} is {amount}, and the LimitRange `{name}` demands {allowed}: {fix}"
             ));
         }
+
+        let Some(ratio) = rule.max_limit_request_ratio.as_ref().and_then(|all| all.get(resource)) else { continue };
+        let [request, limit] = BOUNDS.map(|bound| thousandths(&resources[bound][resource]));
+        let highest =
+            request.zip(quantity::thousandths(&ratio.0)).map(|(request, ratio)| request.saturating_mul(ratio));
+        if limit.zip(highest).is_some_and(|(limit, highest)| limit.saturating_mul(1_000) > highest) {
+            let (ratio, fix) = (&ratio.0, fix(resource, "requests"));
+            return Err(format!(
+                "the sidecar's limits.{resource} is more than {ratio} times its request, which the LimitRange `{name}` forbids: {fix}"
+            ));
+        }
     }
     Ok(())
 }

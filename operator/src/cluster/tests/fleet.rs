@@ -55,6 +55,22 @@ async fn a_sidecar_beyond_a_limit_range_is_refused_with_a_fix_that_works() {
 }
 
 #[tokio::test]
+async fn a_sidecar_beyond_the_ratio_of_a_limit_range_is_refused_with_a_fix_that_works() {
+    let server = Server::default();
+    let limits = json!([{"type": "Container", "maxLimitRequestRatio": {"memory": "2"}}]);
+    server.put(
+        "/api/v1/namespaces/shop/limitranges/team",
+        json!({"metadata": {"name": "team"}, "spec": {"limits": limits}}),
+    );
+    run(&server, json!({})).await;
+    let cause = inject(&server).await.expect_err("the default limit is eight times the request");
+    assert!(cause.contains("`team`") && cause.contains("spec.clients.resources.requests.memory"), "{cause}");
+
+    run(&server, json!({"clients": {"resources": {"requests": {"memory": "256Mi"}}}})).await;
+    inject(&server).await.expect("the pod is admitted");
+}
+
+#[tokio::test]
 async fn pods_leave_to_the_platform_only_the_ids_that_it_refuses() {
     for (forbidden, has_user, has_group) in [
         ("nothing of a pod", true, true),
