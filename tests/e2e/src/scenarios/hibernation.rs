@@ -54,8 +54,12 @@ pub(super) fn hibernated_and_resumed(context: &Context<'_>) -> Result<()> {
     wait_published(context, fixture.wait_complete(term)?.term)?;
     for (group, expected) in [(PARTITION_GROUP, 200), (DEDICATED, 200), (IN_MEMORY, 404)] {
         context.kube.wait_condition((PARTITION_GROUPS, group), "Ready", "True", READY_TIMEOUT)?;
-        let response = client.request("GET", &entry(group), None)?;
-        ensure!(response.status == expected, "{group} responds with {response:?}");
+        // A client backs off while no member runs.
+        poll::until("the client to follow", seconds(15), || {
+            let response = client.request("GET", &entry(group), None)?;
+            ensure!(response.status == expected, "{group} responds with {response:?}");
+            Ok(())
+        })?;
     }
     context.kube.wait_event(("PartitionGroup", IN_MEMORY), "DataLost", seconds(30))?;
     let later = fixture::events(context, "type=Warning,involvedObject.kind=Cluster")?;
