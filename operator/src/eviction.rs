@@ -133,6 +133,16 @@ mod tests {
     use crate::fake_api_server::Server;
 
     #[tokio::test]
+    async fn the_exemption_of_a_replaced_pod_neither_fails_nor_reaches_its_successor() {
+        let (server, path) = (Server::default(), "/api/v1/namespaces/shop/pods/orders-0");
+        server.put(path, json!({"metadata": {"name": "orders-0", "uid": "successor"}}));
+        let replaced = Pod { uid: "replaced".to_owned(), ..Pod::default() };
+
+        set_exempt(&server.client(), "shop", "orders-0", &replaced, true).await.expect("nothing is left to do");
+        assert!(server.get(path).expect("the pod exists")["metadata"]["labels"].is_null());
+    }
+
+    #[tokio::test]
     async fn of_two_concurrent_evictions_only_one_gets_the_turn() {
         let server = Server::default();
         let path = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/orders.coterie.dev";

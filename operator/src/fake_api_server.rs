@@ -24,6 +24,10 @@ struct State {
     broken: Option<String>,
     /// A dry run of an object with this text is refused.
     forbidden: Option<String>,
+    /// The number of dry runs so far.
+    dry_runs: usize,
+    /// The dry run with this number is admitted in any case.
+    admitted_dry_run: Option<usize>,
     /// The paths of all requests.
     requests: Vec<String>,
 }
@@ -54,6 +58,11 @@ impl Server {
     /// Refuses dry runs of objects whose JSON has this text, as an admission policy would.
     pub(crate) fn forbid(&self, text: &str) {
         self.state().forbidden = Some(text.to_owned());
+    }
+
+    /// Admits one dry run, counted from 1, as a quota would that has room for a moment.
+    pub(crate) fn admit_dry_run(&self, number: usize) {
+        self.state().admitted_dry_run = Some(number);
     }
 
     /// Returns the number of requests for this path so far.
@@ -92,9 +101,11 @@ impl Server {
         let result = self.state().handle(method, uri, body);
         let failed = |code: StatusCode| {
             let reason = if code == StatusCode::NOT_FOUND { "NotFound" } else { "Conflict" };
+            let message =
+                if code == StatusCode::UNPROCESSABLE_ENTITY { "metadata.uid: field is immutable" } else { "no" };
             json!({
                 "kind": "Status", "apiVersion": "v1", "status": "Failure",
-                "code": code.as_u16(), "message": "no", "reason": reason,
+                "code": code.as_u16(), "message": message, "reason": reason,
             })
         };
         result.map_or_else(|code| (code, Json(failed(code))), |object| (StatusCode::OK, Json(object)))
@@ -150,7 +161,12 @@ impl State {
             }
             "POST" if uri.query().is_some_and(|query| query.contains("dryRun")) => {
                 let is_forbidden = self.forbidden.as_ref().is_some_and(|text| body.to_string().contains(text));
-                if is_forbidden { Err(StatusCode::FORBIDDEN) } else { Ok(body) }
+                self.dry_runs += 1;
+                if is_forbidden && self.admitted_dry_run != Some(self.dry_runs) {
+                    Err(StatusCode::FORBIDDEN)
+                } else {
+                    Ok(body)
+                }
             }
             "POST" => {
                 let path = format!("{path}/{}", body["metadata"]["name"].as_str().unwrap_or_default());
@@ -165,6 +181,9 @@ impl State {
                 let mut object = self.objects.get(path).cloned().ok_or(StatusCode::NOT_FOUND)?;
                 object["status"] = body["status"].clone();
                 Ok(self.put(path, object))
+            }
+            "PATCH" if body["kind"].is_null() && differs(&body["metadata"]["uid"], "uid") => {
+                Err(StatusCode::UNPROCESSABLE_ENTITY)
             }
             // Only an apply names the kind.
             "PATCH" if body["kind"].is_null() => {

@@ -89,6 +89,17 @@ async fn pods_leave_to_the_platform_only_the_ids_that_it_refuses() {
 }
 
 #[tokio::test]
+async fn a_quota_that_has_room_for_a_moment_assigns_no_ids() {
+    let server = Server::default();
+    server.forbid("containers");
+    server.admit_dry_run(2);
+    for _ in 0..3 {
+        run(&server, json!({})).await;
+    }
+    assert!(server.get(SET).expect("the StatefulSet exists").to_string().contains("runAsUser"));
+}
+
+#[tokio::test]
 async fn a_member_pod_gets_the_autoscalers_annotation_in_place_and_loses_an_unused_exemption() {
     let server = Server::default();
     let labels = json!({"coterie.dev/cluster": "orders", "coterie.dev/role": "member", "coterie.dev/evictable": "1"});

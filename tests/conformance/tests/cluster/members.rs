@@ -332,7 +332,7 @@ fn a_member_without_a_vote_follows_the_client_sidecars_and_lists_them_unless_ask
         };
 
         for name in ["pod-1", "pod-2"] {
-            let index = cluster.add(name, "client", |_, builder| builder.profile(Profile::Client)).expect("add");
+            let index = cluster.add(name, name, |_, builder| builder.profile(Profile::Client)).expect("add");
             start(&cluster, [index]).await;
             eventually("the member lists the client", async || {
                 let names = listed(false).await;
