@@ -33,6 +33,9 @@ QUICK_LINT_TARGETS := --lib --bins --examples
 SUITES := raft/clients primary-backup/members primary-backup/clients
 # Those that run each test on all three wires. The others run it on one.
 ALL_WIRES ?= $(SUITES)
+# The sidecars that the tests of the Go and Python SDKs call, in one run each.
+SDK_SIDECARS := members clients
+sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars client/$(1)/test.sh; done
 # SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
@@ -83,8 +86,8 @@ test: needs-cargo ## the quick check: lint without the tests' code, unit tests, 
 
 test-all: needs-go needs-python test lint deny test-sim ## every test that needs neither Kubernetes nor root
 	$(BUILD)
-	client/go/test.sh
-	client/python/test.sh
+	$(call sdk_tests,go)
+	$(call sdk_tests,python)
 	$(TEST) --test '*'
 	$(TEST) --doc
 	$(foreach suite,$(SUITES),COTERIE_TEST_PROTOCOL=$(subst /, COTERIE_TEST_SIDECARS=,$(suite)) \
@@ -96,12 +99,12 @@ test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the mod
 
 test-go: needs-cargo needs-go ## the Go SDK and the manual's Go snippets, against real processes
 	$(BUILD)
-	client/go/test.sh
+	$(call sdk_tests,go)
 	$(TEST) --test go
 
 test-python: needs-cargo needs-python ## the same for Python; installs its dependencies into target/python
 	$(BUILD)
-	client/python/test.sh
+	$(call sdk_tests,python)
 	$(TEST) --test python
 
 sim: needs-cargo ## simulate faults for many seeds, and for a quarter of them in memory: make sim SEEDS=500 FROM=1

@@ -4,11 +4,13 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use coterie_core::config::builder::Profile;
 use coterie_core::config::log_level;
+use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::invocation::{self, quote};
-use crate::local::{ApiPorts, HomeDir, LocalCluster, Plan, STOP_GRACE, find_working_sidecar};
+use crate::local::{ApiPorts, HomeDir, LocalCluster, Plan, READY_TIMEOUT, STOP_GRACE, find_working_sidecar};
 use crate::output::Format;
 use crate::parse;
 use crate::signals::{SHUTDOWN, Signals};
@@ -29,6 +31,9 @@ pub struct Args {
     /// The number of members, 1 to 32. The first ones are voters: an odd number, at most five.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=32))]
     members: u16,
+    /// The number of client sidecars, 0 to 32. Like those injected into pods, they have no replica. They use free ports.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(0..=32))]
+    clients: u16,
     /// The API port of the first member. Each next member's port is ten higher. 0 picks free ports.
     #[arg(long, default_value_t = 7300)]
     api_port: u16,
@@ -60,15 +65,30 @@ pub async fn run(args: Args, format: Format) -> anyhow::Result<()> {
     let mut cluster = LocalCluster::prepare(&plan(&args, sidecar))?;
     cluster.set_log_level(args.log_level.clone());
     tokio::select! {
-        started = cluster.start_all() => started?,
-        _ = shutdown.next() => return stop(&cluster, format).await,
+        started = start_sidecars(&cluster, args.clients) => started?,
+        _ = shutdown.next() => return stop(&cluster, args.members, format).await,
     }
     print(&cluster, &args, start, format)?;
     tokio::select! {
         _ = shutdown.next() => {}
         () = restart::run(&cluster, args.restart_delay, format) => {}
     }
-    stop(&cluster, format).await
+    stop(&cluster, args.members, format).await
+}
+
+async fn start_sidecars(cluster: &LocalCluster, clients: u16) -> anyhow::Result<()> {
+    cluster.start_all().await?;
+
+    let mut started = Vec::new();
+    for name in (1..=clients).map(|number| format!("client-{number}")) {
+        let index = cluster.add(&name, &name, |_, builder| builder.profile(Profile::Client))?;
+        cluster.spawn(index)?;
+        started.push(index);
+    }
+    for index in started {
+        cluster.wait_member(index, READY_TIMEOUT).await?;
+    }
+    Ok(())
 }
 
 fn plan(args: &Args, sidecar: PathBuf) -> Plan {
@@ -130,10 +150,15 @@ fn has_token() -> bool {
     std::env::var("COTERIE_TOKEN").is_ok_and(|token| !token.trim().is_empty())
 }
 
-async fn stop(cluster: &LocalCluster, format: Format) -> anyhow::Result<()> {
+async fn stop(cluster: &LocalCluster, members: u16, format: Format) -> anyhow::Result<()> {
     // Stop the members even if the output is closed.
     let _ = format.event("stopping", &json!({"event": "stopping"}));
     let start = Instant::now();
+
+    // Clients need the members to close their sessions.
+    let clients = (members.into()..cluster.members().len()).map(|index| cluster.stop(index));
+    join_all(clients).await.into_iter().try_for_each(|stopped| stopped.map(drop))?;
+
     let count = cluster.stop_all().await?.len();
     let forced = if start.elapsed() > STOP_GRACE { " (members that did not stop in time were killed)" } else { "" };
     let text = format!("stopped {count} members after {} ms{forced}", start.elapsed().as_millis());

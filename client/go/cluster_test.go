@@ -43,8 +43,18 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-// start runs three members as processes, and builds the example program.
+// start runs a cluster of processes, and builds the example program. The tests call its three members, or three client
+// sidecars if COTERIE_TEST_SIDECARS is "clients".
 func start() (stop func(), err error) {
+	called, clients := "member-", "0"
+	switch sidecars := os.Getenv("COTERIE_TEST_SIDECARS"); sidecars {
+	case "", "members":
+	case "clients":
+		called, clients = "client-", "3"
+	default:
+		return nil, fmt.Errorf("COTERIE_TEST_SIDECARS is %q; use members or clients", sidecars)
+	}
+
 	programs := os.Getenv("COTERIE_BIN")
 	if programs == "" {
 		programs = filepath.Join("..", "..", "target", "debug")
@@ -62,7 +72,8 @@ func start() (stop func(), err error) {
 	if buildLog, err := exec.Command("go", "build", "-o", cluster.worker, "./examples/worker").CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build the example: %w: %s", err, buildLog)
 	}
-	up := exec.Command(program, "up", "--members", "3", "--api-port", "0", "--sidecar", filepath.Join(programs, "coterie-sidecar"))
+	sidecar := filepath.Join(programs, "coterie-sidecar")
+	up := exec.Command(program, "up", "--members", "3", "--clients", clients, "--api-port", "0", "--sidecar", sidecar)
 	up.Stderr = os.Stderr
 	output, err := up.StdoutPipe()
 	if err != nil {
@@ -80,7 +91,7 @@ func start() (stop func(), err error) {
 	for lines.Scan() {
 		fields := strings.Fields(lines.Text())
 		switch {
-		case strings.HasPrefix(lines.Text(), "member-"):
+		case strings.HasPrefix(lines.Text(), called):
 			cluster.endpoints = append(cluster.endpoints, fields[1])
 			cluster.sockets = append(cluster.sockets, fields[2])
 		case strings.HasPrefix(lines.Text(), "ready"):

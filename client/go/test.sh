@@ -3,6 +3,7 @@
 #
 # COTERIE_BIN names the directory with coterie and coterie-sidecar; default: target/debug of this repository, which
 # `cargo build --bins` fills. Arguments go to `go test`, for example `-run Lock -v`.
+# With COTERIE_TEST_SIDECARS=clients the tests call client sidecars instead of members.
 set -eu
 cd "$(dirname "$0")"
 

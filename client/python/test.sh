@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs all tests, against a cluster that they start: ./test.sh [pytest arguments]
 # COTERIE_BIN: the directory of `coterie` and `coterie-sidecar`. Default: target/debug of this repository.
+# COTERIE_TEST_SIDECARS: the sidecars that the tests call, `members` or `clients`. Default: members.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
