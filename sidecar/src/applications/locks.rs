@@ -18,6 +18,7 @@
 //! **A stop** closes the session, which releases all tokens. It first waits until every holder's promise has ended or
 //! the holder has released the lock ([`Locks::wait_out`]).
 
+mod entry_turns;
 mod requests;
 mod tokens;
 
@@ -31,15 +32,16 @@ use coterie_core::machine::lock;
 use coterie_core::{ErrorCode, LockName, PartitionId, Rejection, RequestId, Revision, Token};
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use self::entry_turns::EntryTurns;
 use self::requests::{TrackedRequest, TrackedRequests};
 use self::tokens::HolderWatch;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::{Session, Sessions};
 use crate::base::deadline::Deadline;
-use crate::base::limits::{HOLDER_CHECK_MS_MAX, HOLDER_WATCHES_MAX, WAITERS_ENTERING_MAX};
+use crate::base::limits::{HOLDER_CHECK_MS_MAX, HOLDER_WATCHES_MAX};
 use crate::base::rejections::unexpected_reply;
 use crate::routing::router::Router;
 
@@ -60,7 +62,7 @@ struct Inner {
     /// Notified when an entry leaves `tokens`.
     token_removed: Notify,
     holder_watches: Semaphore,
-    entering_waiters: Semaphore,
+    entry_turns: EntryTurns,
 }
 
 /// Identifies a waiter or a holder.
@@ -261,8 +263,6 @@ impl Locks {
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
         let (env, stopping, tokens) = (env.clone(), stopping.clone(), Mutex::default());
         let (requests, promise_limit, token_removed) = (TrackedRequests::default(), PromiseLimit::new(), Notify::new());
-        let (holder_watches, entering_waiters) =
-            (Semaphore::new(HOLDER_WATCHES_MAX), Semaphore::new(WAITERS_ENTERING_MAX));
         Self(Arc::new(Inner {
             env,
             router,
@@ -272,8 +272,8 @@ impl Locks {
             requests,
             promise_limit,
             token_removed,
-            holder_watches,
-            entering_waiters,
+            holder_watches: Semaphore::new(HOLDER_WATCHES_MAX),
+            entry_turns: EntryTurns::default(),
         }))
     }
 
@@ -285,7 +285,10 @@ impl Locks {
     pub async fn acquire(&self, acquire: LockRequest) -> Result<LockGuard, Rejection> {
         let env = &self.0.env;
         let (request, deadline, until) = (acquire.request, acquire.deadline, Deadline::after_ms(env, acquire.wait_ms));
-        let turn = if acquire.wait_ms > 0 { Some(self.turn_to_enter(deadline).await?) } else { None };
+        let turn = match acquire.wait_ms {
+            0 => None,
+            _ => Some(self.0.entry_turns.take(&acquire.partition, deadline.remaining(env)).await?),
+        };
         let claim = LockClaim { locks: self.clone(), acquire, tracked: None };
         let (guard, state, session) = self.0.sessions.claim(claim, Some(request), deadline).await?;
         drop(turn);
@@ -314,17 +317,6 @@ impl Locks {
             }
         }
         Ok(guard)
-    }
-
-    /// Keeps a burst of waiters from filling a partition's pipeline, which releases need too.
-    async fn turn_to_enter(&self, deadline: Deadline) -> Result<SemaphorePermit<'_>, Rejection> {
-        let turn = tokio::time::timeout(deadline.remaining(&self.0.env), self.0.entering_waiters.acquire()).await;
-        turn.ok().and_then(Result::ok).ok_or_else(|| {
-            let message = format!(
-                "{WAITERS_ENTERING_MAX} acquires are entering the queues of locks, which is the limit; retry later"
-            );
-            Rejection::new(ErrorCode::Overloaded, message)
-        })
     }
 
     /// Records a token that the partition has issued, and returns a guard for it.

@@ -148,7 +148,7 @@ pub const REQUESTS_MAX: usize = 1_024;
 pub const UPKEEP_REQUESTS_MAX: usize = 1_024;
 /// Acquires that may wait for their lock. They count neither as requests nor as operations.
 pub const WAITING_ACQUIRES_MAX: usize = 8_192;
-/// Those of them whose command is in flight. The others take turns.
+/// Those of them whose command is in flight to one partition. The others take turns.
 pub const WAITERS_ENTERING_MAX: usize = 1_024;
 /// Held locks that a sidecar without a replica watches. Each takes a member's memory, so further ones are checked at
 /// each renewal.
