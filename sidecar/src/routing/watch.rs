@@ -11,7 +11,6 @@ use std::time::Duration;
 use coterie_core::command::{GroupView, MapView, PrimitiveView, WatchScope};
 use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, Rejection};
 use coterie_replication::{EncodedEvent, Partition, WatchItem};
-use futures_util::stream::{self, Stream};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::base::deadline::Deadline;
@@ -219,9 +218,12 @@ impl Watch {
         }
     }
 
-    /// Turns the watch of a group into a stream of its items.
-    pub fn into_group_stream(self) -> impl Stream<Item = WatchUpdate<GroupView>> {
-        stream::unfold(self, |mut watch| async move { Some((watch.next().await?.group()?, watch)) })
+    /// Moves a watch of the whole to the partition's leader, unless it reads a local replica. It loses no event.
+    pub fn move_to_leader(&mut self) {
+        self.scope = WatchScope::WholeFromLeader;
+        if matches!(self.source, WatchSource::Remote(_)) {
+            self.source = WatchSource::None(None);
+        }
     }
 
     /// Reads the source, and connects if there is none. A new source first reports that it is open, or its end.

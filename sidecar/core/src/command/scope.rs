@@ -10,6 +10,8 @@ use crate::ids::{MemberName, Token};
 pub enum WatchScope {
     /// Everything.
     Whole,
+    /// Everything, from the partition's leader.
+    WholeFromLeader,
     /// Of a map: the keys that start with this text.
     Prefix(String),
     /// Of a group: everything but its members. A view lists only the leader.
@@ -30,13 +32,13 @@ impl WatchScope {
     pub fn prefix(&self) -> &str {
         match self {
             Self::Prefix(prefix) => prefix,
-            Self::Whole | Self::Election | Self::Sidecar(_) | Self::Token(_) => "",
+            Self::Whole | Self::WholeFromLeader | Self::Election | Self::Sidecar(_) | Self::Token(_) => "",
         }
     }
 
-    /// Returns whether the scope is so small that its watch should share the connection of the session's keep-alives.
+    /// Returns whether the scope is so small or so urgent that its watch should share the connection of the session's keep-alives.
     pub fn prefers_leader(&self) -> bool {
-        matches!(self, Self::Election | Self::Sidecar(_) | Self::Token(_))
+        matches!(self, Self::WholeFromLeader | Self::Election | Self::Sidecar(_) | Self::Token(_))
     }
 
     /// Returns whether an event may concern this scope. Any event of a group may concern a sidecar: few name one.

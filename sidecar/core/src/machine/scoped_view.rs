@@ -9,7 +9,7 @@ impl Machine {
     pub fn scoped_view(&self, primitive: &Primitive, scope: &WatchScope) -> Option<PrimitiveView> {
         let name = &*primitive.name;
         match scope {
-            WatchScope::Whole | WatchScope::Prefix(_) => self.view(primitive),
+            WatchScope::Whole | WatchScope::WholeFromLeader | WatchScope::Prefix(_) => self.view(primitive),
             WatchScope::Token(token) => Some(PrimitiveView::Lock(self.lock_view_of(&name.into(), *token))),
             WatchScope::Election => {
                 let Some(group) = self.groups.get(&GroupName::from(name)) else { return self.view(primitive) };

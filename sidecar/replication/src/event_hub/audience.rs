@@ -49,7 +49,7 @@ struct BroadcastPause {
 
 fn index_key(scope: &WatchScope) -> Option<Vec<u8>> {
     match scope {
-        WatchScope::Whole | WatchScope::Election => None,
+        WatchScope::Whole | WatchScope::WholeFromLeader | WatchScope::Election => None,
         WatchScope::Prefix(text) | WatchScope::Sidecar(MemberName(text)) => Some(text.as_bytes().to_vec()),
         WatchScope::Token(token) => Some(token.0.to_be_bytes().to_vec()),
     }

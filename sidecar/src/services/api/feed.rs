@@ -120,17 +120,18 @@ pub struct PositionedEvent {
 }
 
 impl GroupFeed {
-    /// Creates a feed from a watch that starts after the position of `order`.
+    /// Creates a feed from a watch that starts after the position of `order`. A join stream passes its `member`'s state.
     pub fn new(
         backend: Arc<Backend>,
         partition: PartitionId,
         group: GroupName,
         watch: Watch,
         order: EventOrder,
+        member: Option<watch::Receiver<SelfState>>,
         fan_out: &FanOut,
     ) -> Self {
         let (lineage, is_brief) = (watch.lineage(), *watch.scope() == WatchScope::Election);
-        let items = fan_out.pace(watch.into_group_stream().boxed(), changes_members);
+        let items = fan_out.pace(group_updates(watch, member, order.at), changes_members);
         Self { backend, partition, group, items, lineage, order, suspended: false, is_brief, is_finished: false }
     }
 
@@ -221,6 +222,28 @@ impl GroupFeed {
             }
         }
     }
+}
+
+/// Returns the updates of a group's watch. Once `member` is elected after `start`, they come from the partition's leader:
+/// its leadership is reported only after that event, which another replica may get late.
+fn group_updates(
+    watch: Watch,
+    member: Option<watch::Receiver<SelfState>>,
+    start: Option<EventId>,
+) -> BoxStream<'static, WatchUpdate<GroupView>> {
+    let is_elected = move |state: &SelfState| state.leads && Some(state.elected_at) > start;
+    let updates = stream::unfold((watch, member), move |(mut watch, mut member)| async move {
+        while let Some(states) = &mut member {
+            tokio::select! {
+                biased;
+                update = watch.next() => return Some((update?.group()?, (watch, member))),
+                true = async { states.wait_for(is_elected).await.is_ok() } => watch.move_to_leader(),
+            }
+            member = None;
+        }
+        Some((watch.next().await?.group()?, (watch, None)))
+    });
+    updates.boxed()
 }
 
 fn changes_members(item: &WatchUpdate<GroupView>) -> bool {

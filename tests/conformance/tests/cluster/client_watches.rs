@@ -1,7 +1,9 @@
 //! What a client sidecar learns through its watches.
 
+use std::time::Duration;
+
 use coterie_cli::local::LocalCluster;
-use coterie_conformance::harness::{grpc, start, start_cluster};
+use coterie_conformance::harness::{grpc, partition_leader, run_alone, start, start_cluster};
 use coterie_conformance::wire::primitives::{MapChange, acquire, put, share, watch};
 use coterie_conformance::wire::queues::{ConsumeEvent, Queue};
 use coterie_conformance::wire::{Change, JoinParams, ids};
@@ -148,5 +150,27 @@ fn a_brief_watch_reports_who_leads_and_no_other_member() {
         };
         assert_eq!((ids(group), elected.leader), (vec![leader], successor));
         assert_eq!(grpc(&cluster, CLIENT).get_self("crew").await.expect("self").term, elected.term);
+    });
+}
+
+#[test]
+fn a_join_stream_reports_its_leadership_while_a_follower_of_its_partition_is_frozen() {
+    /// Less than a client takes to give up a silent member.
+    const PROMPTLY: Duration = Duration::from_millis(1_500);
+    run_alone(async {
+        let cluster = cluster_with_client().await;
+        // The client watches every partition at the same member, which leads at most some of them.
+        for (round, offset) in [1, 2].repeat(3).into_iter().enumerate() {
+            let name = format!("crew-{round}");
+            let index = partition_leader(&cluster, "group", &name, None).await;
+            let (leader, follower) = (grpc(&cluster, index), (index + offset) % 3);
+            let first = leader.join(&name, JoinParams::lease(TTL_MS)).await.expect("join").member.expect("a member").id;
+            let mut next = grpc(&cluster, CLIENT).join_stream(&name, JoinParams::default()).await.expect("join");
+
+            cluster.pause(follower).expect("pause");
+            leader.leave(&name, first).await.expect("leave");
+            tokio::time::timeout(PROMPTLY, next.leads()).await.expect("the stream does not wait for the follower");
+            cluster.resume(follower).expect("resume");
+        }
     });
 }

@@ -126,7 +126,8 @@ impl Ops {
                 let (partition, after) = (membership.partition(), Some(position_of(&view)));
                 let watch = self.backend().router.lazy_watch(partition, &(&view.name).into(), WatchScope::Whole, after);
                 let (group, order) = (view.name.clone(), EventOrder::after(after, view.leader));
-                GroupFeed::new(self.backend().clone(), partition.clone(), group, watch, order, &self.inner.fan_out)
+                let (backend, member) = (self.backend().clone(), Some(membership.state()));
+                GroupFeed::new(backend, partition.clone(), group, watch, order, member, &self.inner.fan_out)
             });
             Ok(JoinFeed::new(self.backend().clone(), membership, &view, events).into_stream(permit).boxed())
         })
@@ -411,7 +412,7 @@ impl Ops {
     ) -> Result<GroupFeed> {
         let watch = self.backend().router.watch(&location.partition, &location.primitive, scope, after).await?;
         let (partition, group) = (location.partition.clone(), location.group_name());
-        Ok(GroupFeed::new(self.backend().clone(), partition, group, watch, order, &self.inner.fan_out))
+        Ok(GroupFeed::new(self.backend().clone(), partition, group, watch, order, None, &self.inner.fan_out))
     }
 }
 
