@@ -23,8 +23,13 @@ use coterie_mutants::{Mutant, Point, is_on, rarely};
 use tokio::sync::Notify;
 
 use self::audience::Audience;
+use self::removals::Removals;
 
 mod audience;
+mod removals;
+
+/// The most entries that a resuming watch has checked for changes. The state is locked meanwhile.
+const CHECKED_ENTRIES_MAX: usize = 10_000;
 
 /// An item of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +99,7 @@ pub(crate) struct EventHub {
     bytes_max: usize,
     /// Every event of the partition after this one is in the ring.
     floor: EventId,
+    removals: Removals,
     watchers: BTreeMap<Primitive, Audience>,
     /// The groups whose broadcasts of elections are paused.
     paused: BTreeSet<Primitive>,
@@ -212,7 +218,8 @@ impl Queue {
 impl EventHub {
     /// Creates a hub whose ring will hold every event after `revision`.
     pub(crate) fn new(revision: Option<Revision>) -> Self {
-        Self { bytes_max: EVENTS_BYTES_MAX, floor: floor_at(revision), ..Self::default() }
+        let floor = floor_at(revision);
+        Self { bytes_max: EVENTS_BYTES_MAX, floor, removals: Removals::after(floor), ..Self::default() }
     }
 
     /// Bounds the ring by the replica's share of memory, from the next event on.
@@ -236,6 +243,7 @@ impl EventHub {
     pub(crate) fn publish(&mut self, events: Vec<Event>) {
         for event in events {
             debug_assert!(self.ring.back().is_none_or(|last| last.id < event.id), "events are published in order");
+            self.removals.record(&event);
             let watchers = self.watchers.get_mut(&event.primitive);
             let event = Arc::new(EncodedEvent::with_weight(event, watchers.is_some()));
             let is_lost = is_on(Mutant::LoseEvent) && event.id.revision.0.is_multiple_of(16);
@@ -261,6 +269,7 @@ impl EventHub {
         self.ring.clear();
         self.bytes = 0;
         self.floor = floor_at(revision);
+        self.removals = Removals::after(self.floor);
         self.watchers.values_mut().for_each(Audience::reset);
     }
 
@@ -299,14 +308,27 @@ impl EventHub {
         }
 
         let may_roll_back = self.may_roll_back || machine.recoveries() > 0;
-        let nothing_missed = machine.last_event(of).is_some_and(|last| last <= after) && !may_roll_back;
-        if after < self.floor && !nothing_missed {
+        if after < self.floor && (may_roll_back || !self.is_unchanged(of, scope, after, machine)) {
             return None;
         }
         let is_seen = |event: &Arc<EncodedEvent>| event.id < after || event.id == after && !is_on(Mutant::ReplayEvent);
         let from = self.ring.partition_point(is_seen);
         let events = self.ring.range(from..).filter(|event| event.primitive == *of && scope.may_include(event));
         Some(events.cloned().map(WatchItem::Event).collect())
+    }
+
+    /// Returns whether a scope is known to have had no event after `after`, whatever the ring has dropped.
+    fn is_unchanged(&self, of: &Primitive, scope: &WatchScope, after: EventId, machine: &Machine) -> bool {
+        if machine.last_event(of).is_some_and(|last| last <= after) {
+            return true;
+        }
+
+        let WatchScope::Prefix(prefix) = scope else { return false };
+        let Some(PrimitiveView::Map(view)) = machine.view(of) else { return false };
+        let mut entries = view.entries.range(prefix, "");
+        !self.removals.may_include(of, prefix, after)
+            && entries.by_ref().take(CHECKED_ENTRIES_MAX).all(|(_, entry)| entry.revision <= after.revision)
+            && entries.next().is_none()
     }
 
     pub(crate) fn register(

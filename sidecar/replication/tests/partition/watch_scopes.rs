@@ -4,6 +4,7 @@ use coterie_core::command::{
     Command, Condition, EventKind, GroupEvent, GroupOp, LockOp, LockRequestState, MapOp, Presence, PrimitiveView,
     Reply, WatchScope,
 };
+use coterie_core::limits::EVENTS_KEPT;
 use coterie_core::{EventId, MemberId, Primitive, SessionId, Term};
 use coterie_replication::{WatchItem, Watcher};
 
@@ -118,4 +119,27 @@ async fn in_a_large_group_each_new_leader_is_told_at_once_and_the_followers_once
     assert!(matches!(view(&mut follower), PrimitiveView::Group(view) if view.term == newest));
     cluster.replica(1).advance_watches(1_000);
     assert_eq!(follower.try_next(), None);
+}
+
+#[tokio::test]
+async fn a_prefix_watch_resumes_from_before_the_kept_events_unless_it_missed_one() {
+    let cluster = Cluster::formed(1).await;
+    let change = async |op| cluster.commit(Command::Map { name: "m".into(), op }).await.0;
+    let put = |key: &str| MapOp::Put { key: key.into(), value: "1".into(), condition: Condition::Always };
+    let after = EventId { revision: change(put("quiet/key")).await, ordinal: u32::MAX };
+    change(put("written/key")).await;
+    change(put("removed/key")).await;
+    change(MapOp::Delete { key: "removed/key".into(), condition: Condition::Always }).await;
+    for _ in 0..EVENTS_KEPT {
+        change(put("busy/key")).await;
+    }
+
+    let resume = |prefix| watch(&cluster, "map/m", WatchScope::of_prefix(prefix), Some(after));
+    for missed in ["written/", "removed/"] {
+        assert!(matches!(resume(missed).try_next(), Some(Some(WatchItem::Resync(_)))), "{missed}");
+    }
+    let mut quiet = resume("quiet/");
+    assert_eq!(quiet.try_next(), None);
+    change(put("quiet/key")).await;
+    assert_eq!(events(&mut quiet).len(), 1);
 }
