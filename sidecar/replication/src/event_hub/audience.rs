@@ -1,10 +1,12 @@
 //! The watchers of one primitive, indexed by scope, so that an event costs nothing for those that it does not concern.
 //!
-//! | event | reaches, besides the watchers of the whole and of the election |
+//! | event | reaches, besides the watchers of the whole |
 //! |---|---|
 //! | of a map | the prefixes of its keys |
 //! | of a lock | its token |
-//! | a join, a departure, a request to release | the member's sidecar |
+//! | a join, a departure | the member's sidecar |
+//! | a request to release | the leader's sidecar, and the watchers of the election |
+//! | a configuration | the watchers of the election |
 //! | an election | the sidecars of the former and the new leader; all others unless broadcasts are paused |
 //! | a deletion | everybody |
 //!
@@ -20,10 +22,12 @@ use coterie_core::{MemberId, MemberName, Revision};
 
 use super::{EncodedEvent, Queue};
 
-/// Up to this many sidecars are sent every election. That costs about as much as the write that causes it.
-const UNPACED_SIDECARS_MAX: usize = 32;
-/// The pause after a broadcast, for each sidecar. So a replica tells at most 100 followers of a group a second.
-const PAUSE_MS_PER_SIDECAR: u64 = 10;
+/// Up to this many followers are sent every election. That costs about as much as the write that causes it.
+const UNPACED_FOLLOWERS_MAX: usize = 32;
+/// The pause after a broadcast, for each follower.
+const PAUSE_MS_PER_FOLLOWER: u64 = 10;
+/// The longest time for which a follower is wrong. Broadcasts at this interval cost about as much as keep-alives.
+const PAUSE_MS_MAX: u64 = 3_000;
 
 type Queues = BTreeMap<u64, Arc<Queue>>;
 
@@ -81,11 +85,12 @@ impl Audience {
     }
 
     pub(super) fn queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
-        self.whole.values().chain(self.election.values()).chain(self.scoped_queues())
+        self.whole.values().chain(self.scoped_queues())
     }
 
+    /// Returns the queues of all who watch less than the whole.
     fn scoped_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
-        self.scoped.values().flat_map(BTreeMap::values)
+        self.election.values().chain(self.scoped.values().flat_map(BTreeMap::values))
     }
 
     /// Learns a sidecar's members from the view that its watcher is given.
@@ -109,16 +114,11 @@ impl Audience {
                 change.changes().for_each(|(key, _)| self.send_to_prefixes(key.as_bytes(), event))
             }
             EventKind::Lock(change) => self.send(&change.token().0.to_be_bytes(), event),
-            EventKind::Group(change) => {
-                if WatchScope::Election.may_include(event) {
-                    self.election.values().for_each(|queue| queue.push(event));
-                }
-                self.publish_to_sidecars(change, event);
-            }
+            EventKind::Group(change) => self.publish_of_group(change, event),
         }
     }
 
-    fn publish_to_sidecars(&mut self, change: &GroupEvent, event: &Arc<EncodedEvent>) {
+    fn publish_of_group(&mut self, change: &GroupEvent, event: &Arc<EncodedEvent>) {
         match change {
             GroupEvent::Joined(member) => {
                 if self.scoped.contains_key(member.sidecar.0.as_bytes()) {
@@ -130,14 +130,25 @@ impl Audience {
                 self.send_to_member(*member, event);
                 self.sidecars.remove(member);
             }
-            GroupEvent::Releasing { leader, .. } => self.send_to_member(*leader, event),
+            GroupEvent::Releasing { leader, .. } => {
+                self.send_to_member(*leader, event);
+                self.send_to_election(event);
+            }
+            GroupEvent::Config { .. } => self.send_to_election(event),
             GroupEvent::Elected { leader, term: _ } | GroupEvent::Vacated { leader, term: _ } => {
                 self.send_to_member(*leader, event);
                 self.broadcast_election(event);
             }
             GroupEvent::Term(_) => self.broadcast_election(event),
             GroupEvent::Deleted => self.broadcast(event),
-            GroupEvent::Updated(_) | GroupEvent::Promoted { .. } | GroupEvent::Config { .. } => {}
+            GroupEvent::Updated(_) | GroupEvent::Promoted { .. } => {}
+        }
+    }
+
+    /// No event overtakes a withheld election. The view at the end of the pause includes both.
+    fn send_to_election(&self, event: &Arc<EncodedEvent>) {
+        if !self.pause.as_ref().is_some_and(|pause| pause.has_withheld) {
+            self.election.values().for_each(|queue| queue.push(event));
         }
     }
 
@@ -152,9 +163,10 @@ impl Audience {
     }
 
     fn start_pause(&mut self, revision: Revision) {
-        let sidecars = self.scoped.len();
-        let pause = BroadcastPause { revision, left_ms: sidecars as u64 * PAUSE_MS_PER_SIDECAR, has_withheld: false };
-        self.pause = (sidecars > UNPACED_SIDECARS_MAX).then_some(pause);
+        let followers = self.scoped.len().max(self.election.len());
+        let left_ms = PAUSE_MS_MAX.min(followers as u64 * PAUSE_MS_PER_FOLLOWER);
+        self.pause =
+            (followers > UNPACED_FOLLOWERS_MAX).then_some(BroadcastPause { revision, left_ms, has_withheld: false });
     }
 
     pub(super) fn is_paused(&self) -> bool {

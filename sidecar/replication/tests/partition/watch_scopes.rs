@@ -143,3 +143,23 @@ async fn a_prefix_watch_resumes_from_before_the_kept_events_unless_it_missed_one
     change(put("quiet/key")).await;
     assert_eq!(events(&mut quiet).len(), 1);
 }
+
+#[tokio::test]
+async fn thousands_of_followers_learn_the_last_of_many_elections_from_one_view_within_seconds() {
+    let cluster = Cluster::formed(1).await;
+    let members = pods(&cluster, 4).await;
+    let scopes =
+        (0..1_000).flat_map(|pod| [WatchScope::Election, WatchScope::Sidecar(format!("{pod}").as_str().into())]);
+    let mut followers: Vec<_> = scopes.map(|scope| watch(&cluster, "group/g", scope, None)).collect();
+    leave(&cluster, members[0].0).await;
+    assert!(followers.iter_mut().all(|follower| !events(follower).is_empty()));
+
+    leave(&cluster, members[1].0).await;
+    leave(&cluster, members[2].0).await;
+    assert!(followers.iter_mut().all(|follower| follower.try_next().is_none()));
+
+    cluster.replica(1).advance_watches(3_000);
+    for follower in &mut followers {
+        assert!(matches!(view(follower), PrimitiveView::Group(view) if view.leader == Some(members[3].0)));
+    }
+}
