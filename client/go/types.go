@@ -126,7 +126,7 @@ type GroupConfig struct {
 	// ReleaseTimeout is how long a leader may take to release after it was asked to: at most an hour, in whole
 	// milliseconds. Nil means 5 s.
 	ReleaseTimeout *time.Duration
-	// MaxMembers is the maximum number of members, 1 to 10,000. Zero means 10,000.
+	// MaxMembers is the maximum number of members, 1 to 16,000. Zero means 10,000.
 	MaxMembers uint32
 }
 

@@ -28,9 +28,11 @@ pub const GROUPS_MAX: usize = 100_000;
 /// The groups of one partition that have neither. They fit half of the default memory budget. Exceeded: the longest
 /// empty one without a queue or a schedule is deleted.
 pub const EMPTY_GROUPS_KEPT: usize = 150_000;
-/// The members of one group, unless its `max_members` is lower. A listing stays below a few megabytes. Exceeded:
-/// `limit_reached`.
-pub const GROUP_MEMBERS_MAX: u32 = 10_000;
+/// The members of a group that states no `max_members`. Exceeded: `limit_reached`.
+pub const GROUP_MEMBERS_DEFAULT: u32 = 10_000;
+/// The highest `max_members`: 10,000 pods with the surge of a rollout. Below machine version 8, it is the default.
+/// Exceeded: `invalid_argument`.
+pub const GROUP_MEMBERS_MAX: u32 = 16_000;
 /// One group member's metadata, keys and values together. It is in every snapshot and every listing. Exceeded:
 /// `too_large`.
 pub const METADATA_BYTES_MAX: usize = 16 * 1024;

@@ -13,9 +13,9 @@ use crate::code::{ErrorCode, Rejection};
 use crate::command::{GroupConfig, Recurrence, ScheduleSpec, Share, TaskTimes};
 use crate::ids::PrimitiveKind;
 use crate::limits::{
-    ATTEMPTS_MAX, GRACE_MS_MAX, GROUP_MEMBERS_MAX, HOLD_MS_MIN, INTERVAL_MS_MIN, KEY_BYTES_MAX, METADATA_BYTES_MAX,
-    NAME_BYTES_MAX, PAGE_ENTRIES_MAX, RELEASE_TIMEOUT_MS_MAX, SCHEDULE_VALUE_BYTES_MAX, SESSION_TTL_MS_MAX,
-    SESSION_TTL_MS_MIN, TASK_TIME_MS_MAX, VALUE_BYTES_MAX,
+    ATTEMPTS_MAX, GRACE_MS_MAX, GROUP_MEMBERS_DEFAULT, GROUP_MEMBERS_MAX, HOLD_MS_MIN, INTERVAL_MS_MIN, KEY_BYTES_MAX,
+    METADATA_BYTES_MAX, NAME_BYTES_MAX, PAGE_ENTRIES_MAX, RELEASE_TIMEOUT_MS_MAX, SCHEDULE_VALUE_BYTES_MAX,
+    SESSION_TTL_MS_MAX, SESSION_TTL_MS_MIN, TASK_TIME_MS_MAX, VALUE_BYTES_MAX,
 };
 use crate::registry::{PartitionGroupRecord, PartitionSet, PrimitiveAddress, Protocol, ReplicationOptions};
 use crate::timeline::Timeline;
@@ -209,14 +209,16 @@ pub fn timeline(timeline: Timeline, first: Timeline) -> Result<(), Rejection> {
     in_range("timeline", timeline.0, first.0..=Timeline::MAX.0, "")
 }
 
-/// Checks a group's configuration (S20).
+/// Checks a group's configuration (S20) by the rules of a machine version.
 ///
 /// # Errors
 /// `invalid_argument`, naming the field.
-pub fn config(config: &GroupConfig) -> Result<(), Rejection> {
+pub fn config(config: &GroupConfig, machine_version: u32) -> Result<(), Rejection> {
     let GroupConfig { release_timeout_ms, max_members } = config;
     in_range("config.release_timeout_ms", *release_timeout_ms, 0..=RELEASE_TIMEOUT_MS_MAX, " milliseconds")?;
-    in_range("config.max_members", *max_members, 1..=GROUP_MEMBERS_MAX, "")
+
+    let highest = if machine_version >= crate::version::V8 { GROUP_MEMBERS_MAX } else { GROUP_MEMBERS_DEFAULT };
+    in_range("config.max_members", *max_members, 1..=highest, "")
 }
 
 /// Checks a primitive's replication options, and returns the partition set that they select.

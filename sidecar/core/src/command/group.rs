@@ -114,13 +114,13 @@ pub enum Presence {
 pub struct GroupConfig {
     /// The time that a leader has to release after it is asked to. Default 5,000.
     pub release_timeout_ms: u64,
-    /// The maximum number of members. Default [`crate::limits::GROUP_MEMBERS_MAX`].
+    /// The maximum number of members. Default [`crate::limits::GROUP_MEMBERS_DEFAULT`].
     pub max_members: u32,
 }
 
 impl Default for GroupConfig {
     fn default() -> Self {
-        Self { release_timeout_ms: 5_000, max_members: crate::limits::GROUP_MEMBERS_MAX }
+        Self { release_timeout_ms: 5_000, max_members: crate::limits::GROUP_MEMBERS_DEFAULT }
     }
 }
 

@@ -211,7 +211,7 @@ impl Group {
         if_config_revision: Option<Revision>,
         if_term: Option<Term>,
     ) -> Result<(), Rejection> {
-        validate::config(&config)?;
+        validate::config(&config, context.version)?;
         self.check_term_not_newer(if_term)?;
         if let Some(expected) = if_config_revision.filter(|expected| *expected != self.config_revision) {
             return Err(Rejection::new(

@@ -63,7 +63,7 @@ all_wires! {
             a.join(&group, JoinParams::lease(1)).await.expect_err("a lease of a millisecond"),
             a.join(&group, JoinParams::lease(u64::MAX)).await.expect_err("an unbounded lease"),
             a.create(&group, Some(config)).await.expect_err("more than an hour"),
-            a.create(&group, Some(v1::GroupConfig { release_timeout_ms: None, max_members: Some(10_001) }))
+            a.create(&group, Some(v1::GroupConfig { release_timeout_ms: None, max_members: Some(16_001) }))
                 .await
                 .expect_err("too many members"),
         ];

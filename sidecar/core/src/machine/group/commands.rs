@@ -126,7 +126,7 @@ impl Machine {
 
     fn create_group(&mut self, context: &mut ApplyContext, name: &GroupName, config: Option<GroupConfig>) -> Outcome {
         if let Some(config) = &config {
-            validate::config(config)?;
+            validate::config(config, context.version)?;
         }
         if let Some(group) = self.groups.get(name) {
             let differs = config.is_some_and(|config| config != group.config);

@@ -1,7 +1,7 @@
 //! Membership and configuration.
 
 use super::*;
-use crate::limits::{GROUP_MEMBERS_MAX, METADATA_BYTES_MAX, NAME_BYTES_MAX, RELEASE_TIMEOUT_MS_MAX};
+use crate::limits::{GROUP_MEMBERS_DEFAULT, METADATA_BYTES_MAX, NAME_BYTES_MAX, RELEASE_TIMEOUT_MS_MAX};
 
 #[test]
 fn s1_s4_a_join_creates_the_group_and_returns_the_member_and_the_group() {
@@ -237,7 +237,7 @@ fn a_field_out_of_bounds_is_rejected_with_its_name_and_the_bound() {
         (op("workers", GroupOp::StepDown { if_term: None, reason: "\0".to_owned() }), "reason: contains a control"),
         (config(RELEASE_TIMEOUT_MS_MAX + 1, 1), "config.release_timeout_ms: is 3600001; choose 0 to 3600000"),
         (config(0, 0), "config.max_members: is 0; choose 1 to 10000"),
-        (config(0, GROUP_MEMBERS_MAX + 1), "config.max_members: is 10001"),
+        (config(0, GROUP_MEMBERS_DEFAULT + 1), "config.max_members: is 10001"),
     ];
     for (command, expected) in cases {
         let rejection = partition.rejected(command);

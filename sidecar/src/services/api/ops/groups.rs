@@ -27,7 +27,7 @@ impl Ops {
         self.run("create", call, OperationClass::Ordinary, async |caller| {
             let v1::CreateGroupRequest { group, partition_group, config, replication } = request;
             let config = config.map(|config| convert::config_over(&config, GroupConfig::default()));
-            config.as_ref().map_or(Ok(()), validate::config)?;
+            config.as_ref().map_or(Ok(()), |config| self.validate_config(config))?;
             let wanted = convert::wanted(replication)?;
             let location = self.known_group_location(&group, &partition_group)?;
             let location = self.backend().router.record_as(&location, wanted, caller.deadline).await?;
@@ -70,11 +70,15 @@ impl Ops {
                 GroupConfig::default()
             };
             let config = convert::config_over(&requested, current);
-            validate::config(&config)?;
+            self.validate_config(&config)?;
             let if_term = convert::if_term(request.if_term);
             self.change(&caller, &location, GroupOp::Configure { config, if_config_revision, if_term }).await
         })
         .await
+    }
+
+    fn validate_config(&self, config: &GroupConfig) -> Result<()> {
+        validate::config(config, self.backend().router.machine_version())
     }
 
     /// Deletes a group.
