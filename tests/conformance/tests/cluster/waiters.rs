@@ -24,6 +24,23 @@ async fn start_member() -> LocalCluster {
     LocalCluster::start(1).await.expect("start")
 }
 
+/// Sends requests without their bodies until one is turned away. They keep their slots while the sockets are open.
+async fn stall(cluster: &LocalCluster, route: &str) -> Vec<TcpStream> {
+    let head = format!("{route} HTTP/1.1\r\nHost: localhost\r\nCoterie-Timeout-Ms: 60000\r\nContent-Length: 1\r\n\r\n");
+    let mut stalled = Vec::new();
+    for _ in 0..WAITERS {
+        let mut socket = TcpStream::connect(cluster.endpoint(0).trim_start_matches("http://")).await.expect("connect");
+        socket.write_all(head.as_bytes()).await.expect("write");
+        stalled.push(socket);
+    }
+
+    // Only those beyond the limit are answered.
+    let mut answers: FuturesUnordered<_> = stalled.iter().map(|socket| async { socket.peek(&mut [0]).await }).collect();
+    answers.next().await.expect("there are requests").expect("an answer");
+    drop(answers);
+    stalled
+}
+
 async fn holders_get_past_waiters<W: Wire>() {
     let cluster = start_member().await;
     let (wire, locks) = (connect::<W>(&cluster, 0).with_deadline(Duration::from_millis(MINUTE_MS)), ["one", "two"]);
@@ -62,23 +79,33 @@ fn claims_are_renewed_and_released_while_stalled_requests_take_every_slot() {
         let token = http.acquire(acquire("lock", 0, MINUTE_MS)).await.expect("acquire").token;
         let member = http.join("crew", JoinParams::lease(MINUTE_MS)).await.expect("join").member.expect("a member").id;
 
-        let head = b"PUT /v1/maps/m/entries/k HTTP/1.1\r\nHost: localhost\r\nCoterie-Timeout-Ms: 60000\r\nContent-Length: 1\r\n\r\n";
-        let mut stalled = Vec::new();
-        for _ in 0..WAITERS {
-            let mut socket =
-                TcpStream::connect(cluster.endpoint(0).trim_start_matches("http://")).await.expect("connect");
-            socket.write_all(head).await.expect("write");
-            stalled.push(socket);
-        }
-        // Only those beyond the limit are answered.
-        let mut answers: FuturesUnordered<_> =
-            stalled.iter().map(|socket| async { socket.peek(&mut [0]).await }).collect();
-        answers.next().await.expect("there are requests").expect("an answer");
+        let _puts = stall(&cluster, "PUT /v1/maps/m/entries/k").await;
         assert_eq!(grpc.put(put("m", "k", "1")).await.expect_err("no slot is free").code, "overloaded");
 
         http.renew_lock("lock", token).await.expect("renew");
         grpc.renew("crew", member).await.expect("renew");
         http.release_lock("lock", token).await.expect("release");
         grpc.leave("crew", member).await.expect("leave");
+    });
+}
+
+#[test]
+fn renewals_have_slots_of_their_own_and_no_more() {
+    run(async {
+        let cluster = start_member().await;
+        let (http, grpc) = (connect::<Http>(&cluster, 0), grpc(&cluster, 0));
+        let token = http.acquire(acquire("lock", 0, MINUTE_MS)).await.expect("acquire").token;
+        let member = http.join("crew", JoinParams::lease(MINUTE_MS)).await.expect("join").member.expect("a member").id;
+
+        let _puts = stall(&cluster, "PUT /v1/maps/m/entries/k").await;
+        let _releases = stall(&cluster, "POST /v1/locks/other/release").await;
+        assert_eq!(grpc.release_lock("lock", token).await.expect_err("no slot is free").code, "overloaded");
+        http.renew_lock("lock", token).await.expect("renew");
+        grpc.renew_lock("lock", token).await.expect("renew");
+        http.renew("crew", member).await.expect("renew");
+        grpc.renew("crew", member).await.expect("renew");
+
+        let _renewals = stall(&cluster, "POST /v1/locks/other/renew").await;
+        assert_eq!(grpc.renew_lock("lock", token).await.expect_err("no slot is free").code, "overloaded");
     });
 }
