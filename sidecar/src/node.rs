@@ -308,7 +308,6 @@ impl Node {
             env: context.env().clone(),
             router: context.router().clone(),
             cluster_view: context.cluster_view().clone(),
-            partitions: context.partitions().clone(),
             presences: presences.clone(),
             sessions: sessions.clone(),
             locks: locks.clone(),

@@ -13,7 +13,8 @@ use super::queue::{DeadLetterPage, Delivery, DueTime, QueueStatus, TaskStatus, W
 use super::schedule::SchedulePage;
 use super::transaction::Lifetime;
 use crate::ids::{
-    ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, Primitive, QueueId, Revision, Run, TaskId, Term,
+    ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, Primitive, PrimitiveKind, QueueId, Revision, Run,
+    TaskId, Term,
 };
 use crate::registry::{ClusterRegistry, PrimitiveAddress, PrimitiveRecord};
 
@@ -111,6 +112,8 @@ pub enum Query {
     },
     /// What the partition holds under each of these names. Needs machine version 8.
     Usage(Vec<Primitive>),
+    /// Up to a page of the locks and queues whose names break the rule for new names. Needs machine version 8.
+    NonCanonicalNames,
 }
 
 /// The result of a query.
@@ -161,6 +164,8 @@ pub enum QueryResult {
         /// At least the last term of every absent group.
         term_floor: Term,
     },
+    /// The result of [`Query::NonCanonicalNames`]: the kind, the group of a queue, and the name.
+    NonCanonicalNames(Vec<(PrimitiveKind, String, String)>),
 }
 
 /// What a partition holds under a name.

@@ -5,6 +5,7 @@ use crate::code::Rejection;
 use crate::command::listing::{ListItem, ListKind, ListPage, ListQuery};
 use crate::command::{Delivery, Query, QueryResult};
 use crate::ids::{ConsumerId, GroupName, LockName, MapName, Primitive, PrimitiveKind, QueueId, Run, TaskId};
+use crate::limits::PAGE_ENTRIES_MAX;
 use crate::registry::PrimitiveAddress;
 use crate::{names, validate};
 
@@ -26,6 +27,7 @@ impl Machine {
             | Query::Lock(_)
             | Query::LocksFree
             | Query::Usage(_)
+            | Query::NonCanonicalNames
             | Query::List(_)
             | Query::Queue(_)
             | Query::Task { .. }
@@ -73,6 +75,7 @@ impl Machine {
                 let names = primitives.iter().map(|primitive| self.usage(primitive)).collect();
                 Ok(QueryResult::Usage { names, term_floor: self.term_floor })
             }
+            Query::NonCanonicalNames => Ok(QueryResult::NonCanonicalNames(self.non_canonical_locks_and_queues())),
             Query::Lock(name) => Ok(QueryResult::Lock(Box::new(self.lock_view(name)))),
             Query::LocksFree => self.check_locks_free().map(|()| QueryResult::Revision(self.revision)),
             Query::Revision => Ok(QueryResult::Revision(self.revision)),
@@ -143,12 +146,11 @@ impl Machine {
         }
     }
 
-    /// Returns the locks and queues whose names break the rule for new names: the kind, the group of a queue, and the
-    /// name.
-    pub fn non_canonical_locks_and_queues(&self) -> Vec<(PrimitiveKind, String, String)> {
+    fn non_canonical_locks_and_queues(&self) -> Vec<(PrimitiveKind, String, String)> {
         let locks = self.locks.keys().map(|name| (PrimitiveKind::Lock, "", name.as_str()));
         let queues = self.queues.all().keys().map(|id| (PrimitiveKind::Queue, id.group.as_str(), id.queue.as_str()));
-        let found = locks.chain(queues).filter(|(_, _, name)| !names::is_canonical(name));
+        let found =
+            locks.chain(queues).filter(|(_, _, name)| !names::is_canonical(name)).take(PAGE_ENTRIES_MAX as usize);
         found.map(|(kind, group, name)| (kind, group.to_owned(), name.to_owned())).collect()
     }
 }

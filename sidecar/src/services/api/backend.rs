@@ -13,7 +13,6 @@ use crate::applications::messages::Messages;
 use crate::applications::presence::Presences;
 use crate::applications::sessions::Sessions;
 use crate::applications::tasks::Tasks;
-use crate::base::partitions::Partitions;
 use crate::base::state::SidecarState;
 use crate::routing::cluster_view::ClusterView;
 use crate::routing::router::Router;
@@ -33,7 +32,6 @@ pub struct Backend {
     pub(crate) env: Env,
     pub(crate) router: Router,
     pub(crate) cluster_view: ClusterView,
-    pub(crate) partitions: Partitions,
     pub(crate) presences: Presences,
     pub(crate) sessions: Sessions,
     pub(crate) locks: Locks,

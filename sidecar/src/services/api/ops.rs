@@ -199,11 +199,9 @@ impl Ops {
     pub async fn status(&self) -> v1::StatusResponse {
         let started = Instant::now();
         let backend = self.backend();
-        let found = backend.cluster_view.view().map(|view| look_alikes::find(&view.registry, &backend.partitions));
-        let status =
-            v1::StatusResponse { look_alike_names: found.unwrap_or_default(), ..backend.lifecycle.status().await };
+        let (status, look_alike_names) = tokio::join!(backend.lifecycle.status(), look_alikes::find(backend));
         self.count("status", started.elapsed(), &Ok(()));
-        status
+        v1::StatusResponse { look_alike_names, ..status }
     }
 
     /// Drains this sidecar and returns when that is done. The drain continues if the caller is cancelled.

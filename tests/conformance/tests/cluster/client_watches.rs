@@ -174,3 +174,47 @@ fn a_join_stream_reports_its_leadership_while_a_follower_of_its_partition_is_fro
         }
     });
 }
+
+#[test]
+fn a_client_reports_the_locks_whose_names_look_alike() {
+    run(async {
+        let cluster = cluster_with_client().await;
+        let names = ["u\u{308}", "\u{fc}"];
+        for name in names {
+            grpc(&cluster, 0).acquire(acquire(name, 0, TTL_MS)).await.expect("acquire");
+        }
+
+        eventually("the client lists both", || async {
+            let sets = grpc(&cluster, CLIENT).status().await.map_err(|failure| failure.to_string())?.look_alike_names;
+            match &sets[..] {
+                [set] if set.kind == "lock" && set.names == names => Ok(()),
+                _ => Err(format!("{sets:?}")),
+            }
+        })
+        .await;
+    });
+}
+
+#[test]
+fn a_client_learns_of_a_map_that_is_dropped_and_a_queue_that_is_purged_through_another_sidecar() {
+    run(async {
+        let cluster = cluster_with_client().await;
+        let (client, other) = (grpc(&cluster, CLIENT), grpc(&cluster, 0));
+
+        client.put(put("settings", "other", "1")).await.expect("put");
+        let mut events = client.watch_map(watch("settings", "mine", "")).await.expect("watch");
+        events.view().await;
+        other.drop_map("settings").await.expect("drop");
+        assert!(matches!(events.changed().await.expect("an event").kind, Some(MapChange::Dropped(_))));
+
+        let queue = Queue { group: "crew".into(), name: "mail".into() };
+        client.create("crew", None).await.expect("create");
+        let purge = eventually("the task is purged", || async {
+            let count = other.purge_waiting(&queue).await.map_err(|failure| failure.to_string())?;
+            if count == 1 { Ok(()) } else { Err("none waits".to_owned()) }
+        });
+        let producer = client.with_deadline(Duration::from_millis(TTL_MS));
+        let submit = tokio::time::timeout(Duration::from_millis(TTL_MS / 2), producer.submit(queue.task("task")));
+        tokio::join!(submit, purge).0.expect("the producer stops waiting").expect("the task's outcome");
+    });
+}
