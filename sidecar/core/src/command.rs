@@ -141,8 +141,6 @@ pub enum Command {
     },
     /// Drops the deduplication state that is older than the retry window. The partition's leader proposes it.
     ExpireResults,
-    /// Starts the terms of new groups above this one, before a group's name moves to this partition.
-    RaiseTerms(Term),
 }
 
 impl Command {
@@ -163,9 +161,7 @@ impl Command {
             | Self::Lock { name: _, op: LockOp::AcquireShare { .. } }
             | Self::ExpireEntries
             | Self::Schedule { .. } => version::V7,
-            Self::ExpireResults | Self::RaiseTerms(_) | Self::Registry(RegistryOp::EvictPrimitives { .. }) => {
-                version::V8
-            }
+            Self::ExpireResults | Self::Registry(RegistryOp::EvictPrimitives { .. }) => version::V8,
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
@@ -220,7 +216,6 @@ impl Command {
             | Self::Lock { name: _, op: _ }
             | Self::Queue { id: _, op: _ }
             | Self::ExpireResults
-            | Self::RaiseTerms(_)
             | Self::ExpireEntries
             | Self::Schedule { .. }
             | Self::FencedMap { name: _, fence: _, op: _ } => false,

@@ -258,6 +258,9 @@ pub const PRIMITIVES_MAX: usize = 100_000;
 /// The recorded primitives among which unused groups and maps keep their records. Exceeded: the oldest unused ones lose
 /// their records, and stay usable.
 pub const PRIMITIVES_KEPT: usize = 95_000;
+/// The stems, such as `job-` for `job-17`, that a partition group in memory remembers of names that lost their records. A new
+/// group or map with such a stem cannot choose its replication. Exceeded: no new one of that kind can.
+pub const STEMS_MAX: usize = 1_000;
 /// The replication settings that primitives of one partition group may use in addition to the group's own. Each adds as
 /// many partitions as the group has. Exceeded: `limit_reached`.
 pub const EXTRA_PARTITION_SETS_MAX: usize = 7;

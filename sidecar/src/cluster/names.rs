@@ -101,8 +101,7 @@ async fn find_unused(
     let mut unused = Vec::new();
     for (partition, locations) in by_partition {
         let primitives = locations.iter().map(|location| location.primitive.clone()).collect();
-        let Ok((usage, _)) = context.router().read_usage(&partition, primitives, context.attempt_deadline()).await
-        else {
+        let Ok(usage) = context.router().read_usage(&partition, primitives, context.attempt_deadline()).await else {
             silent.push(partition);
             continue;
         };
@@ -161,9 +160,9 @@ async fn record_if_missing(context: &ClusterContext, id: &PartitionId, primitive
 
     // A deletion reaches the partition first and the registry second. One that overlaps must leave no record behind.
     let usage = || router.read_usage(id, vec![primitive.clone()], context.attempt_deadline());
-    if usage().await?.0 == [NameUsage::InUse] {
+    if usage().await? == [NameUsage::InUse] {
         router.record_in_place(&location, context.attempt_deadline()).await?;
-        if usage().await?.0 == [NameUsage::Absent] {
+        if usage().await? == [NameUsage::Absent] {
             router.forget(&location, context.attempt_deadline()).await?;
         }
     }

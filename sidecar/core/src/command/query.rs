@@ -14,7 +14,7 @@ use super::schedule::SchedulePage;
 use super::transaction::Lifetime;
 use crate::ids::{
     ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, Primitive, PrimitiveKind, QueueId, Revision, Run,
-    TaskId, Term,
+    TaskId,
 };
 use crate::registry::{ClusterRegistry, PrimitiveAddress, PrimitiveRecord};
 
@@ -157,13 +157,8 @@ pub enum QueryResult {
     HeldScheduledTasks(Vec<(Delivery, Option<DueTime>)>),
     /// A page of schedules.
     Schedules(SchedulePage),
-    /// The result of [`Query::Usage`].
-    Usage {
-        /// One for each name, in order.
-        names: Vec<NameUsage>,
-        /// At least the last term of every absent group.
-        term_floor: Term,
-    },
+    /// The result of [`Query::Usage`]: one for each name, in order.
+    Usage(Vec<NameUsage>),
     /// The result of [`Query::NonCanonicalNames`]: the kind, the group of a queue, and the name.
     NonCanonicalNames(Vec<(PrimitiveKind, String, String)>),
 }

@@ -331,7 +331,6 @@ impl Machine {
                 self.dedup.expire(context.proposed_ms);
                 Ok(Reply::Done)
             }
-            Command::RaiseTerms(floor) => self.raise_terms(*floor),
             Command::ExpireEntries => {
                 self.maps.expire(context);
                 Ok(Reply::Done)
@@ -423,7 +422,6 @@ impl Machine {
             | Command::ExpireSessions(_)
             | Command::ExpireEntries
             | Command::ExpireResults
-            | Command::RaiseTerms(_)
             | Command::Registry(_)
             | Command::RaiseVersion(_)
             | Command::Recover(_) => false,

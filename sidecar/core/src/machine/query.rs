@@ -72,8 +72,7 @@ impl Machine {
             }
             Query::List(list) => validate::page(list.limit).map(|()| QueryResult::List(self.list(list))),
             Query::Usage(primitives) => {
-                let names = primitives.iter().map(|primitive| self.usage(primitive)).collect();
-                Ok(QueryResult::Usage { names, term_floor: self.term_floor })
+                Ok(QueryResult::Usage(primitives.iter().map(|primitive| self.usage(primitive)).collect()))
             }
             Query::NonCanonicalNames => Ok(QueryResult::NonCanonicalNames(self.non_canonical_locks_and_queues())),
             Query::Lock(name) => Ok(QueryResult::Lock(Box::new(self.lock_view(name)))),

@@ -16,6 +16,7 @@ mod locks;
 mod members;
 mod primitives;
 mod restore;
+mod stems;
 
 impl Machine {
     pub(super) fn change_registry(&mut self, context: &mut ApplyContext, op: &RegistryOp) -> Outcome {

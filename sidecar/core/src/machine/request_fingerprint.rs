@@ -110,7 +110,6 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
         Command::Recover(recovery) => hash.word(11).word(*recovery),
         Command::ExpireEntries => hash.word(12),
         Command::ExpireResults => hash.word(14),
-        Command::RaiseTerms(floor) => hash.word(15).word(floor.0),
         Command::Schedule { queue, name, op } => {
             schedule(hash.word(13).text(queue.group.as_str()).text(queue.queue.as_str()).text(name), op)
         }

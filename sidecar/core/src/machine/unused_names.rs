@@ -5,10 +5,10 @@
 
 use super::Machine;
 use super::context::ApplyContext;
-use crate::command::{NameUsage, Outcome, Reply};
-use crate::ids::{GroupName, MapName, Primitive, PrimitiveKind, TERM_BITS, Term};
+use crate::command::NameUsage;
+use crate::ids::{GroupName, MapName, Primitive, PrimitiveKind};
 use crate::limits::EMPTY_GROUPS_KEPT;
-use crate::{validate, version};
+use crate::version;
 
 impl Machine {
     /// Returns what the partition holds under a name.
@@ -55,17 +55,5 @@ impl Machine {
             self.empty_groups.remove(&oldest);
             self.delete_group(context, &oldest.1).expect("the index names groups that exist");
         }
-    }
-
-    /// Continues the terms of another partition. The registry has issued the generation of `floor`, so the next
-    /// generation of this partition is still above it.
-    pub(super) fn raise_terms(&mut self, floor: Term) -> Outcome {
-        self.check_holds_primitives()?;
-        if floor.0 % (1 << TERM_BITS) > u64::from(u32::MAX) {
-            return Err(validate::invalid("term", format_args!("{floor} leaves the partition too few terms")));
-        }
-
-        self.term_floor = self.term_floor.max(floor);
-        Ok(Reply::Done)
     }
 }

@@ -50,8 +50,14 @@ impl PrimitiveRegistry {
     }
 
     pub(crate) fn set_watermark(&mut self, group: &PartitionGroupName, since: Revision) {
-        let record = PrimitiveRecord { since, options: ReplicationOptions::default(), set: 0, is_deleted: true };
-        self.insert(PrimitiveAddress::watermark(group), record);
+        self.set_marker(PrimitiveAddress::watermark(group), since);
+    }
+
+    pub(crate) fn set_marker(&mut self, address: PrimitiveAddress, since: Revision) {
+        self.insert(
+            address,
+            PrimitiveRecord { since, options: ReplicationOptions::default(), set: 0, is_deleted: true },
+        );
     }
 
     /// Returns the number of records that count against the limit.
@@ -90,15 +96,9 @@ impl PrimitiveRegistry {
         )))
     }
 
-    /// Drops the tombstones of a full registry, and checks that one more primitive fits.
-    pub(crate) fn evict_tombstones_if_full(&mut self) -> Result<(), Rejection> {
-        if self.name_count() >= PRIMITIVES_MAX {
-            for address in std::mem::take(&mut self.tombstones).keys() {
-                self.records.remove(address);
-                self.exceptions.remove(address);
-            }
-        }
-        self.check_capacity()
+    /// Iterates over the addresses of deleted primitives.
+    pub(crate) fn tombstones(&self) -> impl Iterator<Item = &PrimitiveAddress> {
+        self.tombstones.keys()
     }
 
     pub(crate) fn live_in(&self, group: &PartitionGroupName) -> usize {
@@ -138,11 +138,12 @@ impl PrimitiveRegistry {
     }
 
     fn index(&mut self, address: &PrimitiveAddress, record: PrimitiveRecord) {
-        if !record.is_ordinary(address) {
+        let is_stem = address.is_marker() && !address.name.is_empty();
+        if !record.is_ordinary(address) && !is_stem {
             self.exceptions.insert(address.clone(), record);
         }
         if record.is_deleted {
-            self.tombstones.extend((!address.is_watermark()).then(|| (address.clone(), ())));
+            self.tombstones.extend((!address.is_marker()).then(|| (address.clone(), ())));
         } else {
             *self.live.entry(address.partition_group.clone()).or_default() += 1;
             self.non_canonical.extend(non_canonical_key(address).map(|key| (key, ())));

@@ -19,13 +19,17 @@ pub struct PrimitiveAddress {
 }
 
 impl PrimitiveAddress {
-    /// Returns the address of a partition group's [watermark](super::PrimitiveRegistry::watermark). No primitive has an
-    /// empty kind.
-    pub(crate) fn watermark(partition_group: &PartitionGroupName) -> Self {
-        Self { partition_group: partition_group.clone(), kind: String::new(), name: String::new() }
+    /// Returns the address of a record that stands for no primitive: a watermark or a stem. No primitive has an empty kind.
+    pub(crate) fn marker(partition_group: &PartitionGroupName, name: String) -> Self {
+        Self { partition_group: partition_group.clone(), kind: String::new(), name }
     }
 
-    pub(crate) fn is_watermark(&self) -> bool {
+    /// Returns the address of a partition group's [watermark](super::PrimitiveRegistry::watermark).
+    pub(crate) fn watermark(partition_group: &PartitionGroupName) -> Self {
+        Self::marker(partition_group, String::new())
+    }
+
+    pub(crate) fn is_marker(&self) -> bool {
         self.kind.is_empty()
     }
 }
@@ -99,7 +103,7 @@ impl PrimitiveRecord {
     /// Returns whether the record names a primitive and sets nothing. Unlike the rule for names, this does not depend on
     /// a binary's Unicode tables, so the state machine may use it.
     pub(crate) fn is_default(&self, address: &PrimitiveAddress) -> bool {
-        self.options == ReplicationOptions::default() && !address.is_watermark()
+        self.options == ReplicationOptions::default() && !address.is_marker()
     }
 }
 

@@ -224,7 +224,6 @@ impl Router {
         }
         self.check_name(&location, deadline).await?;
         let placed = placement::place_partition_set(&view.registry, &address, wanted)?;
-        Box::pin(self.prepare_own_replication(&view, &location, wanted, deadline)).await?;
 
         let op = RegistryOp::RecordPrimitive { address: address.clone(), options: wanted, new_partitions: placed };
         let (revision, reply) = self.write_registry(op, deadline).await?;

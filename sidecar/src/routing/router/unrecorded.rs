@@ -1,30 +1,29 @@
 //! Protects the groups and maps that exist without a record, because it was evicted or a client's cache outlived it.
 //!
-//! Two decisions rest on the absence of records: a name may choose its replication, and a partition group is empty. Once
-//! a partition group has a [watermark](coterie_core::registry::PrimitiveRegistry::watermark), both ask the partitions.
+//! A partition group with a [watermark](coterie_core::registry::PrimitiveRegistry::watermark) is empty only if its partitions
+//! are. The registry itself keeps such a name in its default partition.
 
 use coterie_core::command::listing::{ListKind, ListQuery};
-use coterie_core::command::{Command, NameUsage, Query, QueryResult, RegistryOp};
+use coterie_core::command::{NameUsage, Query, QueryResult, RegistryOp};
 use coterie_core::registry::{PartitionGroupRecord, ReplicationOptions};
-use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, Term, routing};
+use coterie_core::{ErrorCode, PartitionId, Primitive, Rejection};
 use coterie_replication::ReadKind;
 
 use super::Router;
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
-use crate::routing::cluster_view::RegistryView;
 use crate::routing::location::PrimitiveLocation;
 
 impl Router {
-    /// Returns what a partition holds under each name, and a term that no absent group has exceeded.
+    /// Returns what a partition holds under each name.
     pub(crate) async fn read_usage(
         &self,
         partition: &PartitionId,
         primitives: Vec<Primitive>,
         deadline: Deadline,
-    ) -> Result<(Vec<NameUsage>, Term), Rejection> {
+    ) -> Result<Vec<NameUsage>, Rejection> {
         match self.read(partition, Query::Usage(primitives), ReadKind::Linearizable, deadline).await?.answer {
-            QueryResult::Usage { names, term_floor } => Ok((names, term_floor)),
+            QueryResult::Usage(names) => Ok(names),
             _ => Err(unexpected_reply("reading the usage of names")),
         }
     }
@@ -38,37 +37,6 @@ impl Router {
         let (address, options) = (location.address(), ReplicationOptions::default());
         let op = RegistryOp::RecordPrimitive { address, options, new_partitions: Vec::new() };
         self.write_registry(op, deadline).await.map(drop)
-    }
-
-    /// Prepares a record that may take a name out of its default partition. A primitive that exists there is recorded in
-    /// place first, so the registry answers as if it had never lost the record. A group that is gone takes its terms along.
-    pub(super) async fn prepare_own_replication(
-        &self,
-        view: &RegistryView,
-        location: &PrimitiveLocation,
-        wanted: ReplicationOptions,
-        deadline: Deadline,
-    ) -> Result<(), Rejection> {
-        let PrimitiveLocation { partition, primitive, .. } = location;
-        let Some(group) = view.registry.partition_groups.get(&partition.group) else { return Ok(()) };
-        let set = group.find_set(wanted.resolve(group, primitive.kind.label()));
-        let target =
-            set.map(|set| PartitionId { group: group.name.clone(), index: routing::index_of(group, set, primitive) });
-        let stays = wanted == ReplicationOptions::default() || target.as_ref() == Some(partition);
-        if stays || view.registry.primitives.watermark(&group.name).is_none() {
-            return Ok(());
-        }
-
-        let (usage, term_floor) = self.read_usage(partition, vec![primitive.clone()], deadline).await?;
-        if usage != [NameUsage::Absent] {
-            return self.record_in_place(location, deadline).await;
-        }
-
-        // Partitions that do not exist yet start with a later generation.
-        if let Some(target) = target.filter(|_| primitive.kind == PrimitiveKind::Group) {
-            self.write(self.mint(), &target, Command::RaiseTerms(term_floor), deadline).await?;
-        }
-        Ok(())
     }
 
     /// Checks that no partition of a partition group holds a group or a map.

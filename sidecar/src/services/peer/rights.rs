@@ -82,7 +82,7 @@ fn is_own(
         Command::Lock { name: _, op: LockOp::ReserveAll } => false,
         Command::Map { op: MapOp::Transact(transaction), .. }
         | Command::FencedMap { op: MapOp::Transact(transaction), .. } => transaction.session.is_none_or(holds),
-        Command::Map { .. } | Command::FencedMap { .. } | Command::Lock { .. } | Command::RaiseTerms(_) => true,
+        Command::Map { .. } | Command::FencedMap { .. } | Command::Lock { .. } => true,
     }
 }
 

@@ -7,7 +7,7 @@ use super::{check_not_reserved, validate_replicas};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{Outcome, Reply};
 use crate::ids::{PartitionGroupName, Revision};
-use crate::limits::EXTRA_PARTITION_SETS_MAX;
+use crate::limits::{EXTRA_PARTITION_SETS_MAX, PRIMITIVES_MAX};
 use crate::machine::context::ApplyContext;
 use crate::registry::{
     ClusterRegistry, PartitionGroupRecord, PartitionRecord, PartitionSet, PrimitiveAddress, PrimitiveRecord, Protocol,
@@ -51,14 +51,59 @@ impl ClusterRegistry {
             self.primitives.insert(address.clone(), record);
             return Ok(Reply::Primitive(record));
         }
-        self.primitives.evict_tombstones_if_full()?;
-        let set = match group.find_set(partition_set) {
+        let partition_set = self.pin_if_record_was_lost(address, group, partition_set)?;
+        let existing_set = group.find_set(partition_set);
+        self.evict_tombstones_if_full(context)?;
+        let set = match existing_set {
             Some(set) => set,
             None => self.add_set(partition_group, partition_set, new_partitions)?,
         };
         let record = PrimitiveRecord { since, options, set, is_deleted: false };
         self.primitives.insert(address.clone(), record);
         Ok(Reply::Primitive(record))
+    }
+
+    /// Returns the set of a name without a record. One that may have lost its record is treated as if it still had it.
+    fn pin_if_record_was_lost(
+        &self,
+        address: &PrimitiveAddress,
+        group: &PartitionGroupRecord,
+        wanted: PartitionSet,
+    ) -> Result<PartitionSet, Rejection> {
+        let default = ReplicationOptions::default().resolve(group, &address.kind);
+        if wanted == default || !self.may_have_lost_record(address) {
+            return Ok(wanted);
+        }
+        if group.replication(wanted) == group.replication(default) {
+            return Ok(default);
+        }
+
+        let PrimitiveAddress { partition_group, kind, name } = address;
+        let message = format!(
+            "replication: the {kind} `{name}` may exist with the replication of partition group `{partition_group}`, which has \
+             dropped the records of unused names like it; leave it out, or choose a name that starts differently or another \
+             partition group"
+        );
+        Err(Rejection::new(ErrorCode::ExistsDifferently, message))
+    }
+
+    /// Drops the tombstones of a full registry, and checks that one more primitive fits.
+    fn evict_tombstones_if_full(&mut self, context: &ApplyContext) -> Result<(), Rejection> {
+        if self.primitives.name_count() >= PRIMITIVES_MAX {
+            let tombstones: Vec<_> = self.primitives.tombstones().cloned().collect();
+            tombstones.iter().for_each(|address| self.evict_record(address, context));
+        }
+        self.primitives.check_capacity()
+    }
+
+    fn evict_record(&mut self, address: &PrimitiveAddress, context: &ApplyContext) {
+        if context.version >= version::V8 {
+            if self.primitives.get(address).is_some_and(|record| record.is_default(address)) {
+                self.remember_stem(address, context.revision);
+            }
+            self.primitives.set_watermark(&address.partition_group, context.revision);
+        }
+        self.primitives.remove(address);
     }
 
     /// Adds a partition set with a replication that the group does not have yet. Returns its index.
@@ -116,14 +161,13 @@ impl ClusterRegistry {
     pub(super) fn evict_primitives(&mut self, addresses: &[PrimitiveAddress], as_of: Revision, context: &ApplyContext) {
         for address in addresses {
             if self.primitives.get(address).is_some_and(|record| record.since <= as_of && record.is_default(address)) {
-                self.primitives.remove(address);
-                self.primitives.set_watermark(&address.partition_group, context.revision);
+                self.evict_record(address, context);
             }
         }
     }
 
     pub(super) fn forget_primitive(&mut self, address: &PrimitiveAddress, context: &ApplyContext) {
-        let Some(record) = self.primitives.get(address).copied().filter(|_| !address.is_watermark()) else { return };
+        let Some(record) = self.primitives.get(address).copied().filter(|_| !address.is_marker()) else { return };
         let name = &address.partition_group;
         if self.partition_groups.get(name).is_some_and(|group| group.protocol == Protocol::PrimaryBackup) {
             // Keep a tombstone. Other sidecars may not know of the deletion yet, and terms and tokens must keep rising.

@@ -68,7 +68,7 @@ impl ClusterRegistry {
         since: Revision,
     ) -> Outcome {
         self.check_is_restoring(generation)?;
-        let added = primitives.iter().filter(|(address, _)| !address.is_watermark()).count();
+        let added = primitives.iter().filter(|(address, _)| !address.is_marker()).count();
         validate::in_range("primitives", self.primitives.name_count() + added, 0..=PRIMITIVES_MAX, "")?;
         for (address, record) in primitives {
             self.primitives.insert(address.clone(), PrimitiveRecord { since, ..*record });

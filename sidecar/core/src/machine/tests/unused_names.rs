@@ -3,7 +3,8 @@
 use super::registry::{ONE_BACKUP, first_use, of_one_replica, record_primitive};
 use super::*;
 use crate::command::{Fence, FenceSource, NameUsage, QueueOp};
-use crate::limits::{EMPTY_GROUPS_KEPT, GROUPS_MAX, MAPS_MAX};
+use crate::limits::{EMPTY_GROUPS_KEPT, GROUPS_MAX, MAPS_MAX, PRIMITIVES_MAX, STEMS_MAX};
+use crate::registry::ReplicationOptions;
 
 const RAISE: Command = Command::RaiseVersion(version::V8);
 
@@ -138,12 +139,70 @@ fn an_eviction_spares_later_records_and_those_with_settings() {
     management.assert_restorable();
 }
 
+/// Records groups with the default replication, and evicts their records.
+fn use_and_evict(management: &mut Partition, names: &[String]) {
+    for name in names {
+        management.unwitnessed(None, first_use("data", name)).unwrap();
+    }
+    let (addresses, as_of) = (names.iter().map(|name| address(name)).collect(), management.machine.revision());
+    management.ok(registry(RegistryOp::EvictPrimitives { addresses, as_of }));
+}
+
+/// Records a group, and returns its partition set.
+fn set_of(management: &mut Partition, name: &str, options: ReplicationOptions) -> Result<u32, ErrorCode> {
+    match management.unwitnessed(None, record_primitive("group", "data", name, options, &[])) {
+        Ok(Reply::Primitive(record)) => Ok(record.set),
+        outcome => Err(outcome.unwrap_err().code),
+    }
+}
+
+/// Returns a management group whose partition group in memory has a second set, with [`ONE_BACKUP`].
+fn with_two_sets() -> Partition {
+    let (mut management, new_partitions) = of_one_replica();
+    management.ok(RAISE);
+    management.ok(record_primitive("group", "data", "moved", ONE_BACKUP, &new_partitions));
+    management
+}
+
 #[test]
-fn a_group_that_moves_in_continues_above_its_former_terms() {
-    let mut partition = Partition::newest();
-    let (session, former) = (partition.session("pod-1"), Term((3 << TERM_BITS) + 7));
-    partition.ok(Command::RaiseTerms(former));
-    partition.ok(Command::RaiseTerms(Term(1)));
-    partition.unwitnessed(None, join("moved", session)).unwrap();
-    assert!(partition.leader("moved").0 > former);
+fn an_evicted_name_stays_in_its_partition_and_other_names_still_choose() {
+    let mut management = with_two_sets();
+    let evicted = ["job-17", "job-fe80", "crew"].map(str::to_owned);
+    use_and_evict(&mut management, &evicted);
+    assert_eq!(sent_to_clients(&management), ["", "moved"], "the watermark, and no stem");
+    management.assert_restorable();
+
+    for name in &evicted {
+        assert_eq!(set_of(&mut management, name, ONE_BACKUP), Err(ErrorCode::ExistsDifferently));
+    }
+    let as_the_group = ReplicationOptions { backups: Some(0), is_asynchronous: None };
+    assert_eq!(set_of(&mut management, "job-17", as_the_group), Ok(0));
+    assert_eq!(set_of(&mut management, "crew", ReplicationOptions::default()), Ok(0));
+    assert_eq!(set_of(&mut management, "job-safe-17", ONE_BACKUP), Ok(1));
+}
+
+#[test]
+fn stems_are_bounded_and_none_is_forgotten() {
+    let mut management = with_two_sets();
+    let letters = |number: usize| number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'p')).collect();
+    let evicted: Vec<String> = (0..2 * STEMS_MAX).map(letters).collect();
+    use_and_evict(&mut management, &evicted);
+
+    assert!(management.machine.registry().primitives.len() < STEMS_MAX + 10);
+    for name in &evicted {
+        assert_eq!(set_of(&mut management, name, ONE_BACKUP), Err(ErrorCode::ExistsDifferently));
+    }
+}
+
+#[test]
+fn a_deleted_name_stays_in_its_partition_after_its_tombstone_is_dropped() {
+    let mut management = with_two_sets();
+    for number in 0..PRIMITIVES_MAX {
+        let name = format!("job-{number:06}");
+        management.unwitnessed(None, first_use("data", &name)).unwrap();
+        management.unwitnessed(None, forget(&name)).unwrap();
+    }
+
+    assert!(!management.machine.registry().primitives.contains_key(&address("job-000000")));
+    assert_eq!(set_of(&mut management, "job-000000", ONE_BACKUP), Err(ErrorCode::ExistsDifferently));
 }
