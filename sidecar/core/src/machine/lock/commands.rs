@@ -14,7 +14,7 @@ use crate::machine::Machine;
 use crate::machine::context::ApplyContext;
 use crate::machine::sessions::SessionResource;
 use crate::timeline::Timeline;
-use crate::validate;
+use crate::{validate, version};
 
 /// A lock that moves in leaves the partition at least half of its revisions.
 const RAISED_REVISION_MAX: u64 = 1 << (TERM_BITS - 1);
@@ -81,6 +81,13 @@ impl Machine {
         if revision >= RAISED_REVISION_MAX {
             return Err(validate::invalid("token", format_args!("{floor} leaves the partition too few revisions")));
         }
+        // Any client may send a floor. No backup of a partition that has reached a later timeline could be restored.
+        let is_later =
+            Timeline::of_generation(generation_of(floor)) > Timeline::of_generation(self.term_floor.0 >> TERM_BITS);
+        if is_later && self.version >= version::V8 {
+            return Err(validate::invalid("token", format_args!("{floor} is of a later timeline than the partition")));
+        }
+
         let terms = self.term_floor.0 % (1 << TERM_BITS);
         self.term_floor = Term((generation_of(floor) << TERM_BITS) | terms);
         self.revision = self.revision.max(Revision(Timeline::of(self.revision).first_revision().0 + revision));

@@ -53,6 +53,14 @@ fn d4_a_lock_that_moves_into_a_restored_partition_keeps_rising() {
 }
 
 #[test]
+fn no_token_floor_keeps_a_backup_from_being_restored() {
+    let mut partition = Partition::newest();
+    let floor = Token(Timeline::MAX.first_generation() << TERM_BITS);
+    assert_eq!(partition.rejected(lock("l", LockOp::RaiseTokens(floor))).code, ErrorCode::InvalidArgument);
+    partition.machine.into_restored(Timeline(1).first_generation()).unwrap();
+}
+
+#[test]
 fn d4_an_attempt_from_before_a_backup_settles_nothing_after_the_restore() {
     let (mut partition, [session, ..]) = queues::partition();
     partition.submit(queues::submission("a"));
