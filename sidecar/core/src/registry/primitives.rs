@@ -1,5 +1,6 @@
 //! The records of primitives, indexed so that neither a rejection nor a status scans them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
@@ -25,18 +26,26 @@ pub struct PrimitiveRegistry {
     live: BTreeMap<PartitionGroupName, usize>,
     /// The live records whose names break the rule for new names: the canonical address, and the stored name.
     non_canonical: ChunkedMap<(PrimitiveAddress, String), ()>,
-    /// The records that are not [ordinary](PrimitiveRecord::is_ordinary).
+    /// The watermarks, and the records that clients do not [fetch](PrimitiveRecord::is_fetched_by_clients).
     exceptions: Records,
+    /// The tombstones that are not ordinary, newest first.
+    deleted_exceptions: ChunkedMap<(Reverse<Revision>, PrimitiveAddress), ()>,
 }
 
 impl PrimitiveRegistry {
-    /// Returns the records that every client sidecar holds: those that are not ordinary, and the names that look like
-    /// them. Neither the result nor its cost depends on other records.
+    /// Returns the records that every client sidecar holds: the live ones that are not ordinary, and the names that look
+    /// like them. Neither the result nor its cost depends on other records.
+    ///
+    /// The newest tombstone of such a record is among them. So a creation changes the result even if its deletion follows at
+    /// once, and a client that waits for a view of that revision gets one.
     #[must_use]
     pub fn for_clients(&self) -> Self {
+        let canonical = self.non_canonical().map(|(canonical, _)| canonical);
+        let newest_deleted = self.deleted_exceptions.keys().next().map(|(_, address)| address);
+
         let mut records = self.exceptions.clone();
-        for (canonical, _) in self.non_canonical() {
-            records.extend(self.records.get(canonical).map(|record| (canonical.clone(), *record)));
+        for address in canonical.chain(newest_deleted) {
+            records.extend(self.records.get(address).map(|record| (address.clone(), *record)));
         }
         records.into()
     }
@@ -125,6 +134,7 @@ impl PrimitiveRegistry {
         }
         if record.is_deleted {
             self.tombstones.remove(address);
+            self.deleted_exceptions.remove(&(Reverse(record.since), address.clone()));
         } else if let Some(count @ 2..) = self.live.get_mut(&address.partition_group) {
             *count -= 1;
         } else {
@@ -139,8 +149,10 @@ impl PrimitiveRegistry {
 
     fn index(&mut self, address: &PrimitiveAddress, record: PrimitiveRecord) {
         let is_stem = address.is_marker() && !address.name.is_empty();
-        if !record.is_ordinary(address) && !is_stem {
+        if !record.is_fetched_by_clients(address) && !is_stem {
             self.exceptions.insert(address.clone(), record);
+        } else if !record.is_ordinary(address) && !is_stem {
+            self.deleted_exceptions.insert((Reverse(record.since), address.clone()), ());
         }
         if record.is_deleted {
             self.tombstones.extend((!address.is_marker()).then(|| (address.clone(), ())));

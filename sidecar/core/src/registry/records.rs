@@ -100,6 +100,13 @@ impl PrimitiveRecord {
         self.is_default(address) && crate::names::is_canonical(&address.name)
     }
 
+    /// Returns whether a client sidecar asks for this record when it needs it, and is not sent it. A lock is acquired without
+    /// asking.
+    pub fn is_fetched_by_clients(&self, address: &PrimitiveAddress) -> bool {
+        let is_tombstone = self.is_deleted && !address.is_marker();
+        self.is_ordinary(address) || is_tombstone && address.kind != PrimitiveKind::Lock.label()
+    }
+
     /// Returns whether the record names a primitive and sets nothing. Unlike the rule for names, this does not depend on
     /// a binary's Unicode tables, so the state machine may use it.
     pub(crate) fn is_default(&self, address: &PrimitiveAddress) -> bool {

@@ -9,8 +9,8 @@
 //! A recorded primitive stays in its partition, even if it is deleted and created again. Most locks have no record: see
 //! [`super::lock_placement`].
 //!
-//! The partial view of a client sidecar locates every primitive, but does not say whether an ordinary name is recorded.
-//! The client asks at its first use of the name, and [caches](super::record_cache) the record.
+//! The partial view of a client sidecar locates every live primitive, but lacks ordinary records and tombstones. The client
+//! asks at its first use of a name, and [caches](super::record_cache) the record.
 
 use coterie_core::command::{Query, QueryResult, RegistryOp, Reply};
 use coterie_core::registry::{Protocol, ReplicationOptions};
@@ -73,7 +73,7 @@ impl Router {
         let record = view.registry.primitives.get(&address);
         let cached = self.records().get(view, &address);
         let default_set = || ReplicationOptions::default().set_index(group, primitive.kind.label());
-        let set = record.map_or_else(default_set, |record| record.set);
+        let set = record.or(cached.as_ref()).map_or_else(default_set, |record| record.set);
         let index = routing::index_of(group, set, primitive);
         Ok(PrimitiveLocation {
             partition: PartitionId { group: name.clone(), index },
@@ -150,7 +150,7 @@ impl Router {
         let is_omitted = |view: &RegistryView| {
             let group = view.registry.partition_groups.get(&address.partition_group);
             let has_set = group.is_some_and(|group| record.set as usize <= group.extra_sets.len());
-            view.is_partial && record.is_ordinary(&address) && has_set
+            view.is_partial && record.is_fetched_by_clients(&address) && has_set
         };
         self.locate_when(|view| view.revision >= record.since || is_omitted(view), location, deadline).await?;
 

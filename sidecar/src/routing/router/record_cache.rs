@@ -2,10 +2,10 @@
 //!
 //! | record | valid |
 //! |---|---|
-//! | ordinary, under a partial view | until the partition group's watermark passes it, or its [`RecordScope`] ends |
+//! | ordinary or a tombstone, under a partial view | until the partition group's watermark passes it, or its [`RecordScope`] ends |
 //! | any other | until the view has caught up with it |
 //!
-//! A cached record never decides a partition. It only saves the question to the management group.
+//! A name changes its partition only after its tombstone is dropped, which raises the watermark.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ impl FetchedRecord {
     }
 
     fn is_valid(&self, view: &RegistryView, address: &PrimitiveAddress) -> bool {
-        if !view.is_partial || !self.record.is_ordinary(address) {
+        if !view.is_partial || !self.record.is_fetched_by_clients(address) {
             return self.revision > view.revision;
         }
         let watermark = view.registry.primitives.watermark(&address.partition_group);

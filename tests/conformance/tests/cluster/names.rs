@@ -91,3 +91,26 @@ fn a_client_finds_primitives_with_and_without_a_replication_of_their_own() {
         }
     });
 }
+
+#[test]
+fn a_client_that_is_not_sent_a_tombstone_returns_the_name_to_its_partition() {
+    run(async {
+        let (_cluster, member, client) = member_and_client(in_memory).await;
+        let alone = replication(Some(0), Unspecified);
+        // Clients are sent only the last of these.
+        for name in ["read", "written", "last"] {
+            member.create_map(name, alone).await.expect("create");
+            member.put(put(name, "k", "first")).await.expect("put");
+            member.drop_map(name).await.expect("drop");
+        }
+
+        assert_eq!(client.text("read", "k").await.expect("get"), None);
+        member.put(put("read", "k", "second")).await.expect("put");
+        assert_eq!(client.text("read", "k").await.expect("get").as_deref(), Some("second"));
+
+        client.put(put("written", "k", "second")).await.expect("put");
+        for wire in [&client, &member] {
+            assert_eq!(wire.text("written", "k").await.expect("get").as_deref(), Some("second"));
+        }
+    });
+}

@@ -139,6 +139,23 @@ fn an_eviction_spares_later_records_and_those_with_settings() {
     management.assert_restorable();
 }
 
+#[test]
+fn clients_get_one_tombstone_however_many_names_were_deleted() {
+    let mut management = with_two_sets();
+    for number in 0..PRIMITIVES_MAX + 10 {
+        let name = format!("job-{number:06}");
+        assert_eq!(set_of(&mut management, &name, ONE_BACKUP), Ok(1));
+        management.unwitnessed(None, forget(&name)).unwrap();
+
+        // The watermark has no name.
+        let sent: Vec<_> = sent_to_clients(&management).into_iter().filter(|name| !name.is_empty()).collect();
+        assert_eq!(sent, [name.as_str(), "moved"]);
+    }
+
+    assert!(management.machine.registry().primitives.watermark(&"data".into()).is_some(), "cached tombstones end");
+    management.assert_restorable();
+}
+
 /// Records groups with the default replication, and evicts their records.
 fn use_and_evict(management: &mut Partition, names: &[String]) {
     for name in names {
