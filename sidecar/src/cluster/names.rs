@@ -12,12 +12,16 @@ use std::time::Duration;
 
 use coterie_core::command::{NameUsage, RegistryOp};
 use coterie_core::limits::PRIMITIVES_KEPT;
-use coterie_core::registry::PrimitiveAddress;
-use coterie_core::{PartitionId, Primitive, PrimitiveKind, Rejection, version};
+use coterie_core::registry::{PrimitiveAddress, PrimitiveRecord};
+use coterie_core::{PartitionId, Primitive, PrimitiveKind, Rejection, Revision, routing, version};
 use coterie_replication::Partition;
 
 use crate::cluster::context::ClusterContext;
-use crate::routing::cluster_view::RegistryView;
+use crate::routing::cluster_view::{ClusterView, RegistryView};
+use crate::routing::location::address;
+
+#[cfg(test)]
+mod tests;
 
 /// The names that are checked in one step. With the longest names they fit a request.
 const BATCH: usize = 1_000;
@@ -28,47 +32,71 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The pause of eviction doubles up to this while all names are in use.
 const PAUSE_MAX: Duration = Duration::from_secs(32);
 
+/// The requests of an eviction.
+trait EvictionRequests {
+    fn leads_management_group(&self) -> bool;
+    async fn read_usage(&self, partition: &PartitionId, names: Vec<Primitive>) -> Result<Vec<NameUsage>, Rejection>;
+    async fn evict(&self, addresses: Vec<PrimitiveAddress>, as_of: Revision) -> Result<(), Rejection>;
+}
+
+impl EvictionRequests for ClusterContext {
+    fn leads_management_group(&self) -> bool {
+        self.management_replica().is_some_and(|management| management.is_leading())
+    }
+
+    async fn read_usage(&self, partition: &PartitionId, names: Vec<Primitive>) -> Result<Vec<NameUsage>, Rejection> {
+        self.router().read_usage(partition, names, self.attempt_deadline()).await
+    }
+
+    async fn evict(&self, addresses: Vec<PrimitiveAddress>, as_of: Revision) -> Result<(), Rejection> {
+        let op = RegistryOp::EvictPrimitives { addresses, as_of };
+        self.router().write_registry(op, self.attempt_deadline()).await.map(drop)
+    }
+}
+
 /// Evicts records whenever this member leads the management group and there are too many.
 pub(super) async fn evict_unused(context: ClusterContext) {
-    let is_crowded = |view: &RegistryView| {
-        view.machine_version >= version::V8 && view.registry.primitives.live_count() > PRIMITIVES_KEPT
-    };
+    evict_beyond(PRIMITIVES_KEPT, context.cluster_view(), &context).await;
+}
+
+async fn evict_beyond(kept: usize, views: &ClusterView, requests: &impl EvictionRequests) {
+    let is_crowded =
+        |view: &RegistryView| view.machine_version >= version::V8 && view.registry.primitives.live_count() > kept;
     let mut pause = PAUSE;
     loop {
-        let view = context.cluster_view().wait_for(is_crowded).await;
-        let is_leading = context.management_replica().is_some_and(|management| management.is_leading());
-        let evicted = if is_leading { evict_oldest(&context, &view).await } else { 0 };
+        let view = views.wait_for(is_crowded).await;
+        let is_leading = requests.leads_management_group();
+        let evicted = if is_leading { evict_oldest(requests, &view).await } else { 0 };
 
         pause = if is_leading && evicted == 0 { PAUSE_MAX.min(2 * pause) } else { PAUSE };
         if evicted > 0 {
             tracing::info!(evicted, "registry nearly full, records of unused names evicted");
-            let updated = context.cluster_view().wait_for(|later| later.revision != view.revision);
+            let updated = views.wait_for(|later| later.revision != view.revision);
             let _ = tokio::time::timeout(PAUSE, updated).await;
         }
         if evicted < EVICTIONS_MIN {
             tokio::time::sleep(PAUSE).await;
             let count = view.registry.primitives.live_count();
-            let grown = context.cluster_view().wait_for(|later| later.registry.primitives.live_count() > count + BATCH);
+            let grown = views.wait_for(|later| later.registry.primitives.live_count() > count + BATCH);
             let _ = tokio::time::timeout(pause - PAUSE, grown).await;
         }
     }
 }
 
 /// Runs one pass, and returns the number of evicted records.
-async fn evict_oldest(context: &ClusterContext, view: &RegistryView) -> usize {
+async fn evict_oldest(requests: &impl EvictionRequests, view: &RegistryView) -> usize {
     let records = view.registry.primitives.iter();
     let mut oldest: Vec<_> =
         records.filter(|(address, record)| !record.is_deleted && record.is_ordinary(address)).collect();
-    oldest.sort_by_key(|(_, record)| record.since);
-    let oldest: Vec<&PrimitiveAddress> = oldest.into_iter().map(|(address, _)| address).collect();
+    // Groups go first: their partitions list them, while only its record lists an empty map for certain.
+    oldest.sort_by_key(|(address, record)| (address.kind != PrimitiveKind::Group.label(), record.since));
 
     let (mut evicted, mut silent) = (0, Vec::new());
     for batch in oldest.chunks(BATCH) {
-        let addresses = find_unused(context, batch, &mut silent).await;
+        let addresses = find_unused(requests, view, batch, &mut silent).await;
         let count @ 1.. = addresses.len() else { continue };
 
-        let op = RegistryOp::EvictPrimitives { addresses, as_of: view.revision };
-        if let Err(rejection) = context.router().write_registry(op, context.attempt_deadline()).await {
+        if let Err(rejection) = requests.evict(addresses, view.revision).await {
             tracing::debug!(%rejection, "evicting records of unused names failed");
             break;
         }
@@ -83,30 +111,31 @@ async fn evict_oldest(context: &ClusterContext, view: &RegistryView) -> usize {
 /// Returns the groups and maps that their partitions report as not in use. A partition that does not respond is added to
 /// `silent`, and not asked again.
 async fn find_unused(
-    context: &ClusterContext,
-    addresses: &[&PrimitiveAddress],
+    requests: &impl EvictionRequests,
+    view: &RegistryView,
+    records: &[(&PrimitiveAddress, &PrimitiveRecord)],
     silent: &mut Vec<PartitionId>,
 ) -> Vec<PrimitiveAddress> {
-    let mut by_partition = BTreeMap::<PartitionId, Vec<_>>::new();
-    for PrimitiveAddress { partition_group, kind, name } in addresses {
+    let mut by_partition = BTreeMap::<PartitionId, Vec<Primitive>>::new();
+    for (PrimitiveAddress { partition_group, kind, name }, record) in records {
         let kinds = [PrimitiveKind::Group, PrimitiveKind::Map];
         let Some(kind) = kinds.into_iter().find(|known| known.label() == kind) else { continue };
+        let Some(group) = view.registry.partition_groups.get(partition_group) else { continue };
+
         let primitive = Primitive { kind, name: name.as_str().into() };
-        if let Ok(location) = context.router().locate(Some(partition_group.as_str()), &primitive) {
-            by_partition.entry(location.partition.clone()).or_default().push(location);
-        }
+        let index = routing::index_of(group, record.set, &primitive);
+        by_partition.entry(PartitionId { group: group.name.clone(), index }).or_default().push(primitive);
     }
     by_partition.retain(|partition, _| !silent.contains(partition));
 
     let mut unused = Vec::new();
-    for (partition, locations) in by_partition {
-        let primitives = locations.iter().map(|location| location.primitive.clone()).collect();
-        let Ok(usage) = context.router().read_usage(&partition, primitives, context.attempt_deadline()).await else {
+    for (partition, names) in by_partition {
+        let Ok(usage) = requests.read_usage(&partition, names.clone()).await else {
             silent.push(partition);
             continue;
         };
-        let found = locations.iter().zip(usage).filter(|(_, usage)| *usage != NameUsage::InUse);
-        unused.extend(found.map(|(location, _)| location.address()));
+        let found = names.iter().zip(usage).filter(|(_, usage)| *usage != NameUsage::InUse);
+        unused.extend(found.map(|(primitive, _)| address(&partition.group, primitive)));
     }
     unused
 }
