@@ -108,7 +108,14 @@ impl<K: Hash, V> Items<K, V> {
 
     fn remove(&mut self, at: usize) -> V {
         self.fingerprints.remove(at);
-        self.pairs.remove(at).1
+        let (_, value) = self.pairs.remove(at);
+
+        // A few entries that outlive their neighbours must not each keep the memory of a full chunk.
+        if self.pairs.capacity() > CHUNK_MAX / 8 && self.pairs.len() < self.pairs.capacity() / 4 {
+            self.pairs.shrink_to(2 * self.pairs.len());
+            self.fingerprints.shrink_to(2 * self.pairs.len());
+        }
+        value
     }
 
     fn split_off(&mut self, at: usize) -> Self {
@@ -465,6 +472,18 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn scattered_survivors_keep_little_memory() {
+        let keys = 0..100 * CHUNK_MAX;
+        let mut map: ChunkedMap<usize, ()> = keys.clone().map(|key| (key, ())).collect();
+        for key in keys.rev().filter(|key| !key.is_multiple_of(CHUNK_MAX)) {
+            map.remove(&key);
+        }
+
+        let capacity: usize = map.chunks.iter().map(|chunk| chunk.items.pairs.capacity()).sum();
+        assert!(capacity <= map.len() * CHUNK_MAX / 8, "{capacity} slots for {} keys", map.len());
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]

@@ -122,6 +122,11 @@ impl Lock {
         while let Some(next) = self.grant_next() {
             emit(context, name, granted(next));
         }
+
+        // A lock may be held long after a crowd of waiters has left.
+        if self.queue.len() < self.queue.capacity() / 4 {
+            self.queue.shrink_to(2 * self.queue.len());
+        }
     }
 }
 

@@ -97,3 +97,15 @@ fn from_version_8_a_group_of_ten_thousand_can_make_room_for_a_surge() {
     assert_eq!(partition.unwitnessed(None, join).unwrap_err().code, ErrorCode::LimitReached);
     partition.assert_restorable();
 }
+
+#[test]
+fn a_held_lock_keeps_no_room_for_waiters_that_are_gone() {
+    let mut partition = Partition::newest();
+    let sessions: Vec<_> = (0..100).map(|pod| partition.session(&format!("pod-{pod}"))).collect();
+    for session in &sessions {
+        partition.ok(lock("l", LockOp::Acquire { session: *session, wait: true }));
+    }
+
+    partition.ok(Command::ExpireSessions(sessions[1..].to_vec()));
+    assert!(partition.machine.locks.get(&LockName::from("l")).unwrap().queue.capacity() <= 4);
+}
