@@ -1,11 +1,13 @@
 //! `coterie-sidecar`: runs a sidecar, drains one, or checks a configuration.
 
+use std::convert::Infallible;
 use std::io::IsTerminal as _;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Parser, Subcommand};
@@ -296,8 +298,6 @@ async fn run(run: Run) -> anyhow::Result<()> {
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };
-    // Opening the log reads whole segments. An idle process allocates too little for mimalloc to return that memory.
-    mimalloc::collect(true);
     tracing::info!(%member, version = env!("CARGO_PKG_VERSION"), "sidecar started");
     tokio::select! {
         ended = node.wait() => match ended {
@@ -306,9 +306,20 @@ async fn run(run: Run) -> anyhow::Result<()> {
         },
         _ = terminate.recv() => node.stop().await,
         _ = interrupt.recv() => node.stop().await,
+        never = return_free_memory() => match never {},
     }
     tracing::info!(%member, "sidecar stopped");
     Ok(())
+}
+
+/// Returns freed memory to the system: at once what opening the log has read, and later what departed pods have left. An idle
+/// process allocates too little for mimalloc to do that by itself.
+async fn return_free_memory() -> Infallible {
+    const INTERVAL: Duration = Duration::from_secs(60);
+    loop {
+        mimalloc::collect(true);
+        tokio::time::sleep(INTERVAL).await;
+    }
 }
 
 fn versions(Cap(cap): Cap) -> Versions {

@@ -235,6 +235,10 @@ pub const CLIENT_CLOCK_AHEAD_MS_MAX: u64 = 300_000;
 pub const WATCHES_MAX: usize = 10_000;
 /// The events that a partition keeps for watches that resume. Exceeded: an older watch gets `resync`.
 pub const EVENTS_KEPT: usize = 4_096;
+/// The time for which a partition keeps those events at least. It keeps them at most twice as long.
+pub const EVENT_AGE_MS: u64 = 300_000;
+/// The newest events of a partition, which it keeps at any age. Exceeded: an older watch gets `resync`.
+pub const AGED_EVENTS_KEPT: usize = 256;
 /// The size of the events that a partition keeps. Map values may be large. Exceeded: an older watch gets `resync`.
 pub const EVENTS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The events that may wait for one slow watcher. Exceeded: it gets `resync`.

@@ -24,6 +24,8 @@ use crate::ticker::Ticker;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of refreshes after a snapshot within which the files that it replaces are freed.
 const SETTLING_REFRESHES: u32 = 3;
+/// The refreshes for which the log keeps an entry cached at least: a minute. Followers and the machine need it sooner.
+const CACHED_REFRESHES: u64 = 120;
 /// A replica spends one step of [`Machine::footprint`] per this many applied bytes, so the cost per command stays
 /// constant.
 const BYTES_PER_STEP: u64 = 16;
@@ -60,10 +62,14 @@ impl Capacity {
         let (shared, task_env) = (Arc::downgrade(&capacity.0), env.clone());
         let task = async move {
             let mut was_short = false;
-            loop {
+            for refreshes in 1_u64.. {
                 ticker.next_multiple(REFRESH_INTERVAL).await;
                 let Some(capacity) = shared.upgrade().map(Self) else { return };
                 capacity.refresh(&task_env);
+                if let Some(log) = capacity.0.log.as_ref().filter(|_| refreshes.is_multiple_of(CACHED_REFRESHES)) {
+                    log.evict_aged();
+                }
+
                 let shortage = capacity.memory().shortage().or_else(|| capacity.volume_shortage(0));
                 match (&shortage, was_short) {
                     (Some(Shortage { reason, .. }), false) => {

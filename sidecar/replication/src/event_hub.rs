@@ -16,7 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
 use coterie_core::command::{Event, PrimitiveView, WatchScope};
-use coterie_core::limits::{EVENTS_BYTES_MAX, EVENTS_KEPT, WATCHER_QUEUE_BYTES_MAX, WATCHER_QUEUE_MAX};
+use coterie_core::limits::{
+    AGED_EVENTS_KEPT, EVENTS_BYTES_MAX, EVENTS_KEPT, WATCHER_QUEUE_BYTES_MAX, WATCHER_QUEUE_MAX,
+};
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, PartitionId, Primitive, Revision};
 use coterie_mutants::{Mutant, Point, is_on, rarely};
@@ -100,6 +102,8 @@ pub(crate) struct EventHub {
     /// Every event of the partition after this one is in the ring.
     floor: EventId,
     removals: Removals,
+    /// The newest event at the last call of [`EventHub::drop_aged`].
+    aged: EventId,
     watchers: BTreeMap<Primitive, Audience>,
     /// The groups whose broadcasts of elections are paused.
     paused: BTreeSet<Primitive>,
@@ -255,11 +259,21 @@ impl EventHub {
             }
             self.bytes += event.retained_bytes;
             self.ring.push_back(event);
-            while self.ring.len() > EVENTS_KEPT || self.bytes > self.bytes_max {
-                let Some(oldest) = self.ring.pop_front() else { break };
-                self.bytes -= oldest.retained_bytes;
-                self.floor = oldest.id;
-            }
+            self.drop_oldest_while(|hub, _| hub.ring.len() > EVENTS_KEPT || hub.bytes > hub.bytes_max);
+        }
+    }
+
+    /// Drops the events that are older than the previous call, except the newest few. They describe pods that may be gone.
+    pub(crate) fn drop_aged(&mut self) {
+        self.drop_oldest_while(|hub, oldest| hub.ring.len() > AGED_EVENTS_KEPT && oldest <= hub.aged);
+        self.aged = self.ring.back().map(|newest| newest.id).unwrap_or_default();
+    }
+
+    fn drop_oldest_while(&mut self, is_surplus: impl Fn(&Self, EventId) -> bool) {
+        while let Some(oldest) = self.ring.front().filter(|oldest| is_surplus(self, oldest.id)) {
+            self.bytes -= oldest.retained_bytes;
+            self.floor = oldest.id;
+            self.ring.pop_front();
         }
     }
 
@@ -267,6 +281,7 @@ impl EventHub {
     /// write lock.
     pub(crate) fn reset(&mut self, revision: Option<Revision>) {
         self.ring.clear();
+        self.aged = EventId::default();
         self.bytes = 0;
         self.floor = floor_at(revision);
         self.removals = Removals::after(self.floor);
@@ -371,4 +386,34 @@ impl EventHub {
 /// Returns the event ID after which a state that starts at `revision` knows every event.
 fn floor_at(revision: Option<Revision>) -> EventId {
     revision.map_or(EventId::default(), |revision| EventId { revision, ordinal: u32::MAX })
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_core::GroupName;
+    use coterie_core::command::{EventKind, GroupEvent};
+
+    use super::*;
+
+    #[test]
+    fn a_quiet_partition_keeps_only_its_newest_events_and_older_watches_resync() {
+        let (mut hub, group) = (EventHub::new(None), Primitive::from(&GroupName::from("workers")));
+        let id = |revision| EventId { revision: Revision(revision as u64), ..EventId::default() };
+        let event = |revision| Event {
+            id: id(revision),
+            primitive: group.clone(),
+            kind: EventKind::Group(GroupEvent::Deleted),
+        };
+        let missed = |hub: &EventHub, after| {
+            hub.since(&group, &WatchScope::Whole, id(after), &Machine::new(0)).map(|events| events.len())
+        };
+        hub.publish((1..=EVENTS_KEPT).map(event).collect());
+
+        hub.drop_aged();
+        assert_eq!(missed(&hub, 1), Some(EVENTS_KEPT - 1));
+
+        hub.drop_aged();
+        assert_eq!(missed(&hub, 1), None);
+        assert_eq!(missed(&hub, EVENTS_KEPT - AGED_EVENTS_KEPT), Some(AGED_EVENTS_KEPT));
+    }
 }

@@ -297,10 +297,15 @@ impl Replica {
         let task = async move {
             let capacity = &replica.meter.capacity;
             let mut refreshed = capacity.refreshed();
+            let mut aged_at = tokio::time::Instant::now();
             loop {
                 replica.with_state_and_hub(|state, hub| {
                     replica.meter.measure(&state.machine);
                     hub.limit_bytes(capacity.history_bytes());
+                    if aged_at.elapsed().as_millis() >= coterie_core::limits::EVENT_AGE_MS.into() {
+                        hub.drop_aged();
+                        aged_at = tokio::time::Instant::now();
+                    }
                 });
                 if capacity.needs_compaction() {
                     replica.snapshot_due.notify_one();

@@ -216,6 +216,11 @@ impl Log {
         self.handle.shared.lock().cached_bytes()
     }
 
+    /// Evicts the cached entries that are older than the previous call. Call it regularly, so that a quiet log holds none.
+    pub fn evict_aged(&self) {
+        self.handle.shared.lock().evict_aged();
+    }
+
     /// Writes the queued records and stops the writer. Every later call fails. Returns once the writer has stopped.
     pub async fn close(&self) {
         self.handle.shared.start_closing();

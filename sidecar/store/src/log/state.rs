@@ -75,6 +75,8 @@ pub(super) struct Partition {
     cached: VecDeque<Bytes>,
     /// The size of the written entries in `cached`, including their overhead.
     cached_bytes: usize,
+    /// The end of the log at the last call of [`Partition::evict_aged`].
+    aged_end: u64,
 }
 
 /// A value, and the segment in which it was last written.
@@ -226,6 +228,23 @@ impl Partition {
             Slot::Queued(_) => 0,
             Slot::Written(_) => self.uncache(CacheEnd::Front, slot),
         }
+    }
+
+    /// Evicts the entries that the previous call found in the log, and releases spare capacity. Returns the freed bytes.
+    fn evict_aged(&mut self) -> usize {
+        let newer = usize::try_from(self.end().saturating_sub(self.aged_end)).unwrap_or(usize::MAX);
+        self.aged_end = self.end();
+
+        let mut freed = 0;
+        while self.cached.len() > newer
+            && let bytes @ 1.. = self.evict()
+        {
+            freed += bytes;
+        }
+
+        self.cached.shrink_to(2 * self.cached.len());
+        self.slots.shrink_to(2 * self.slots.len());
+        freed
     }
 
     /// Records where an entry was written, unless it was dropped or replaced since. Returns the bytes that become
@@ -426,6 +445,11 @@ impl State {
                 }
             }
         }
+    }
+
+    /// Evicts the entries that are older than the previous call.
+    pub(super) fn evict_aged(&mut self) {
+        self.cached_bytes -= self.partitions.values_mut().map(Partition::evict_aged).sum::<usize>();
     }
 
     /// Returns the size of the written entries in the cache, including their overhead.

@@ -227,6 +227,29 @@ fn the_cache_stays_within_its_bound_and_everything_stays_readable() {
 }
 
 #[test]
+fn a_quiet_log_empties_its_cache_and_stays_readable() {
+    let disk = disk();
+    run_process(async {
+        let log = open(&disk).unwrap();
+        let partition = log.partition("p");
+        append(&partition, 1..=100).await.unwrap();
+        settle().await;
+        let cached = log.cached_bytes();
+        log.evict_aged();
+        assert_eq!(log.cached_bytes(), cached);
+
+        append(&partition, 101..=101).await.unwrap();
+        settle().await;
+        log.evict_aged();
+        assert!((1..cached).contains(&log.cached_bytes()), "the new entry stays");
+
+        log.evict_aged();
+        assert_eq!(log.cached_bytes(), 0);
+        assert_eq!(indexes(&partition), Vec::from_iter(1..=101));
+    });
+}
+
+#[test]
 fn an_io_error_is_final_and_reported() {
     let disk = disk();
     run_process(async {
