@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use crate::code::Rejection;
 use crate::ids::{
     ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, QueueId, RequestId, Revision, SessionId, TaskId,
-    Term,
 };
 use crate::primary_backup::Configuration;
 use crate::registry::{PartitionGroupRecord, PrimitiveRecord};

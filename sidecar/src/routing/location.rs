@@ -49,7 +49,7 @@ impl PrimitiveLocation {
 }
 
 /// Returns the registry's key for a primitive of a partition group.
-pub(super) fn address(group: &PartitionGroupName, primitive: &Primitive) -> PrimitiveAddress {
+pub(crate) fn address(group: &PartitionGroupName, primitive: &Primitive) -> PrimitiveAddress {
     let (partition_group, kind, name) = (group.clone(), primitive.kind.label().to_owned(), primitive.name.to_string());
     PrimitiveAddress { partition_group, kind, name }
 }
