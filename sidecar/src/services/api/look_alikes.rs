@@ -83,7 +83,7 @@ async fn find_stored(
     }
 
     for (partition_group, answer) in ask_partitions(backend, registry, &Query::Usage(primitives.clone())).await {
-        let QueryResult::Usage { names, term_floor: _ } = answer else { continue };
+        let QueryResult::Usage(names) = answer else { continue };
         let present = primitives.iter().zip(names).filter(|(_, usage)| *usage != NameUsage::Absent);
         stored.extend(present.map(|(primitive, _)| (partition_group.clone(), primitive.clone())));
     }
