@@ -16,7 +16,7 @@ pub const LINK_CALLS_MAX: usize = 4 * 1024;
 pub const APPEND_STREAM_QUEUE_MAX: usize = 128;
 /// Snapshot messages queued for their connection. The sender bounds how far it reads ahead.
 pub const SNAPSHOT_QUEUE_MAX: usize = 1;
-/// How long connecting to a peer, a hello or opening a stream may take. A client sidecar adds its fleet's spread.
+/// How long connecting to a peer, a hello or opening a stream may take. A client sidecar adds its fleet's period.
 pub const PEER_CONNECT_MS_MAX: u64 = 1_000;
 /// The interval and the timeout of HTTP/2 pings. A peer that misses one is dialled again, as its address may have
 /// changed.
@@ -28,15 +28,17 @@ pub const ACCEPTED_KEEP_ALIVE_MS: u64 = 10_000;
 pub const ROUTE_TIMERS_FACTOR_MAX: u64 = 6;
 /// Searches for a relay after which a client sidecar closes a silent route.
 pub const RELAY_SEARCHES_MAX: usize = 3;
-/// What each client sidecar adds to the time over which all of them reconnect: twice a member's CPU time for that.
+/// What each client sidecar adds to the period in which all of them retry once: twice a member's CPU time for a reconnect.
 pub const SPREAD_MS_PER_CLIENT: u64 = 2;
-/// The longest time over which client sidecars reconnect.
+/// The longest such period. It is also at most a quarter of the session timeout, so several keep-alives fit into that.
 pub const SPREAD_MS_MAX: u64 = 8_000;
-/// How many spreads a client sidecar without receivers may take to reconnect to a member that is back. Nothing waits
+/// How long a large fleet leaves the members alone after the loss of one: about an election with any timing profile.
+pub const ELECTION_QUIET_MS_MAX: u64 = 1_000;
+/// How many periods a client sidecar without receivers may take to reconnect to a member that is back. Nothing waits
 /// for that connection, and its handshake costs several times as much as a call.
-pub const IDLE_RECONNECT_SPREADS: u32 = 4;
+pub const IDLE_RECONNECT_PERIODS: u32 = 4;
 /// Subscribers that are sent a changed topology at once.
-pub const TOPOLOGIES_AT_ONCE: usize = 100;
+pub const TOPOLOGIES_AT_ONCE: usize = 50;
 /// The pause after each such batch.
 pub const TOPOLOGY_PAUSE_MS: u64 = 50;
 /// How long the status of a client sidecar waits for the list of the others.
@@ -111,7 +113,7 @@ pub const SENT_VIEWS_MAX: usize = 32;
 pub const BACKOFF_MS_MIN: u64 = 10;
 /// The longest backoff between retries.
 pub const BACKOFF_MS_MAX: u64 = 100;
-/// The longest backoff before a client sidecar reopens a reverse link or a subscription, before jitter.
+/// The longest backoff before a client sidecar reopens a reverse link or a subscription, before the wait for its slot.
 pub const RECONNECT_BACKOFF_MS_MAX: u64 = 2_000;
 /// The timeout of one attempt of a forwarded request, so that a dead peer does not use up the whole deadline.
 pub const ATTEMPT_MS_MAX: u64 = 1_000;
@@ -135,7 +137,7 @@ pub const STALE_REPLICA_SWITCH_MS: u64 = 5_000;
 pub const FAILED_REPLICA_MS: u64 = 10_000;
 /// How long a watch may look for another replica before its watcher is told that its view may be stale.
 pub const WATCH_RECONNECT_MS: u64 = 500;
-/// The longest backoff before a watch tries another replica, before jitter.
+/// The longest backoff before a watch tries another replica, before the wait for its slot.
 pub const WATCH_BACKOFF_MS_MAX: u64 = 1_000;
 /// Bytes of the watched entries that a sidecar without a replica keeps for later watchers. Beyond that, each downloads
 /// its own snapshot.

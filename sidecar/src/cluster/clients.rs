@@ -40,7 +40,7 @@ pub(super) async fn run_duties(context: ClusterContext) {
             let _ = views.changed().await;
         } else {
             let pause = Duration::from_millis(limits::REGISTRY_POLL_MS);
-            tokio::time::sleep(pause + context.peers().spread().jitter()).await;
+            tokio::time::sleep(context.peers().spread().slot_after(pause)).await;
         }
     }
 }

@@ -65,7 +65,7 @@ pub(super) async fn register(context: &ClusterContext) -> bool {
             }
         }
         let awaits_view = context.is_client() && context.cluster_view().view().is_err();
-        let pause = Duration::from_millis(limits::BACKOFF_MS_MAX) + context.peers().spread().jitter();
+        let pause = context.peers().spread().slot_after(Duration::from_millis(limits::BACKOFF_MS_MAX));
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             _ = context.cluster_view().wait_for(|_| true), if awaits_view => {}

@@ -53,14 +53,16 @@ pub(super) async fn run(context: ClusterContext) {
         }
 
         let uninformed = subscription.informed.elapsed();
-        let spread = context.peers().spread().jitter_within(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
-        if subscription.is_polling || uninformed > Duration::from_millis(limits::REACHABLE_MS) + spread {
+        let spread = context.peers().spread();
+        // The topology ends the other retries, so even the largest fleet does not wait long for it.
+        let period = spread.period().min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
+        if subscription.is_polling || uninformed > Duration::from_millis(limits::REACHABLE_MS) + period {
             set_report(&context, None);
         }
         // The backoff grows with the outage, and is that of a round over all members.
         let round = (uninformed / 2).min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
         let pause = (round / members.len().max(1) as u32).max(Duration::from_millis(limits::BACKOFF_MS_MIN));
-        sleep(if subscription.is_polling { POLL_INTERVAL } else { pause + spread }).await;
+        sleep(if subscription.is_polling { POLL_INTERVAL } else { spread.slot_within(period, pause) }).await;
     }
 }
 
@@ -151,8 +153,9 @@ impl Subscription {
             }
             // Without a quorum all members are stale, and a fleet that keeps moving would slow the election.
             review.get_or_insert_with(|| {
-                let stay = (POLL_INTERVAL + context.peers().spread().jitter()) * self.stale_members.min(STAYS_MAX);
-                Instant::now() + POLL_INTERVAL + stay
+                let spread = context.peers().spread();
+                let stay = (POLL_INTERVAL + spread.period()) * self.stale_members.min(STAYS_MAX);
+                Instant::now() + spread.slot_after(POLL_INTERVAL + stay)
             });
         }
     }
@@ -174,7 +177,7 @@ impl Subscription {
             registry.clients.extend(own.map(|record| (record.name.clone(), record.clone())));
             context.cluster_view().update(RegistryView { registry, is_partial: true, ..*polled });
         }
-        context.peers().spread().set_ms(spread_ms);
+        context.peers().spread().set_period_ms(spread_ms);
         set_report(context, Some(ReachabilityReport { reporter: member.clone(), reachable }));
         Ok(())
     }

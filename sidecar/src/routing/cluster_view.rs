@@ -255,6 +255,11 @@ impl ClusterView {
         *self.reported_down() = down;
     }
 
+    /// Returns whether the topology reports a member as down.
+    pub(crate) fn is_reported_down(&self, member: &MemberName) -> bool {
+        self.reported_down().contains(member)
+    }
+
     fn reported_down(&self) -> MutexGuard<'_, BTreeSet<MemberName>> {
         self.reported_down.lock().expect("no panic while the lock is held")
     }
@@ -265,7 +270,7 @@ impl ClusterView {
         let Some(view) = self.view.borrow().clone() else { return Vec::new() };
         let Some((_, partition)) = view.registry.partition(partition) else { return Vec::new() };
         let replicas = partition.replicas.iter().map(|(member, _)| member.clone());
-        let (down, up): (Vec<_>, Vec<_>) = replicas.partition(|member| self.reported_down().contains(member));
+        let (down, up): (Vec<_>, Vec<_>) = replicas.partition(|member| self.is_reported_down(member));
         if up.is_empty() { down } else { up }
     }
 
@@ -274,7 +279,7 @@ impl ClusterView {
     pub fn candidate(&self, partition: &PartitionId, own: &MemberName, round: usize) -> MemberName {
         if round.is_multiple_of(2)
             && let Some(leading) = self.leader(partition)
-            && !self.reported_down().contains(&leading.member)
+            && !self.is_reported_down(&leading.member)
         {
             return leading.member;
         }

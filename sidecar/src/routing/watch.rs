@@ -201,7 +201,10 @@ impl Watch {
                     return Some(WatchUpdate::Connection(state));
                 }
                 SourceUpdate::Ended(SourceEnd::Disconnected) => self.disconnect(),
-                SourceUpdate::Ended(SourceEnd::LeaderMoved) => self.reconnect_after(Duration::ZERO),
+                SourceUpdate::Ended(SourceEnd::LeaderMoved) => {
+                    let backoff = self.next_backoff();
+                    self.reconnect_after(backoff);
+                }
                 SourceUpdate::Ended(SourceEnd::Overflowed) => {
                     (self.gap, self.source) = (GapReport::Resync, WatchSource::None(None));
                 }
@@ -270,20 +273,24 @@ impl Watch {
 
     /// Drops a source that has failed, perhaps for a whole fleet.
     fn disconnect(&mut self) {
-        self.reconnect_after(self.router.0.peers.spread().jitter());
+        let backoff = self.next_backoff();
+        self.reconnect_after(self.router.0.peers.spread().slot_after_election(backoff));
     }
 
-    /// Drops the source, and connects again after a backoff and `jitter`.
-    fn reconnect_after(&mut self, jitter: Duration) {
-        let now = Instant::now();
+    fn next_backoff(&mut self) -> Duration {
         let has_lasted =
-            self.stale_at.is_none() && now - self.connected_at > Duration::from_millis(WATCH_BACKOFF_MS_MAX);
+            self.stale_at.is_none() && self.connected_at.elapsed() > Duration::from_millis(WATCH_BACKOFF_MS_MAX);
         self.backoff_ms = WATCH_BACKOFF_MS_MAX.min(2 * if has_lasted { BACKOFF_MS_MIN } else { self.backoff_ms });
         let backoff = Duration::from_millis(self.backoff_ms);
-        self.source = WatchSource::None(Some(now + jitter + random_between(&self.router.0.env, backoff / 2, backoff)));
+        random_between(&self.router.0.env, backoff / 2, backoff)
+    }
 
-        // A short wait does not make the view stale, but that of a very large fleet does.
-        let tolerated = jitter.min(Duration::from_millis(STALE_MS - WATCH_RECONNECT_MS));
+    /// Drops the source, and sets the time of the next attempt.
+    fn reconnect_after(&mut self, pause: Duration) {
+        let now = Instant::now();
+        self.source = WatchSource::None(Some(now + pause));
+        // The wait for a slot makes the view stale only in a large fleet.
+        let tolerated = self.router.0.peers.spread().period().min(Duration::from_millis(STALE_MS - WATCH_RECONNECT_MS));
         self.stale_at.get_or_insert(now + tolerated + Duration::from_millis(WATCH_RECONNECT_MS));
     }
 

@@ -121,7 +121,7 @@ impl Peers {
             plaintext,
             sender,
             timers,
-            spread: Spread::new(env),
+            spread: Spread::new(sender.run, timers.spread_max_ms),
             fork: Fork::default(),
             known: Mutex::default(),
             reverse_links: Mutex::default(),

@@ -26,16 +26,17 @@ pub struct RouteTimers {
     /// Whether routes are silent at rest, as those of a client sidecar are.
     pub(super) is_quiet: bool,
     factor: u64,
+    pub(super) spread_max_ms: u64,
 }
 
 impl RouteTimers {
     /// The timers of a member.
-    pub const MEMBER: Self = Self { is_quiet: false, factor: 1 };
+    pub const MEMBER: Self = Self { is_quiet: false, factor: 1, spread_max_ms: 0 };
 
     /// Returns the timers of a client sidecar. They grow with the session timeout, so one setting slows a large fleet.
     pub fn of_client(session_timeout_ms: u64) -> Self {
         let factor = session_timeout_ms.div_ceil(SESSION_TTL_MS_DEFAULT).min(limits::ROUTE_TIMERS_FACTOR_MAX);
-        Self { is_quiet: true, factor }
+        Self { is_quiet: true, factor, spread_max_ms: limits::SPREAD_MS_MAX.min(session_timeout_ms / 4) }
     }
 
     /// Returns how long a response may take before the route is pinged.

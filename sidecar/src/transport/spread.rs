@@ -1,56 +1,85 @@
-//! The time over which the client sidecars of a cluster spread what they all must do, such as a reconnect.
+//! Spreads what all client sidecars of a cluster must do at once, such as a reconnect or a retry.
 //!
-//! A member can serve each of them once in that time, so it is also how late a busy member may answer. On a member it
-//! is zero.
+//! ```text
+//!            ├──── period ────┤
+//! client A   ▲                ▲                ▲
+//! client B        ▲                ▲                ▲
+//! client C              ▲                ▲                ▲
+//! ```
+//!
+//! Each client has one slot in a period, and recovers only in its slots. So it wakes once for all its retries, and the
+//! fleet asks no more of a member than that can serve. The period grows with the fleet. On a member it is zero.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use coterie_env::Env;
+use tokio::time::Instant;
 
 use crate::base::limits;
-use crate::base::retry::random_between;
 
-/// The spread of this sidecar's cluster. Clones share it.
+/// The slots of this sidecar. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Spread {
-    env: Env,
-    ms: Arc<AtomicU64>,
+    period_ms: Arc<AtomicU64>,
+    period_max_ms: u64,
+    started: Instant,
+    /// A random number that places the slot in the period.
+    phase: u64,
 }
 
 impl Spread {
-    pub(super) fn new(env: &Env) -> Self {
-        Self { env: env.clone(), ms: Arc::default() }
+    pub(super) fn new(phase: u64, period_max_ms: u64) -> Self {
+        Self { period_ms: Arc::default(), period_max_ms, started: Instant::now(), phase }
     }
 
-    pub(crate) fn set_ms(&self, ms: u64) {
-        self.ms.store(ms.min(limits::SPREAD_MS_MAX), Ordering::Relaxed);
+    pub(crate) fn set_period_ms(&self, period_ms: u64) {
+        self.period_ms.store(period_ms.min(self.period_max_ms), Ordering::Relaxed);
     }
 
-    pub(super) fn get(&self) -> Duration {
-        Duration::from_millis(self.ms.load(Ordering::Relaxed))
+    pub(crate) fn period(&self) -> Duration {
+        Duration::from_millis(self.period_ms.load(Ordering::Relaxed))
     }
 
-    /// Returns a random delay within the spread.
-    pub(crate) fn jitter(&self) -> Duration {
-        self.jitter_within(Duration::MAX)
+    /// Returns the time until the first slot that is at least `pause` away.
+    pub(crate) fn slot_after(&self, pause: Duration) -> Duration {
+        self.slot_within(self.period(), pause)
     }
 
-    /// Returns a random delay within the spread, and within `max`.
-    pub(crate) fn jitter_within(&self, max: Duration) -> Duration {
-        random_between(&self.env, Duration::ZERO, self.get().min(max))
+    /// Like [`Self::slot_after`], with a period of its own.
+    pub(crate) fn slot_within(&self, period: Duration, pause: Duration) -> Duration {
+        let period = period.as_nanos();
+        let Some(slot) = u128::from(self.phase).checked_rem(period) else { return pause };
+        let position = (self.started.elapsed() + pause).as_nanos() % period;
+        pause + Duration::from_nanos_u128((slot + period - position) % period)
     }
 
-    /// Returns a pause of about the spread, and at most `max`. With it, a fleet retries no faster than a member serves.
-    pub(crate) fn backoff_within(&self, max: Duration) -> Duration {
-        let longest = self.get().min(max);
-        random_between(&self.env, longest / 2, longest)
+    /// Like [`Self::slot_after`], after the loss of a member. A large fleet first leaves the others time for their election.
+    pub(crate) fn slot_after_election(&self, pause: Duration) -> Duration {
+        self.slot_after(pause.max(self.period().min(Duration::from_millis(limits::ELECTION_QUIET_MS_MAX))))
     }
 
     /// Returns how long it may take to open a connection or a stream. A fleet that gave up sooner would have a busy member
     /// do the same work again, and keep it busy.
     pub(crate) fn open_timeout(&self) -> Duration {
-        Duration::from_millis(limits::PEER_CONNECT_MS_MAX) + self.get()
+        Duration::from_millis(limits::PEER_CONNECT_MS_MAX) + self.period()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn retries_share_a_slot_and_a_member_has_none() {
+        let spread = Spread::new(300_000_000, 1_000);
+        assert_eq!(spread.slot_after_election(20 * MS), 20 * MS);
+
+        spread.set_period_ms(8_000);
+        assert_eq!([0, 20, 300, 301].map(|pause| spread.slot_after(pause * MS).as_millis()), [300, 300, 300, 1_300]);
+        tokio::time::advance(400 * MS).await;
+        assert_eq!((spread.slot_after(20 * MS), spread.slot_after_election(20 * MS)), (900 * MS, 1_900 * MS));
     }
 }

@@ -25,7 +25,7 @@ pub(crate) enum SourceUpdate {
 pub(crate) enum SourceEnd {
     /// The watch can resume elsewhere.
     Disconnected,
-    /// The watch follows its partition's leader to another member, and has waited for its turn.
+    /// The watch follows its partition's leader to another member, and has waited for its slot.
     LeaderMoved,
     /// The watcher was too slow, and needs a resync.
     Overflowed,

@@ -173,7 +173,7 @@ impl UpstreamReader {
         let is_elsewhere = |leader: &MemberName| *leader != self.request.member;
         cluster_view.wait_for_leader(partition, is_elsewhere).await;
         // A whole fleet moves, and the former leader's replica serves it meanwhile.
-        sleep(self.watches.0.peers.spread().jitter()).await;
+        sleep(self.watches.0.peers.spread().slot_after(Duration::ZERO)).await;
         let leader = cluster_view.wait_for_leader(partition, is_elsewhere).await;
         self.watches.table().failures.remove(&(partition.clone(), leader));
     }

@@ -34,9 +34,7 @@ pub(crate) async fn run(service: Service, open_links: ReverseLinks) {
     loop {
         for member in context.peers().members() {
             if context.is_up(&member) && known.insert(member.clone()) {
-                // All client sidecars learn together that a member is back.
-                let delay = if is_first { Duration::ZERO } else { context.peers().spread().jitter() };
-                links.push(keep_open(&service, &open_links, member, delay));
+                links.push(keep_open(&service, &open_links, member, is_first));
             }
         }
         is_first &= context.cluster_view().view().is_err();
@@ -48,12 +46,15 @@ pub(crate) async fn run(service: Service, open_links: ReverseLinks) {
 }
 
 /// Reopens the reverse link to one member whenever it ends, for as long as that member is reachable.
-async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberName, delay: Duration) -> MemberName {
+async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberName, is_first: bool) -> MemberName {
     let (context, mut pause_ms) = (&service.context, limits::BACKOFF_MS_MAX);
-    tokio::time::sleep(delay).await;
-    let idle_delay = delay * (limits::IDLE_RECONNECT_SPREADS - 1);
-    // A receiver ends the delay.
-    let _ = tokio::time::timeout(idle_delay, open_links.receivers().wait_for(|receivers| *receivers > 0)).await;
+    let spread = context.peers().spread();
+    if !is_first {
+        // All client sidecars learn together that a member is back. Those with a receiver go first.
+        let idle = spread.slot_within(spread.period() * limits::IDLE_RECONNECT_PERIODS, Duration::ZERO);
+        tokio::time::sleep(spread.slot_after(Duration::ZERO)).await;
+        let _ = tokio::time::timeout(idle, open_links.receivers().wait_for(|receivers| *receivers > 0)).await;
+    }
 
     while context.peers().client(&member).is_ok() && context.is_up(&member) {
         pause_ms = match Box::pin(serve(service, open_links, &member)).await {
@@ -64,11 +65,7 @@ async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberN
                 (pause_ms * 2).min(limits::RECONNECT_BACKOFF_MS_MAX)
             }
         };
-        let (pause, has_receivers) = (Duration::from_millis(pause_ms), *open_links.receivers().borrow() > 0);
-        tokio::time::sleep(
-            pause + context.peers().spread().jitter_within(if has_receivers { pause } else { Duration::MAX }),
-        )
-        .await;
+        tokio::time::sleep(spread.slot_after_election(Duration::from_millis(pause_ms))).await;
     }
     member
 }

@@ -58,6 +58,11 @@ async fn replacement(peers: &Peers, route: &Route, liveness: &Liveness) -> Arc<R
         if timers.is_quiet && searches == 0 {
             liveness.check_due(timers, || route.monitor.last_read()).await;
             since = Instant::now();
+            if liveness.is_reported_down() && route.monitor.last_read().is_none() {
+                continue;
+            }
+        } else if timers.is_quiet {
+            sleep(peers.spread().slot_after(timers.idle())).await;
         } else {
             sleep_until(since + timers.idle()).await;
         }
@@ -85,7 +90,7 @@ async fn replacement(peers: &Peers, route: &Route, liveness: &Liveness) -> Arc<R
 /// Returns when the route last received bytes, if that was after `since`. Pings a route that has received none.
 async fn read_since(route: &Route, since: Instant, timers: RouteTimers, spread: &Spread) -> Option<Instant> {
     if route.monitor.last_read() <= Some(since) {
-        let deadline = Instant::now() + timers.ping(spread.get());
+        let deadline = Instant::now() + timers.ping(spread.period());
         if timeout_at(deadline, route.answers()).await == Ok(true) && timers.is_quiet {
             return route.monitor.last_read();
         }

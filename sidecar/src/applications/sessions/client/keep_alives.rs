@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::Sessions;
 use super::schedule::{KeepAliveBatch, KeepAliveSchedule, ScheduleRequest};
 use crate::applications::sessions::tracker::{KeepAlive, KeepAliveResult, ReleaseAck};
+use crate::base::limits;
 use crate::base::session_state::SessionState;
 use crate::transport::CallError;
 use crate::transport::client::to_wire;
@@ -168,7 +169,10 @@ impl Sessions {
         let parts = &self.parts;
         for ((partition, id), mut result) in sessions.into_iter().zip(results) {
             match &result {
-                KeepAliveResult::NotLeader(Some(named)) if parts.cluster_view.is_just_deposed(&partition, named) => {
+                KeepAliveResult::NotLeader(Some(named))
+                    if parts.cluster_view.is_just_deposed(&partition, named)
+                        || parts.cluster_view.is_reported_down(named) =>
+                {
                     result = KeepAliveResult::NotLeader(None);
                 }
                 KeepAliveResult::NotLeader(_) if parts.partitions.knows_leader(&partition) => {}
@@ -179,14 +183,15 @@ impl Sessions {
                 }
                 KeepAliveResult::Alive(_) | KeepAliveResult::Lost => {}
             }
-            // During an election, a whole fleet retries. Several attempts must fit before the session's deadline.
-            let (spread, timeout) = (parts.peers.spread(), Duration::from_millis(parts.ttl_ms));
-            let jitter = match result {
-                KeepAliveResult::NotLeader(None) => spread.backoff_within(timeout / 5),
-                KeepAliveResult::NotLeader(Some(_)) => spread.jitter_within(timeout / 12),
-                KeepAliveResult::Alive(_) | KeepAliveResult::Lost => Duration::ZERO,
+            // During an election a whole fleet retries, and the schedule's backoff is too short for that.
+            let backoff = Duration::from_millis(limits::BACKOFF_MS_MAX);
+            let until_slot = match result {
+                KeepAliveResult::NotLeader(None) => parts.peers.spread().slot_after(backoff) - backoff,
+                KeepAliveResult::NotLeader(Some(_)) | KeepAliveResult::Alive(_) | KeepAliveResult::Lost => {
+                    Duration::ZERO
+                }
             };
-            if schedule.record_result(&member, &partition, id, &result, Instant::now() + jitter) {
+            if schedule.record_result(&member, &partition, id, &result, Instant::now() + until_slot) {
                 self.apply_result(&partition, id, sent_ms, &result);
             }
         }
