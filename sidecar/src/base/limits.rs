@@ -34,6 +34,10 @@ pub const SPREAD_MS_PER_CLIENT: u64 = 2;
 pub const SPREAD_MS_MAX: u64 = 8_000;
 /// How long a large fleet leaves the members alone after the loss of one: about an election with any timing profile.
 pub const ELECTION_QUIET_MS_MAX: u64 = 1_000;
+/// The periods for which members count as busy with the fleet. Each client recovers from a failover in a few slots.
+pub const BUSY_PERIODS: u32 = 8;
+/// The periods that a client sidecar waits longer for a busy member.
+pub const PATIENCE_PERIODS: u32 = 2;
 /// How many periods a client sidecar without receivers may take to reconnect to a member that is back. Nothing waits
 /// for that connection, and its handshake costs several times as much as a call.
 pub const IDLE_RECONNECT_PERIODS: u32 = 4;
@@ -50,8 +54,6 @@ pub const ROUTE_IDLE_MS: u64 = HELLO_INTERVAL_MS + 100;
 /// How long that ping may go unanswered before other routes are tried. With the idle time, it stays far below the
 /// interval of keep-alives, a third of the default session timeout.
 pub const ROUTE_PING_MS: u64 = 200;
-/// The most that a large fleet adds to that time. A relay is still found before a session is suspended.
-pub const ROUTE_PING_SPREAD_MS_MAX: u64 = 500;
 /// Members asked to relay at once. A peer that is down costs this many pings in each search.
 pub const RELAYS_ASKED_MAX: usize = 4;
 /// Consecutive direct pings that a relayed peer must answer before its route becomes direct again.

@@ -178,6 +178,7 @@ impl Subscription {
             context.cluster_view().update(RegistryView { registry, is_partial: true, ..*polled });
         }
         context.peers().spread().set_period_ms(spread_ms);
+        context.peers().spread().expect_busy();
         set_report(context, Some(ReachabilityReport { reporter: member.clone(), reachable }));
         Ok(())
     }

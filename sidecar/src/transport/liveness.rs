@@ -44,11 +44,9 @@ impl RouteTimers {
         Duration::from_millis(self.factor * limits::ROUTE_IDLE_MS)
     }
 
-    /// Returns how long that ping may take. A member that serves a whole fleet is late, and a relay would only add to its
-    /// work.
-    pub(super) fn ping(self, spread: Duration) -> Duration {
-        let spread_max = Duration::from_millis(self.factor * limits::ROUTE_PING_SPREAD_MS_MAX);
-        Duration::from_millis(self.factor * limits::ROUTE_PING_MS) + spread.min(spread_max)
+    /// Returns how long that ping may take.
+    pub(super) fn ping(self) -> Duration {
+        Duration::from_millis(self.factor * limits::ROUTE_PING_MS)
     }
 
     /// Returns how long a keep-alive may take.

@@ -9,6 +9,10 @@
 //!
 //! Each client has one slot in a period, and recovers only in its slots. So it wakes once for all its retries, and the
 //! fleet asks no more of a member than that can serve. The period grows with the fleet. On a member it is zero.
+//!
+//! After a change of the topology, a broken watch or a missed ping, the members are likely to be *busy* with the whole fleet. A
+//! client then waits longer for their responses. Otherwise a fleet would add pings, tunnels and repeated calls to their
+//! work, and keep them busy for good.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +27,8 @@ use crate::base::limits;
 pub(crate) struct Spread {
     period_ms: Arc<AtomicU64>,
     period_max_ms: u64,
+    /// Counted from `started`.
+    busy_until_ms: Arc<AtomicU64>,
     started: Instant,
     /// A random number that places the slot in the period.
     phase: u64,
@@ -30,7 +36,7 @@ pub(crate) struct Spread {
 
 impl Spread {
     pub(super) fn new(phase: u64, period_max_ms: u64) -> Self {
-        Self { period_ms: Arc::default(), period_max_ms, started: Instant::now(), phase }
+        Self { period_ms: Arc::default(), period_max_ms, busy_until_ms: Arc::default(), started: Instant::now(), phase }
     }
 
     pub(crate) fn set_period_ms(&self, period_ms: u64) {
@@ -59,10 +65,21 @@ impl Spread {
         self.slot_after(pause.max(self.period().min(Duration::from_millis(limits::ELECTION_QUIET_MS_MAX))))
     }
 
-    /// Returns how long it may take to open a connection or a stream. A fleet that gave up sooner would have a busy member
-    /// do the same work again, and keep it busy.
+    /// Notes that the members are likely to be busy for some periods.
+    pub(crate) fn expect_busy(&self) {
+        let until = self.started.elapsed() + self.period() * limits::BUSY_PERIODS;
+        self.busy_until_ms.store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Returns how much longer than usual a member may take to respond.
+    pub(crate) fn patience(&self) -> Duration {
+        let is_busy = self.started.elapsed() < Duration::from_millis(self.busy_until_ms.load(Ordering::Relaxed));
+        if is_busy { self.period() * limits::PATIENCE_PERIODS } else { Duration::ZERO }
+    }
+
+    /// Returns how long it may take to open a connection or a stream.
     pub(crate) fn open_timeout(&self) -> Duration {
-        Duration::from_millis(limits::PEER_CONNECT_MS_MAX) + self.period()
+        Duration::from_millis(limits::PEER_CONNECT_MS_MAX) + self.period() + self.patience()
     }
 }
 
@@ -81,5 +98,18 @@ mod tests {
         assert_eq!([0, 20, 300, 301].map(|pause| spread.slot_after(pause * MS).as_millis()), [300, 300, 300, 1_300]);
         tokio::time::advance(400 * MS).await;
         assert_eq!((spread.slot_after(20 * MS), spread.slot_after_election(20 * MS)), (900 * MS, 1_900 * MS));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_is_patient_only_while_the_members_are_likely_to_be_busy() {
+        let spread = Spread::new(0, 1_000);
+        spread.set_period_ms(1_000);
+        assert_eq!(spread.patience(), Duration::ZERO);
+
+        spread.expect_busy();
+        tokio::time::advance(7_999 * MS).await;
+        assert_eq!(spread.patience(), 2_000 * MS);
+        tokio::time::advance(MS).await;
+        assert_eq!(spread.patience(), Duration::ZERO);
     }
 }

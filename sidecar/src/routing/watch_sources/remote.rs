@@ -150,6 +150,7 @@ impl UpstreamReader {
             () = self.request.unused.cancelled() => return,
             end = self.read() => {
                 if end == SourceEnd::Disconnected {
+                    self.watches.0.peers.spread().expect_busy();
                     self.record_failure();
                 }
                 end

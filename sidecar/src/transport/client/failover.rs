@@ -58,6 +58,10 @@ async fn replacement(peers: &Peers, route: &Route, liveness: &Liveness) -> Arc<R
         if timers.is_quiet && searches == 0 {
             liveness.check_due(timers, || route.monitor.last_read()).await;
             since = Instant::now();
+            let patience = peers.spread().patience();
+            if !patience.is_zero() {
+                sleep(peers.spread().slot_after(patience)).await;
+            }
             if liveness.is_reported_down() && route.monitor.last_read().is_none() {
                 continue;
             }
@@ -71,6 +75,7 @@ async fn replacement(peers: &Peers, route: &Route, liveness: &Liveness) -> Arc<R
             continue;
         }
         liveness.silent.notify_waiters();
+        peers.spread().expect_busy();
 
         let unconnected = || peers.open_route(Destination { relay: None, ..route.destination.clone() });
         if liveness.is_reported_down() {
@@ -90,7 +95,7 @@ async fn replacement(peers: &Peers, route: &Route, liveness: &Liveness) -> Arc<R
 /// Returns when the route last received bytes, if that was after `since`. Pings a route that has received none.
 async fn read_since(route: &Route, since: Instant, timers: RouteTimers, spread: &Spread) -> Option<Instant> {
     if route.monitor.last_read() <= Some(since) {
-        let deadline = Instant::now() + timers.ping(spread.period());
+        let deadline = Instant::now() + timers.ping() + spread.period() / 2 + spread.patience();
         if timeout_at(deadline, route.answers()).await == Ok(true) && timers.is_quiet {
             return route.monitor.last_read();
         }

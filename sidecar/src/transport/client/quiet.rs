@@ -47,6 +47,6 @@ impl Peers {
 
     /// Returns how long a keep-alive may take.
     pub(crate) fn keep_alive_timeout(&self) -> Duration {
-        self.0.timers.keep_alive()
+        self.0.timers.keep_alive() + self.0.spread.patience()
     }
 }
