@@ -34,6 +34,8 @@ pub const SPREAD_MS_PER_CLIENT: u64 = 2;
 pub const SPREAD_MS_MAX: u64 = 8_000;
 /// How long a large fleet leaves the members alone after the loss of one: about an election with any timing profile.
 pub const ELECTION_QUIET_MS_MAX: u64 = 1_000;
+/// The client sidecars from which on a member's readiness waits for them. Fewer connect within a tenth of a second.
+pub const FLEET_CLIENTS_MIN: usize = 100;
 /// The periods for which members count as busy with the fleet. Each client recovers from a failover in a few slots.
 pub const BUSY_PERIODS: u32 = 8;
 /// The periods that a client sidecar waits longer for a busy member.

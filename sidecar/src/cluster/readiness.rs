@@ -1,7 +1,7 @@
 //! Liveness and readiness of this member.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use super::{copies, groups, replicas, versions};
 use crate::base::limits;
@@ -13,11 +13,13 @@ use crate::cluster::context::ClusterContext;
 pub(crate) struct Probes {
     context: ClusterContext,
     was_ready: Arc<AtomicBool>,
+    /// When a probe first found the replicas ready, by the monotonic clock.
+    caught_up_ms: Arc<OnceLock<u64>>,
 }
 
 impl Probes {
     pub(crate) fn new(context: ClusterContext) -> Self {
-        Self { context, was_ready: Arc::default() }
+        Self { context, was_ready: Arc::default(), caught_up_ms: Arc::default() }
     }
 
     /// Fails if the log or a replica has failed. Liveness never depends on a quorum.
@@ -35,8 +37,8 @@ impl Probes {
         Ok(())
     }
 
-    /// Fails from the start until the local replicas have caught up once, and again while draining. Losing a quorum or
-    /// a leadership changes nothing.
+    /// Fails from the start until the local replicas have caught up once and a fleet has reconnected, and again while
+    /// draining. Losing a quorum or a leadership changes nothing.
     pub(crate) fn ready(&self) -> Result<(), String> {
         let state = self.context.0.state.borrow().clone();
         if state == SidecarState::Draining {
@@ -69,7 +71,38 @@ impl Probes {
                 return Err(format!("the replica of partition {id} has not caught up yet"));
             }
         }
+
+        let now_ms = self.context.env().clock.monotonic_ms();
+        let waited_ms = now_ms - self.caught_up_ms.get_or_init(|| now_ms);
+        let (connected, clients) = (self.context.peers().reverse_link_count(), view.registry.clients.len());
+        if awaits_fleet(connected, clients, waited_ms) {
+            return Err(format!("only {connected} of {clients} client sidecars have reconnected yet"));
+        }
+
         self.was_ready.store(true, Ordering::Release);
         Ok(())
+    }
+}
+
+/// Returns whether a member that has just started waits for more client sidecars. A rollout that stopped the next voter
+/// sooner would leave a whole fleet to connect at once. Registered clients may be gone, so the wait is bounded.
+fn awaits_fleet(connected: usize, clients: usize, waited_ms: u64) -> bool {
+    let period_ms = (clients as u64 * limits::SPREAD_MS_PER_CLIENT).min(limits::SPREAD_MS_MAX);
+    // A client needs a period to learn of the member, and another to reach its slot.
+    let wait_ms = period_ms * u64::from(limits::IDLE_RECONNECT_PERIODS + 2);
+    clients >= limits::FLEET_CLIENTS_MIN && connected < clients - clients / 10 && waited_ms < wait_ms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_waits_for_most_of_a_fleet_but_not_for_clients_that_are_gone() {
+        let clients = 10_000;
+        assert!(awaits_fleet(8_999, clients, 47_999));
+        assert!(!awaits_fleet(9_000, clients, 0));
+        assert!(!awaits_fleet(0, clients, 48_000));
+        assert!(!awaits_fleet(0, limits::FLEET_CLIENTS_MIN - 1, 0));
     }
 }

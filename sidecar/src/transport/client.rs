@@ -313,6 +313,11 @@ impl Peers {
         self.reverse_links().contains_key(member)
     }
 
+    /// Returns the number of sidecars that have an open reverse link to this one.
+    pub(crate) fn reverse_link_count(&self) -> usize {
+        self.reverse_links().len()
+    }
+
     /// Registers a reverse link for as long as it is open, and returns the stream of calls to send on it.
     pub(crate) fn accept_reverse_link(
         &self,
