@@ -7,7 +7,8 @@ import (
 
 // OnLeader calls callback with the group's current leader and term, and again at each change. The leader is 0 while the
 // group has none. The calls come in order from one goroutine. OnLeader waits for a group that does not exist yet, and
-// outlasts its deletion.
+// outlasts its deletion. If more than 32 sidecars subscribe to a group, elections in quick succession may arrive as one
+// change.
 //
 // The calls only inform: to act as leader, use [Member.Lead]. They end with the context, with stop, or with a permanent
 // failure, which stop returns. stop waits for a running call, so inside callback cancel the context instead.

@@ -16,6 +16,7 @@ pub struct Subscription(AbortOnDropHandle<Error>);
 impl Group {
     /// Calls `callback` with the current leader and term, and again at each change, in order. The leader is `None`
     /// while the group has none. The subscription waits for a group that does not exist yet, and outlasts its deletion.
+    /// If more than 32 sidecars subscribe to a group, elections in quick succession may arrive as one change.
     ///
     /// The calls only inform: to act as leader, use [`crate::Member::lead`]. They come from a Tokio task, so `callback`
     /// must not block. Must be called within a Tokio runtime.

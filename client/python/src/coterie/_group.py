@@ -158,7 +158,8 @@ class Group(Handle):
 
         `leader` is a member ID, or `None` while the group has none. The calls start once the group exists, and run one
         at a time, in order. A result that is awaitable is awaited, and an exception is logged. A call may be late, so
-        use `Member.lead` for work that only the leader may do.
+        use `Member.lead` for work that only the leader may do. If more than 32 sidecars subscribe to a group, elections
+        in quick succession may arrive as one change.
         """
         return Subscription(self, callback)
 

@@ -49,6 +49,8 @@ struct BroadcastPause {
     revision: Revision,
     left_ms: u64,
     has_withheld: bool,
+    /// Whether the watchers of the election are so many that they wait too.
+    includes_election: bool,
 }
 
 fn index_key(scope: &WatchScope) -> Option<Vec<u8>> {
@@ -147,14 +149,17 @@ impl Audience {
 
     /// No event overtakes a withheld election. The view at the end of the pause includes both.
     fn send_to_election(&self, event: &Arc<EncodedEvent>) {
-        if !self.pause.as_ref().is_some_and(|pause| pause.has_withheld) {
+        if !self.pause.as_ref().is_some_and(|pause| pause.has_withheld && pause.includes_election) {
             self.election.values().for_each(|queue| queue.push(event));
         }
     }
 
     fn broadcast_election(&mut self, event: &Arc<EncodedEvent>) {
         match &mut self.pause {
-            Some(pause) if pause.revision != event.id.revision => pause.has_withheld = true,
+            Some(pause) if pause.revision != event.id.revision => {
+                pause.has_withheld = true;
+                self.send_to_election(event);
+            }
             Some(_) | None => {
                 self.broadcast(event);
                 self.start_pause(event.id.revision);
@@ -165,8 +170,9 @@ impl Audience {
     fn start_pause(&mut self, revision: Revision) {
         let followers = self.scoped.len().max(self.election.len());
         let left_ms = PAUSE_MS_MAX.min(followers as u64 * PAUSE_MS_PER_FOLLOWER);
-        self.pause =
-            (followers > UNPACED_FOLLOWERS_MAX).then_some(BroadcastPause { revision, left_ms, has_withheld: false });
+        let includes_election = self.election.len() > UNPACED_FOLLOWERS_MAX;
+        let pause = BroadcastPause { revision, left_ms, has_withheld: false, includes_election };
+        self.pause = (followers > UNPACED_FOLLOWERS_MAX).then_some(pause);
     }
 
     pub(super) fn is_paused(&self) -> bool {
@@ -180,7 +186,8 @@ impl Audience {
             pause.left_ms == 0
         });
         if let Some(pause) = ended.filter(|pause| pause.has_withheld) {
-            self.scoped_queues().for_each(|queue| queue.mark_lost());
+            let election = self.election.values().filter(|_| pause.includes_election);
+            self.scoped.values().flat_map(BTreeMap::values).chain(election).for_each(|queue| queue.mark_lost());
             self.start_pause(pause.revision);
         }
         self.is_paused()

@@ -145,6 +145,19 @@ async fn a_prefix_watch_resumes_from_before_the_kept_events_unless_it_missed_one
 }
 
 #[tokio::test]
+async fn one_observer_of_a_large_group_is_sent_every_election() {
+    let cluster = Cluster::formed(1).await;
+    let members = pods(&cluster, 4).await;
+    let scopes = (0..100).map(|pod| WatchScope::Sidecar(format!("{pod}").as_str().into()));
+    let _followers: Vec<_> = scopes.map(|scope| watch(&cluster, "group/g", scope, None)).collect();
+    let mut observer = watch(&cluster, "group/g", WatchScope::Election, None);
+    for (member, _) in &members[..3] {
+        leave(&cluster, *member).await;
+        assert!(!events(&mut observer).is_empty());
+    }
+}
+
+#[tokio::test]
 async fn thousands_of_followers_learn_the_last_of_many_elections_from_one_view_within_seconds() {
     let cluster = Cluster::formed(1).await;
     let members = pods(&cluster, 4).await;
