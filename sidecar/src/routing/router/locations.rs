@@ -157,6 +157,9 @@ impl Router {
         let view = self.0.cluster_view.view()?;
         if is_omitted(&view) {
             self.records().insert(&view, address, fetched);
+        } else if view.is_partial && view.registry.primitives.get(&address).is_none() {
+            // The primitive was deleted meanwhile. The view omits its tombstone, which keeps the name in its partition.
+            self.records().insert(&view, address, fetched.deleted());
         }
         self.relocate(&view, location)
     }

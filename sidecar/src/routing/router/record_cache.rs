@@ -52,6 +52,11 @@ impl FetchedRecord {
         Self { record, revision, scope: RecordScope::of(view, address) }
     }
 
+    /// Returns the tombstone that this record has become.
+    pub(super) fn deleted(self) -> Self {
+        Self { record: PrimitiveRecord { is_deleted: true, ..self.record }, ..self }
+    }
+
     fn is_valid(&self, view: &RegistryView, address: &PrimitiveAddress) -> bool {
         if !view.is_partial || !self.record.is_fetched_by_clients(address) {
             return self.revision > view.revision;
