@@ -323,7 +323,9 @@ impl LocalCluster {
         create_directory(&member.directory)?;
         // An invalid configuration declares nothing. The sidecar reports the error when it starts.
         let config = builder.build();
-        let is_client = config.as_ref().is_ok_and(|config| config.local.kind == MemberKind::Ephemeral);
+        let is_client = config
+            .as_ref()
+            .is_ok_and(|config| config.local.kind == MemberKind::Ephemeral && config.local.address.is_none());
         let role = if is_client { certificates::CLIENT_DNS_NAME } else { MEMBER_DNS_NAME };
         self.authority.issue(role, &member.directory)?;
 

@@ -73,7 +73,7 @@ impl Probes {
         }
 
         let now_ms = self.context.env().clock.monotonic_ms();
-        let waited_ms = now_ms - self.caught_up_ms.get_or_init(|| now_ms);
+        let waited_ms = now_ms.saturating_sub(*self.caught_up_ms.get_or_init(|| now_ms));
         let (connected, clients) = (self.context.peers().reverse_link_count(), view.registry.clients.len());
         if awaits_fleet(connected, clients, waited_ms) {
             return Err(format!("only {connected} of {clients} client sidecars have reconnected yet"));

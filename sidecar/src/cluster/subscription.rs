@@ -27,6 +27,8 @@ struct Subscription {
     stale_members: u32,
     /// When the last subscription ended, or the last poll.
     informed: Instant,
+    /// The leaders and the reachable members of the last topology.
+    roles: Option<(Vec<peer::Leading>, Vec<String>)>,
 }
 
 /// Follows one member after another, until this sidecar is refused.
@@ -37,6 +39,7 @@ pub(super) async fn run(context: ClusterContext) {
         is_polling: false,
         stale_members: 0,
         informed: Instant::now(),
+        roles: None,
     };
     // Sidecars start with different members, which spreads the load.
     let mut turn = context.run() as u16 as usize;
@@ -164,6 +167,7 @@ impl Subscription {
         let context = &self.context;
         let peer::Topology { view, reachable, is_stale: _, spread_ms } = topology;
         let view = view.ok_or("it sent no view")?;
+        let leading = view.leading.clone();
         if let Err(reason) = registry_sync::apply(context, member, view, true, &mut self.other_fork_since_ms).await {
             // Every member may send the same.
             sleep(POLL_INTERVAL).await;
@@ -178,7 +182,9 @@ impl Subscription {
             context.cluster_view().update(RegistryView { registry, is_partial: true, ..*polled });
         }
         context.peers().spread().set_period_ms(spread_ms);
-        context.peers().spread().expect_busy();
+        if self.roles.replace((leading, reachable.clone())).is_some_and(|before| Some(before) != self.roles) {
+            context.peers().spread().expect_busy();
+        }
         set_report(context, Some(ReachabilityReport { reporter: member.clone(), reachable }));
         Ok(())
     }

@@ -255,23 +255,22 @@ impl ClusterView {
         *self.reported_down() = down;
     }
 
-    /// Returns whether the topology reports a member as down.
-    pub(crate) fn is_reported_down(&self, member: &MemberName) -> bool {
-        self.reported_down().contains(member)
-    }
-
     fn reported_down(&self) -> MutexGuard<'_, BTreeSet<MemberName>> {
         self.reported_down.lock().expect("no panic while the lock is held")
     }
 
-    /// Returns the members that host a replica of a partition, or none if it is unknown. It leaves out those that are
-    /// reported as down, unless all are.
+    /// Returns the members that host a replica of a partition and are worth a try, or none if it is unknown.
     pub fn replicas(&self, partition: &PartitionId) -> Vec<MemberName> {
-        let Some(view) = self.view.borrow().clone() else { return Vec::new() };
-        let Some((_, partition)) = view.registry.partition(partition) else { return Vec::new() };
-        let replicas = partition.replicas.iter().map(|(member, _)| member.clone());
-        let (down, up): (Vec<_>, Vec<_>) = replicas.partition(|member| self.is_reported_down(member));
-        if up.is_empty() { down } else { up }
+        self.replicas_and_avoided(partition).0
+    }
+
+    /// Sets apart the replicas that are reported as down. A reporter that misses half of them may be cut off itself.
+    fn replicas_and_avoided(&self, partition: &PartitionId) -> (Vec<MemberName>, Vec<MemberName>) {
+        let Some(view) = self.view.borrow().clone() else { return Default::default() };
+        let Some((_, partition)) = view.registry.partition(partition) else { return Default::default() };
+        let all = partition.replicas.iter().map(|(member, _)| member.clone());
+        let (up, down): (Vec<_>, Vec<_>) = all.clone().partition(|member| !self.reported_down().contains(member));
+        if up.len() > down.len() { (up, down) } else { (all.collect(), Vec::new()) }
     }
 
     /// Picks the member for this attempt: the known leader on even rounds, otherwise the replicas in turn. Without
@@ -279,7 +278,7 @@ impl ClusterView {
     pub fn candidate(&self, partition: &PartitionId, own: &MemberName, round: usize) -> MemberName {
         if round.is_multiple_of(2)
             && let Some(leading) = self.leader(partition)
-            && !self.is_reported_down(&leading.member)
+            && (self.reported_down().is_empty() || !self.replicas_and_avoided(partition).1.contains(&leading.member))
         {
             return leading.member;
         }
@@ -308,6 +307,22 @@ mod tests {
     use coterie_core::{NodeId, Run};
 
     use super::*;
+
+    #[test]
+    fn a_member_that_is_reported_as_down_is_avoided_unless_the_reporter_is_in_the_minority() {
+        let (cluster_view, partition, _) = in_memory();
+        let mut view = RegistryView { revision: Revision(6), ..(*cluster_view.view().expect("it is set")).clone() };
+        let group = view.registry.partition_groups.get_mut(&partition.group).expect("it is set");
+        group.partitions[0].replicas.push(("c".into(), NodeId(3)));
+        cluster_view.update(view);
+
+        let tried = |down: &[&str]| {
+            cluster_view.set_reported_down(down.iter().map(|member| (*member).into()).collect());
+            BTreeSet::from_iter((0..6).map(|round| cluster_view.candidate(&partition, &"own".into(), round).0))
+        };
+        assert_eq!(Vec::from_iter(tried(&["b"])), ["a", "c"]);
+        assert_eq!(Vec::from_iter(tried(&["a", "b"])), ["a", "b", "c"]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_later_leader_wakes_a_waiter_and_a_hint_does_not() {

@@ -10,7 +10,7 @@
 //! Each client has one slot in a period, and recovers only in its slots. So it wakes once for all its retries, and the
 //! fleet asks no more of a member than that can serve. The period grows with the fleet. On a member it is zero.
 //!
-//! After a change of the topology, a broken watch or a missed ping, the members are likely to be *busy* with the whole fleet. A
+//! After a change of leaders or members, a broken watch or a missed ping, the members are likely to be *busy* with the whole fleet. A
 //! client then waits longer for their responses. Otherwise a fleet would add pings, tunnels and repeated calls to their
 //! work, and keep them busy for good.
 

@@ -139,7 +139,7 @@ async fn large(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Kills the Raft leader and brings it back. Then restarts each voter, as a rollout does.
+/// Kills the Raft leader, then freezes the next one as a failed node would, and then restarts each voter as a rollout does.
 async fn failover(fleet: &Fleet) -> Result<()> {
     let session_timeout = Duration::from_millis(fleet.session_timeout_ms);
     let crash = async {
@@ -149,6 +149,15 @@ async fn failover(fleet: &Fleet) -> Result<()> {
         fleet.restart_voter(leader).await
     };
     report_losses(fleet, "kill -9 of the Raft leader, and its return", crash).await?;
+
+    let silence = async {
+        let (leader, _) = fleet.raft_leader().await?;
+        fleet.cluster.pause(leader)?;
+        pass(2 * session_timeout).await;
+        fleet.cluster.kill(leader)?;
+        fleet.restart_voter(leader).await
+    };
+    report_losses(fleet, "the Raft leader goes silent, and returns", silence).await?;
 
     let rollout = async {
         for voter in 0..pods::VOTERS {

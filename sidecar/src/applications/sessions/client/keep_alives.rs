@@ -59,11 +59,19 @@ impl Sessions {
                 Some(request) = requests.recv() => schedule.add(request, Instant::now(), is_open),
                 () = is_due => {}
             }
-            let candidate = |partition: &PartitionId, round| parts.cluster_view.candidate(partition, &parts.own, round);
+            let candidate = |partition: &PartitionId, round| self.candidate(partition, round);
             for batch in schedule.take_due(Instant::now(), &parts.own, is_open, candidate) {
                 in_flight.push(self.send_batch(batch));
             }
         }
+    }
+
+    /// Picks the member for a keep-alive after `round` failures. A silent one does not cost two timeouts in a row.
+    fn candidate(&self, partition: &PartitionId, round: usize) -> MemberName {
+        let in_round = |round| self.parts.cluster_view.candidate(partition, &self.parts.own, round);
+        let member = in_round(round);
+        // The odd rounds take the replicas in turn.
+        if round == 1 && self.lock().unanswered.contains(&member) { in_round(3) } else { member }
     }
 
     async fn send_batch(&self, batch: KeepAliveBatch) -> KeepAliveResponse {
@@ -169,10 +177,7 @@ impl Sessions {
         let parts = &self.parts;
         for ((partition, id), mut result) in sessions.into_iter().zip(results) {
             match &result {
-                KeepAliveResult::NotLeader(Some(named))
-                    if parts.cluster_view.is_just_deposed(&partition, named)
-                        || parts.cluster_view.is_reported_down(named) =>
-                {
+                KeepAliveResult::NotLeader(Some(named)) if parts.cluster_view.is_just_deposed(&partition, named) => {
                     result = KeepAliveResult::NotLeader(None);
                 }
                 KeepAliveResult::NotLeader(_) if parts.partitions.knows_leader(&partition) => {}
