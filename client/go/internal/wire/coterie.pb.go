@@ -542,7 +542,7 @@ func (x *Group) GetStaleMs() uint64 {
 type GroupConfig struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	ReleaseTimeoutMs *uint64                `protobuf:"varint,1,opt,name=release_timeout_ms,json=releaseTimeoutMs,proto3,oneof" json:"release_timeout_ms,omitempty"` // How long a leader may take to release, 0 to 3,600,000. Default: 5,000.
-	MaxMembers       *uint32                `protobuf:"varint,2,opt,name=max_members,json=maxMembers,proto3,oneof" json:"max_members,omitempty"`                     // The largest number of members. Default and maximum: 10,000.
+	MaxMembers       *uint32                `protobuf:"varint,2,opt,name=max_members,json=maxMembers,proto3,oneof" json:"max_members,omitempty"`                     // The largest number of members, up to 16,000. Default: 10,000.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
