@@ -6,6 +6,7 @@
 //! A member that has left a keep-alive unanswered gets the next only once it has answered an empty one. A sidecar that
 //! hears no confirmations promises nothing, so its keep-alives would only keep its claims from passing on.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coterie_core::machine::PendingRelease;
@@ -43,6 +44,7 @@ impl Sessions {
         let phase = interval.mul_f64((parts.env.random.next_u64() >> 11) as f64 / (1_u64 << 53) as f64);
         let mut schedule = KeepAliveSchedule::new(Instant::now(), phase, interval);
         let mut in_flight = FuturesUnordered::new();
+        let (mut leaders, mut terms) = (parts.cluster_view.subscribe_to_leaders(), BTreeMap::new());
         let is_open = |partition: &PartitionId, id| self.current(partition).is_some_and(|session| session.id == id);
         loop {
             let due = schedule.first_due();
@@ -57,6 +59,14 @@ impl Sessions {
                 () = parts.stopping.cancelled() => return,
                 Some(response) = in_flight.next(), if !in_flight.is_empty() => self.handle_response(&mut schedule, response),
                 Some(request) = requests.recv() => schedule.add(request, Instant::now(), is_open),
+                Ok(()) = leaders.changed() => {
+                    // Only an election counts, and not a hint.
+                    for (partition, leader) in parts.cluster_view.leaders().into_iter().filter(|(_, it)| it.term > 0) {
+                        if terms.insert(partition.clone(), leader.term).is_some_and(|before| before < leader.term) {
+                            schedule.retry_at_new_leader(&partition, Instant::now());
+                        }
+                    }
+                }
                 () = is_due => {}
             }
             let candidate = |partition: &PartitionId, round| self.candidate(partition, round);

@@ -81,6 +81,14 @@ impl KeepAliveSchedule {
         self.due.insert((if is_new { self.next_tick(now) } else { now }, partition));
     }
 
+    /// Makes a session's keep-alive due at once if its last one has failed or is unanswered, because another member leads.
+    pub(super) fn retry_at_new_leader(&mut self, partition: &PartitionId, now: Instant) {
+        let is_in_flight = || self.due.iter().all(|(_, of)| of != partition);
+        if let Some(session) = self.sessions.get(partition).filter(|session| session.failed > 0 || is_in_flight()) {
+            self.add(ScheduleRequest { partition: partition.clone(), id: session.id, is_new: false }, now, |_, _| true);
+        }
+    }
+
     /// Returns when the next keep-alive is due, if any is scheduled.
     pub(super) fn first_due(&self) -> Option<Instant> {
         self.due.first().map(|(due, _)| *due)
@@ -299,6 +307,19 @@ mod tests {
         assert_eq!(fixture.next(), (440, batches([("a", &[1])])), "by its turn, and not by the hint");
         fixture.record_result("a", 1, &KeepAliveResult::NotLeader(None), 450);
         assert_eq!(fixture.next(), (450 + PAUSE.as_millis(), batches([("c", &[1])])));
+    }
+
+    #[test]
+    fn a_new_leader_gets_the_failed_and_unanswered_keep_alives_at_once() {
+        let mut fixture = Fixture::with(3);
+        fixture.next();
+        fixture.record_result("a", 1, &alive(), 110);
+        fixture.record_result("a", 3, &KeepAliveResult::NotLeader(None), 110);
+
+        let now = fixture.started + Duration::from_millis(120);
+        (1..=3).for_each(|index| fixture.schedule.retry_at_new_leader(&partition(index), now));
+        assert_eq!(fixture.next(), (120, batches([("a", &[3]), ("b", &[2])])));
+        assert_eq!(fixture.next(), (1_000, batches([("a", &[1])])));
     }
 
     #[test]
