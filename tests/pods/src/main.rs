@@ -44,12 +44,13 @@ async fn main() -> Result<()> {
     println!("ready");
 
     tokio::task::spawn_blocking(|| io::read_to_string(io::stdin())).await??;
-    let stop = async |(sidecar, application): (Node, JoinHandle<()>)| {
-        application.abort();
-        Box::pin(sidecar.stop()).await;
-    };
     stream::iter(pods).map(stop).buffer_unordered(IN_FLIGHT).collect::<()>().await;
     Ok(())
+}
+
+async fn stop((sidecar, application): (Node, JoinHandle<()>)) {
+    application.abort();
+    Box::pin(sidecar.stop()).await;
 }
 
 /// Returns a sidecar and its application, which has joined.
