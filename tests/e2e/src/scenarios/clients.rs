@@ -104,6 +104,14 @@ fn client_admission(context: &Context<'_>) -> Result<()> {
     let refusal = kube.apply(&large.to_string()).err().context("a sidecar beyond the LimitRange is admitted")?;
     ensure!(format!("{refusal:#}").contains("spec.clients.resources"), "{refusal:#}");
 
+    kube.run(&["create", "quota", "team", "--hard=limits.cpu=100"])?;
+    let mut counted = client_pod(context, "counted");
+    counted["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "1"}});
+    let refusal =
+        kube.apply(&counted.to_string()).err().context("a sidecar that the quota cannot count is admitted")?;
+    ensure!(format!("{refusal:#}").contains("spec.clients.resources.limits.cpu"), "{refusal:#}");
+    kube.run(&["delete", "quota", "team"])?;
+
     patch_spec(context, json!({"security": {"apiTokenSecret": "missing"}}))?;
     kube.apply(&client_pod(context, "stuck").to_string())?;
     let message = wait_reason(context, "ClientsNotReady", "ClientSidecarsFail")?;
