@@ -20,9 +20,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::Sessions;
-use super::schedule::{KeepAliveBatch, KeepAliveSchedule, ScheduleRequest};
+use super::schedule::{KeepAliveBatch, KeepAliveSchedule, ScheduleRequest, next_member};
 use crate::applications::sessions::tracker::{KeepAlive, KeepAliveResult, ReleaseAck};
-use crate::base::limits;
 use crate::base::session_state::SessionState;
 use crate::transport::CallError;
 use crate::transport::client::to_wire;
@@ -69,19 +68,14 @@ impl Sessions {
                 }
                 () = is_due => {}
             }
-            let candidate = |partition: &PartitionId, round| self.candidate(partition, round);
+            let candidate = |partition: &PartitionId, failed| {
+                let in_round = |round| parts.cluster_view.candidate(partition, &parts.own, round);
+                next_member(failed, in_round, |member| self.lock().unanswered.contains(member))
+            };
             for batch in schedule.take_due(Instant::now(), &parts.own, is_open, candidate) {
                 in_flight.push(self.send_batch(batch));
             }
         }
-    }
-
-    /// Picks the member for a keep-alive after `round` failures. A silent one does not cost two timeouts in a row.
-    fn candidate(&self, partition: &PartitionId, round: usize) -> MemberName {
-        let in_round = |round| self.parts.cluster_view.candidate(partition, &self.parts.own, round);
-        let member = in_round(round);
-        // The odd rounds take the replicas in turn.
-        if round == 1 && self.lock().unanswered.contains(&member) { in_round(3) } else { member }
     }
 
     async fn send_batch(&self, batch: KeepAliveBatch) -> KeepAliveResponse {
@@ -185,6 +179,7 @@ impl Sessions {
         KeepAliveResponse { batch: KeepAliveBatch { member, sessions }, sent_ms, results }: KeepAliveResponse,
     ) {
         let parts = &self.parts;
+        let slot_after = |pause| parts.peers.spread().slot_after(pause);
         for ((partition, id), mut result) in sessions.into_iter().zip(results) {
             match &result {
                 KeepAliveResult::NotLeader(Some(named)) if parts.cluster_view.is_just_deposed(&partition, named) => {
@@ -198,15 +193,7 @@ impl Sessions {
                 }
                 KeepAliveResult::Alive(_) | KeepAliveResult::Lost => {}
             }
-            // During an election a whole fleet retries, and the schedule's backoff is too short for that.
-            let backoff = Duration::from_millis(limits::BACKOFF_MS_MAX);
-            let until_slot = match result {
-                KeepAliveResult::NotLeader(None) => parts.peers.spread().slot_after(backoff) - backoff,
-                KeepAliveResult::NotLeader(Some(_)) | KeepAliveResult::Alive(_) | KeepAliveResult::Lost => {
-                    Duration::ZERO
-                }
-            };
-            if schedule.record_result(&member, &partition, id, &result, Instant::now() + until_slot) {
+            if schedule.record_result(&member, &partition, id, &result, Instant::now(), slot_after) {
                 self.apply_result(&partition, id, sent_ms, &result);
             }
         }

@@ -133,7 +133,8 @@ impl KeepAliveSchedule {
         batches
     }
 
-    /// Schedules a session's next keep-alive after a result from `member`. Returns false for an unknown session.
+    /// Schedules a session's next keep-alive after a result from `member`. `slot_after` extends a pause to this sidecar's
+    /// next slot. Returns false for an unknown session.
     pub(super) fn record_result(
         &mut self,
         member: &MemberName,
@@ -141,6 +142,7 @@ impl KeepAliveSchedule {
         id: SessionId,
         result: &KeepAliveResult,
         now: Instant,
+        slot_after: impl Fn(Duration) -> Duration,
     ) -> bool {
         let next_tick = self.next_tick(now);
         let Some(scheduled) = self.sessions.get_mut(partition).filter(|scheduled| scheduled.id == id) else {
@@ -162,7 +164,12 @@ impl KeepAliveSchedule {
                 // Following one hint at a time avoids a loop between two members that name each other.
                 scheduled.next = named.clone().filter(|_| !is_named).map_or(NextTarget::RoundRobin, NextTarget::Hinted);
                 let backoff = Duration::from_millis(limits::BACKOFF_MS_MAX).min(self.interval);
-                if at_once { now } else { now + backoff }
+                match named {
+                    // During an election a whole fleet retries.
+                    None => now + slot_after(backoff),
+                    Some(_) if at_once => now,
+                    Some(_) => now + backoff,
+                }
             }
         };
         self.due.insert((due, partition.clone()));
@@ -181,6 +188,17 @@ impl KeepAliveSchedule {
     }
 }
 
+/// Picks the member for a keep-alive after `failed` failures. A silent one does not cost two timeouts in a row.
+pub(super) fn next_member(
+    failed: usize,
+    in_round: impl Fn(usize) -> MemberName,
+    is_silent: impl Fn(&MemberName) -> bool,
+) -> MemberName {
+    let member = in_round(failed);
+    // The odd rounds take the replicas in turn.
+    if failed == 1 && is_silent(&member) { in_round(3) } else { member }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -195,6 +213,7 @@ mod tests {
     struct Fixture {
         schedule: KeepAliveSchedule,
         started: Instant,
+        until_slot: Duration,
     }
 
     fn partition(index: u32) -> PartitionId {
@@ -220,7 +239,7 @@ mod tests {
             let started = Instant::now();
             let mut schedule = KeepAliveSchedule::new(started, Duration::from_millis(100), INTERVAL);
             (1..=sessions).for_each(|index| schedule.add(opened(index, index.into()), started, |_, _| true));
-            Self { schedule, started }
+            Self { schedule, started, until_slot: Duration::ZERO }
         }
 
         fn ms(&self, at: Instant) -> u128 {
@@ -239,7 +258,15 @@ mod tests {
 
         fn record_result(&mut self, member: &str, index: u32, result: &KeepAliveResult, at_ms: u64) -> bool {
             let at = self.started + Duration::from_millis(at_ms);
-            self.schedule.record_result(&member.into(), &partition(index), SessionId(index.into()), result, at)
+            let slot_after = |pause| pause + self.until_slot;
+            self.schedule.record_result(
+                &member.into(),
+                &partition(index),
+                SessionId(index.into()),
+                result,
+                at,
+                slot_after,
+            )
         }
     }
 
@@ -307,6 +334,22 @@ mod tests {
         assert_eq!(fixture.next(), (440, batches([("a", &[1])])), "by its turn, and not by the hint");
         fixture.record_result("a", 1, &KeepAliveResult::NotLeader(None), 450);
         assert_eq!(fixture.next(), (450 + PAUSE.as_millis(), batches([("c", &[1])])));
+    }
+
+    #[test]
+    fn a_retry_waits_for_its_slot_only_while_no_leader_is_named() {
+        let mut fixture = Fixture { until_slot: Duration::from_millis(500), ..Fixture::with(2) };
+        fixture.next();
+        fixture.record_result("a", 1, &KeepAliveResult::NotLeader(None), 110);
+        fixture.record_result("b", 2, &KeepAliveResult::NotLeader(Some("d".into())), 110);
+        assert_eq!([fixture.next(), fixture.next()], [(210, batches([("d", &[2])])), (710, batches([("c", &[1])]))]);
+    }
+
+    #[test]
+    fn a_silent_leader_does_not_get_the_first_retry() {
+        let in_round = |round: usize| MemberName::from(["a", "a", "a", "b"][round]);
+        assert_eq!([0, 1, 2].map(|failed| next_member(failed, in_round, |it| it.as_str() == "a").0), ["a", "b", "a"]);
+        assert_eq!(next_member(1, in_round, |_| false).0, "a");
     }
 
     #[test]
