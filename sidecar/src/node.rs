@@ -25,7 +25,7 @@ use crate::base::versions::Versions;
 use crate::cluster::context::{ClusterContext, ExitReason};
 use crate::cluster::readiness::Probes;
 use crate::cluster::topology::TopologyPublisher;
-use crate::cluster::{self, status, versions};
+use crate::cluster::{self, remote_status, status, versions};
 use crate::services::api::backend::{Backend, Lifecycle};
 use crate::services::{admin, api, health, peer};
 use crate::transport::otlp;
@@ -328,7 +328,7 @@ impl Node {
 
 impl Lifecycle for Node {
     fn status(&self) -> future::BoxFuture<'_, v1::StatusResponse> {
-        Box::pin(status::collect_with_clients(self.context()))
+        Box::pin(remote_status::collect(self.context()))
     }
 
     fn drain(&self) -> BoxFuture {

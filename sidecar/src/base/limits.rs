@@ -47,8 +47,8 @@ pub const IDLE_RECONNECT_PERIODS: u32 = 4;
 pub const TOPOLOGIES_AT_ONCE: usize = 50;
 /// The pause after each such batch.
 pub const TOPOLOGY_PAUSE_MS: u64 = 50;
-/// How long the status of a client sidecar waits for the list of the others.
-pub const LIST_CLIENTS_MS_MAX: u64 = 300;
+/// How long a status waits for what only other sidecars know.
+pub const STATUS_CALL_MS_MAX: u64 = 300;
 /// Absent client sidecars that are unregistered at once.
 pub const UNREGISTER_BATCH_MAX: usize = 256;
 /// A route that has been silent for this long is pinged. It is longer than the interval between hellos.

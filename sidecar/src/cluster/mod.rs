@@ -20,7 +20,7 @@
 //! | `restore`, `staging` | take over the partitions of a backup |
 //! | `copies` | continue from copied volumes |
 //! | [`memory_management`] | a management group without disks |
-//! | [`status`], `quorum`, `readiness` | what people and probes see |
+//! | [`status`], `remote_status`, `quorum`, `readiness` | what people and probes see |
 
 use crate::base::state::SidecarState;
 use context::ClusterContext;
@@ -46,6 +46,7 @@ mod registration;
 mod registry;
 mod registry_changes;
 mod registry_sync;
+pub(crate) mod remote_status;
 mod replacement;
 mod replicas;
 pub(crate) mod restore;

@@ -1,13 +1,12 @@
 //! The cluster as this sidecar sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use coterie_core::config::protocol_label;
 use coterie_core::primary_backup::Configuration;
 use coterie_core::registry::{ClusterRegistry, MemberKind, MemberRecord, PartitionRecord, Protocol};
 use coterie_core::{MemberName, PartitionGroupName, PartitionId, Run, routing};
-use coterie_proto::{peer, v1};
+use coterie_proto::v1;
 
 use super::{default_group, groups, voters};
 use crate::base::limits;
@@ -59,40 +58,6 @@ pub(crate) fn without_members(context: &ClusterContext) -> v1::StatusResponse {
         look_alike_names: Vec::new(),
         default_partition_group: default_group.unwrap_or_default().0,
     }
-}
-
-/// Builds the status. A client sidecar asks a member for the other client sidecars, and leaves them out without a
-/// response.
-pub(crate) async fn collect_with_clients(context: &ClusterContext) -> v1::StatusResponse {
-    let listed = async {
-        let mut member = context.peers().client(&context.peer_monitor().reporter()?).ok()?;
-        Some(member.list_clients(peer::ListClientsRequest {}).await.ok()?.into_inner().clients)
-    };
-    let listed = tokio::time::timeout(Duration::from_millis(limits::LIST_CLIENTS_MS_MAX), listed).await;
-    let clients = listed.ok().flatten().unwrap_or_default().into_iter().map(|client| {
-        let peer::ClientSidecar { name, zone, version, reachable } = client;
-        let r#type = kind(MemberKind::Ephemeral).to_owned();
-        v1::ClusterMember { name, r#type, zone, version, reachable, ..Default::default() }
-    });
-
-    let mut status = collect(context);
-    status.members.extend(clients);
-    status.members.sort_by(|a, b| a.name.cmp(&b.name));
-    status.members.dedup_by(|a, b| a.name == b.name);
-    status
-}
-
-/// Lists the client sidecars for [`collect_with_clients`].
-pub(crate) fn clients(context: &ClusterContext) -> Vec<peer::ClientSidecar> {
-    let view = context.cluster_view().view();
-    let records = view.iter().flat_map(|view| view.registry.clients.values());
-    let clients = records.map(|record| peer::ClientSidecar {
-        name: record.name.0.clone(),
-        zone: record.zone.clone(),
-        version: record.version.clone(),
-        reachable: context.is_up(&record.name),
-    });
-    clients.collect()
 }
 
 fn members(context: &ClusterContext, listing: Listing) -> Vec<v1::ClusterMember> {

@@ -538,6 +538,14 @@ impl Peer for Service {
 
     async fn list_clients(&self, request: Request<peer::ListClientsRequest>) -> RpcResult<peer::ListClientsResponse> {
         require_sidecar(&request)?;
-        Ok(Response::new(peer::ListClientsResponse { clients: cluster::status::clients(&self.context) }))
+        Ok(Response::new(peer::ListClientsResponse { clients: cluster::remote_status::clients(&self.context) }))
+    }
+
+    async fn list_replicas(
+        &self,
+        request: Request<peer::ListReplicasRequest>,
+    ) -> RpcResult<peer::ListReplicasResponse> {
+        require_sidecar(&request)?;
+        Ok(Response::new(peer::ListReplicasResponse { replicas: cluster::remote_status::replicas(&self.context) }))
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use coterie_env::mem::MemDisk;
 use coterie_env::{Disk as _, Env};
 use coterie_proto::v1;
+use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
 use coterie_proto::v1::groups_client::GroupsClient;
 use coterie_sidecar::base::state::SidecarState;
 use coterie_sidecar::node::Node;
@@ -98,6 +99,26 @@ async fn d12_a_full_volume_refuses_writes_with_a_code_answers_reads_and_recovers
     assert!(read_only(&node).iter().all(String::is_empty));
     assert_eq!(http(port, "PUT", "over-http").await.0, 200);
     tokio::time::timeout(Duration::from_secs(30), node.stop()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_of_a_client_sidecar_says_why_the_leaders_reject_writes() {
+    let disk = MemDisk::new();
+    let (node, _) = start(&disk).await;
+    let (_client, port) = crate::common::begin_client(coterie_env::real(), "pod", &node, 5_000).await;
+    let mut info = ClusterInfoClient::connect(format!("http://127.0.0.1:{port}")).await.unwrap();
+
+    disk.set_free_bytes(0);
+    let is_reported = async {
+        loop {
+            let groups = info.status(v1::StatusRequest {}).await.unwrap().into_inner().partition_groups;
+            let reasons = Vec::from_iter(groups.into_iter().flat_map(|it| it.partitions).map(|it| it.read_only));
+            if reasons.len() == 4 && reasons.iter().all(|reason| reason.contains("0 bytes left")) {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), is_reported).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
