@@ -68,6 +68,11 @@ pub fn rss_mib(pid: u32) -> Result<f64> {
     status_mib(pid, "VmRSS:")
 }
 
+/// Returns the resident memory of a process without the pages of its program, which the kernel may drop at any time.
+pub fn anonymous_mib(pid: u32) -> Result<f64> {
+    status_mib(pid, "RssAnon:")
+}
+
 /// Returns the most resident memory that a process has had, in MiB.
 pub fn peak_rss_mib(pid: u32) -> Result<f64> {
     status_mib(pid, "VmHWM:")

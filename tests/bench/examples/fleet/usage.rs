@@ -84,7 +84,7 @@ impl Usage {
 }
 
 pub(crate) fn voters_mib(fleet: &Fleet) -> Result<Vec<f64>> {
-    fleet.voter_pids().map(machine::rss_mib).collect()
+    fleet.voter_pids().map(machine::anonymous_mib).collect()
 }
 
 /// Returns the most memory that a voter has had since its start.
