@@ -267,6 +267,7 @@ impl EventHub {
     pub(crate) fn drop_aged(&mut self) {
         self.drop_oldest_while(|hub, oldest| hub.ring.len() > AGED_EVENTS_KEPT && oldest <= hub.aged);
         self.aged = self.ring.back().map(|newest| newest.id).unwrap_or_default();
+        self.ring.shrink_to(2 * self.ring.len());
     }
 
     fn drop_oldest_while(&mut self, is_surplus: impl Fn(&Self, EventId) -> bool) {

@@ -106,6 +106,10 @@ pub(crate) struct SnapshotPolicy {
     pub(crate) bytes: u64,
 }
 
+/// Once a log has aged, this fraction of [`SnapshotPolicy::entries`] makes a snapshot due. The log's index is in memory, and
+/// a quiet partition would otherwise keep it for good.
+const AGED_LOG_DIVISOR: u64 = 25;
+
 /// The approximate overhead of a command in the log.
 const COMMAND_BYTES: u64 = 16;
 
@@ -133,6 +137,8 @@ pub(crate) struct Replica {
     hub: Mutex<EventHub>,
     applied: watch::Sender<Progress>,
     policy: SnapshotPolicy,
+    /// Whether [`Replica::age`] has run since the last snapshot.
+    is_log_aged: AtomicBool,
     commands_since_snapshot: AtomicU64,
     bytes_since_snapshot: AtomicU64,
     /// The size of the last snapshot file.
@@ -175,6 +181,7 @@ impl Replica {
             applied: watch::Sender::new(state.applied()),
             state: RwLock::new(state),
             policy,
+            is_log_aged: AtomicBool::new(false),
             commands_since_snapshot: AtomicU64::new(0),
             bytes_since_snapshot: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
@@ -302,11 +309,11 @@ impl Replica {
                 replica.with_state_and_hub(|state, hub| {
                     replica.meter.measure(&state.machine);
                     hub.limit_bytes(capacity.history_bytes());
-                    if aged_at.elapsed().as_millis() >= coterie_core::limits::EVENT_AGE_MS.into() {
-                        hub.drop_aged();
-                        aged_at = tokio::time::Instant::now();
-                    }
                 });
+                if aged_at.elapsed().as_millis() >= coterie_core::limits::EVENT_AGE_MS.into() {
+                    replica.age();
+                    aged_at = tokio::time::Instant::now();
+                }
                 if capacity.needs_compaction() {
                     replica.snapshot_due.notify_one();
                 }
@@ -319,6 +326,15 @@ impl Replica {
             replica.meter.close();
         };
         self.env.spawn.spawn("footprint", Box::pin(task));
+    }
+
+    /// Lets go of the events and log entries that a burst of changes has left.
+    pub(crate) fn age(&self) {
+        self.with_state_and_hub(|_, hub| hub.drop_aged());
+        self.is_log_aged.store(true, Ordering::Relaxed);
+        if self.is_snapshot_due() {
+            self.snapshot_due.notify_one();
+        }
     }
 
     /// Returns the estimated size of the applied state.
@@ -341,7 +357,8 @@ impl Replica {
     pub(crate) fn is_snapshot_due(&self) -> bool {
         let entries = self.commands_since_snapshot.load(Ordering::Relaxed);
         let bytes = self.bytes_since_snapshot.load(Ordering::Relaxed);
-        let enough = entries >= self.policy.entries || bytes >= self.policy.bytes;
+        let divisor = if self.is_log_aged.load(Ordering::Relaxed) { AGED_LOG_DIVISOR } else { 1 };
+        let enough = entries >= self.policy.entries.div_ceil(divisor) || bytes >= self.policy.bytes;
         enough && self.log_bytes() >= self.snapshot_bytes.load(Ordering::Relaxed) / 2
     }
 
@@ -376,6 +393,7 @@ impl Replica {
         for (count, less) in [(&self.commands_since_snapshot, commands), (&self.bytes_since_snapshot, applied)] {
             let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| Some(count.saturating_sub(less)));
         }
+        self.is_log_aged.store(false, Ordering::Relaxed);
         self.note_snapshot(bytes);
     }
 

@@ -202,6 +202,8 @@ fn configs(bytes: &[Vec<u8>; 4]) -> io::Result<TlsConfigs> {
         .with_single_cert(chain, key)
         .map_err(|error| other("use the certificate", &error))?;
     server.alpn_protocols = vec![b"h2".to_vec()];
+    // Connections last long, so sessions are not resumed. The server would keep the tickets of pods that are gone.
+    server.send_tls13_tickets = 0;
     Ok(TlsConfigs { client: Arc::new(client), server: Arc::new(server), expires_s })
 }
 

@@ -310,9 +310,25 @@ impl Dedup {
         self.drop_old_results(proposed_ms, EXPIRIES_PER_COMMAND_MAX);
 
         for _ in 0..EXPIRIES_PER_COMMAND_MAX {
-            let Some(oldest) = self.surplus_floor().filter(|(floor, _)| is_old(*floor, proposed_ms)) else { return };
+            let Some(oldest) = self.surplus_floor().filter(|(floor, _)| is_old(*floor, proposed_ms)) else { break };
             self.evict(oldest);
         }
+
+        if self.records() <= 2 * FLOORS_KEPT {
+            self.reallocate();
+        }
+    }
+
+    /// Moves the clients to new allocations. Those that outlast a fleet lie scattered over the allocator's pages, and would
+    /// keep ten times their size resident.
+    fn reallocate(&mut self) {
+        self.clients = self.clients.iter().map(|(id, client)| (*id, Arc::new(Client::clone(client)))).collect();
+        let ClientIndex { with_results, floor_only, indexed_at } = &self.index;
+        self.index = ClientIndex {
+            with_results: with_results.iter().copied().collect(),
+            floor_only: floor_only.iter().copied().collect(),
+            indexed_at: indexed_at.iter().map(|(id, request)| (*id, *request)).collect(),
+        };
     }
 
     /// Returns the oldest floor beyond [`FLOORS_KEPT`], and its client.

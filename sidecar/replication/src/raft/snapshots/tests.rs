@@ -67,6 +67,22 @@ fn replica(world: &World, term: u64, entries: u64) -> Arc<Replica> {
     Replica::new(world.env.clone(), 1, state, SnapshotPolicy { entries: 1, bytes: 1 }, Default::default())
 }
 
+#[tokio::test]
+async fn a_log_that_has_aged_is_compacted_sooner_but_only_once() {
+    let state = State { machine: Machine::new(0), last: None, membership: StoredMembership::default() };
+    let policy = SnapshotPolicy { entries: 100_000, bytes: u64::MAX };
+    let replica = Replica::new(coterie_env::real(), 1, state, policy, Default::default());
+    replica.count_applied(4_000, 0);
+    assert!(!replica.is_snapshot_due());
+
+    replica.age();
+    assert!(replica.is_snapshot_due());
+
+    replica.note_snapshot_written(replica.snapshot_source().counted, 0);
+    replica.count_applied(4_000, 0);
+    assert!(!replica.is_snapshot_due());
+}
+
 /// Writes a snapshot of about this many chunks.
 async fn create_snapshot(world: &World, chunks: u64) -> (Offer, StoredSnapshot) {
     world.file.create(replica(world, 1, chunks).snapshot_source()).await.unwrap();
