@@ -32,7 +32,10 @@ pub(super) fn no_default_storage_class(context: &Context<'_>) -> Result<()> {
     // Restore the default class, also after a failure.
     set("true")?;
     context.step(&format!("the condition says: {}", expected?));
-    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT).map(drop)
+
+    // The scheduler may retry a pod before its cache has the claim's class, and then retries only after five minutes
+    // (https://github.com/kubernetes/kubernetes/issues/93552).
+    context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", seconds(330) + READY_TIMEOUT).map(drop)
 }
 
 pub(super) fn bad_spec_that_slips_through(context: &Context<'_>) -> Result<()> {
