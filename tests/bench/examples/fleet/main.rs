@@ -199,20 +199,30 @@ async fn unused_names(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Compares with two other clusters: one whose only pod stays and writes, and one that sees only the first batch.
 async fn churn(options: &Options) -> Result<()> {
     let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
     let before = usage::voters_mib(&fleet)?;
-    for (round, done) in (0..options.churn).step_by(CHURN_BATCH).enumerate() {
-        fleet.add_batch(CHURN_BATCH.min(options.churn - done)).await?;
-        fleet.remove_batch(round % 2 == 0).await?;
+    fleet.add_pod().await?;
+    fleet.overwrite_one_entry(options.churn).await?;
+    let mut rows = vec![(format!("1 | {} writes of one entry", options.churn), before, fleet)];
+
+    for pods in [CHURN_BATCH, options.churn] {
+        let mut fleet = Fleet::start(&options.programs, SESSION_TTL_MS_DEFAULT).await?;
+        let before = usage::voters_mib(&fleet)?;
+        for (round, done) in (0..pods).step_by(CHURN_BATCH).enumerate() {
+            fleet.add_batch(CHURN_BATCH.min(pods - done)).await?;
+            fleet.remove_batch(round % 2 == 0).await?;
+        }
+        rows.push((format!("{pods} | they come and go"), before, fleet));
     }
 
-    // Crashed sidecars are unregistered within twelve session timeouts. Those requests are remembered too.
-    pass(Duration::from_millis(12 * fleet.session_timeout_ms + RESULT_AGE_MS_MAX + 1_000 * options.seconds)).await;
-    let after = usage::voters_mib(&fleet)?;
-    println!(
-        "| {} | the voters' memory before they came, and after they went | {before:.1?}, {after:.1?} MiB |",
-        options.churn
-    );
+    // Crashed sidecars are unregistered within twelve session timeouts, and those requests are remembered too. Freed memory is
+    // returned once a minute.
+    pass(Duration::from_millis(12 * SESSION_TTL_MS_DEFAULT + RESULT_AGE_MS_MAX + 120_000)).await;
+    for (row, before, fleet) in rows {
+        let after = usage::voters_mib(&fleet)?;
+        println!("| {row}: the voters' memory before and after | {before:.1?}, {after:.1?} MiB |");
+    }
     Ok(())
 }

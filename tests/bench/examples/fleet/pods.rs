@@ -163,23 +163,46 @@ impl Fleet {
         Ok((leader.context("there is no leader")?, partition.term))
     }
 
+    /// Writes the same entry this often, through the first pod.
+    pub(crate) async fn overwrite_one_entry(&self, count: usize) -> Result<()> {
+        self.call_maps(VOTERS, count, |maps, _| put(maps, "map".into())).await
+    }
+
     /// Creates maps, empty or of one entry each.
     pub(crate) async fn create_maps(&self, count: usize, are_empty: bool) -> Result<()> {
-        let (maps, mut writers) = (MapsClient::new(self.channel(0)?), JoinSet::new());
+        self.call_maps(0, count, move |mut maps, number| async move {
+            let map = format!("customer-{number:011}");
+            if !are_empty {
+                return put(maps, map).await;
+            }
+            maps.create(v1::CreateMapRequest { map, ..Default::default() }).await?;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Makes numbered calls to a sidecar, many at a time.
+    async fn call_maps<F: Future<Output = Result<()>> + Send>(
+        &self,
+        sidecar: usize,
+        count: usize,
+        call: impl Fn(MapsClient<Channel>, usize) -> F + Copy + Send + 'static,
+    ) -> Result<()> {
+        let (maps, mut writers) = (MapsClient::new(self.channel(sidecar)?), JoinSet::new());
         for first in 0..PUTS_IN_FLIGHT {
-            let mut maps = maps.clone();
+            let maps = maps.clone();
             writers.spawn(async move {
                 for number in (first..count).step_by(PUTS_IN_FLIGHT) {
-                    let map = format!("customer-{number:011}");
-                    if are_empty {
-                        maps.create(v1::CreateMapRequest { map, ..Default::default() }).await?;
-                    } else {
-                        maps.put(v1::PutRequest { map, key: "key".into(), ..Default::default() }).await?;
-                    }
+                    call(maps.clone(), number).await?;
                 }
                 Ok(())
             });
         }
         writers.join_all().await.into_iter().collect()
     }
+}
+
+async fn put(mut maps: MapsClient<Channel>, map: String) -> Result<()> {
+    maps.put(v1::PutRequest { map, key: "key".into(), ..Default::default() }).await?;
+    Ok(())
 }
