@@ -85,6 +85,14 @@ pub(super) fn recovery_page(context: &Context<'_>) -> Result<()> {
         context.kube.run(&["delete", "pvc", &format!("coterie-data-{}", lost.name), "--wait=false"])?;
     }
     context.kube.run(&["delete", "pod", &pods[0].name, &pods[2].name, "--grace-period=0", "--force"])?;
+    // A plan lapses while a lost member's new pod starts, because that pod might still have the data.
+    poll::until("both members to run on empty volumes", READY_TIMEOUT, || {
+        let conditions = context.kube.get(CLUSTERS, CLUSTER)?["status"]["conditions"].to_string();
+        let is_empty = |name: &String| conditions.contains(&format!("{name}'s data directory was emptied"));
+        ensure!(is_empty(&pods[0].name) && is_empty(&pods[2].name), "the conditions are {conditions}");
+        Ok(())
+    })?;
+
     let output = page.run(context, "1. Create a Recovery")?;
     let recovery = context.kube.get(RECOVERIES, "after-the-fire")?;
     let plan = recovery["status"]["plan"].as_str().context("the Recovery has no plan")?;
