@@ -21,6 +21,8 @@ use crate::usage::Usage;
 /// Each has three connections, and a process has a limit of open files.
 const PODS_PER_PROCESS: usize = 2_500;
 const CHURN_BATCH: usize = 1_000;
+/// What departed pods may leave on a voter that is in use.
+const LEFT_MIB_MAX: f64 = 5.0;
 
 #[derive(Parser)]
 struct Options {
@@ -220,9 +222,14 @@ async fn churn(options: &Options) -> Result<()> {
     // Crashed sidecars are unregistered within twelve session timeouts, and those requests are remembered too. Freed memory is
     // returned once a minute.
     pass(Duration::from_millis(12 * SESSION_TTL_MS_DEFAULT + RESULT_AGE_MS_MAX + 120_000)).await;
+    let mut highest_mib = Vec::new();
     for (row, before, fleet) in rows {
         let after = usage::voters_mib(&fleet)?;
         println!("| {row}: the voters' memory before and after | {before:.1?}, {after:.1?} MiB |");
+        highest_mib.push(after.into_iter().fold(0.0, f64::max));
     }
+
+    let left_mib = highest_mib[2] - highest_mib[0];
+    ensure!(left_mib <= LEFT_MIB_MAX, "the pods have left {left_mib:.1} MiB more than the writes");
     Ok(())
 }
