@@ -26,7 +26,7 @@ watchNamespace: ""
 
 injection:
   # Whether pods with the label `coterie.dev/inject: CLUSTER` get a client sidecar. This needs a cluster-wide
-  # MutatingWebhookConfiguration, and an API server that can reach port 9443 of the operator's pods.
+  # MutatingWebhookConfiguration and ValidatingAdmissionPolicy, and an API server that can reach port 9443 of the operator's pods.
   # Its second webhook lets a drain evict members whose application is not ready.
   enabled: true
 

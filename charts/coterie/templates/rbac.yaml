@@ -81,7 +81,7 @@ rules:
     verbs: [get, list, watch, create, patch, delete]
   # Names the fix when a client sidecar does not fit its namespace's limits.
   - apiGroups: [""]
-    resources: [limitranges, resourcequotas]
+    resources: [limitranges]
     verbs: [list]
   # Replaces pods of an earlier spec one by one, within the PodDisruptionBudget.
   - apiGroups: [""]

@@ -4,7 +4,7 @@
 use coterie_crds::Cluster;
 use coterie_operator_core::cluster::{OperatorSettings, inject, validate};
 use coterie_operator_core::names;
-use k8s_openapi::api::core::v1::{ConfigMap, LimitRange, ResourceQuota};
+use k8s_openapi::api::core::v1::{ConfigMap, LimitRange};
 use kube::Client;
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
@@ -51,13 +51,7 @@ pub(crate) async fn patch(client: &Client, settings: &OperatorSettings, request:
     let cluster = observe::hold_image(client, &cluster, validate::for_clients(&cluster, settings))
         .await
         .map_err(|error| format!("the Cluster `{name}` cannot be read at the moment: {}", causes(&error)))?;
-    inject::patch(&cluster, own, pod, &namespace_limits(client, own).await.unwrap_or_default())
-}
-
-/// Reads a namespace's limits only to name the fix: Kubernetes enforces them itself.
-async fn namespace_limits(client: &Client, namespace: &str) -> kube::Result<inject::NamespaceLimits> {
-    let cached = ListParams::default().match_any();
-    let ranges = client.api::<LimitRange>(namespace).list(&cached).await?.items;
-    let quotas = client.api::<ResourceQuota>(namespace).list(&cached).await?.items;
-    Ok(inject::NamespaceLimits { ranges, quotas })
+    // Kubernetes enforces LimitRanges itself. They are read only to name the fix.
+    let ranges = client.api::<LimitRange>(own).list(&ListParams::default().match_any()).await;
+    inject::patch(&cluster, own, pod, &ranges.map(|list| list.items).unwrap_or_default())
 }

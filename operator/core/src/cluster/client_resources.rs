@@ -1,7 +1,7 @@
 //! The requests and limits of an injected sidecar: the pod's annotations, then `spec.clients.resources`, then
 //! `spec.sidecar.resources`.
 
-use k8s_openapi::api::core::v1::{LimitRange, ResourceQuota};
+use k8s_openapi::api::core::v1::LimitRange;
 use serde_json::Value;
 
 use super::validate::ValidatedCluster;
@@ -13,15 +13,6 @@ const MEMORY_LIMIT_MIN: &str = "6Mi";
 /// The resources that a pod can override, each with an example.
 const RESOURCES: [(&str, &str); 2] = [("cpu", "50m"), ("memory", "128Mi")];
 const BOUNDS: [&str; 2] = ["requests", "limits"];
-
-/// What a namespace demands of the resources of its containers.
-#[derive(Default)]
-pub struct NamespaceLimits {
-    /// Its LimitRanges.
-    pub ranges: Vec<LimitRange>,
-    /// Its ResourceQuotas.
-    pub quotas: Vec<ResourceQuota>,
-}
 
 /// Returns the annotation that overrides one amount, such as `coterie.dev/sidecar-memory-limit`.
 fn annotation(resource: &str, bound: &str) -> String {
@@ -37,12 +28,11 @@ fn fix(resource: &str, bound: &str) -> String {
     format!("set the pod's annotation {annotation}, or the Cluster's spec.clients.resources.{bound}.{resource}")
 }
 
-/// Returns the resources of the sidecar in a pod.
+/// Returns the resources of the sidecar in a pod with these annotations, in a namespace with these LimitRanges.
 ///
 /// # Errors
 /// Why Kubernetes would not admit or start the sidecar, and the fix.
-pub(super) fn resolve(cluster: &ValidatedCluster, pod: &Value, limits: &NamespaceLimits) -> Result<Value, String> {
-    let annotations = &pod["metadata"]["annotations"];
+pub(super) fn resolve(cluster: &ValidatedCluster, annotations: &Value, ranges: &[LimitRange]) -> Result<Value, String> {
     let mut resources = cluster.client_resources.as_ref().unwrap_or(&cluster.sidecar.resources).clone();
     for (resource, example) in RESOURCES {
         // Templates unset an annotation by leaving it empty.
@@ -75,45 +65,11 @@ pub(super) fn resolve(cluster: &ValidatedCluster, pod: &Value, limits: &Namespac
             }
         }
 
-        for range in &limits.ranges {
+        for range in ranges {
             check_range(&resources, resource, range)?;
         }
-        check_quotas(&resources, resource, &pod["spec"], limits)?;
     }
     Ok(resources)
-}
-
-/// Checks that the sidecar has each amount that a quota counts. Kubernetes demands it of every container.
-fn check_quotas(resources: &Value, resource: &str, pod: &Value, limits: &NamespaceLimits) -> Result<(), String> {
-    let rules = || limits.ranges.iter().flat_map(|range| &range.spec).flat_map(|spec| &spec.limits);
-    let has_default = |bound| {
-        let mut defaults =
-            rules().flat_map(|rule| if bound == "limits" { &rule.default } else { &rule.default_request });
-        defaults.any(|amounts| amounts.contains_key(resource))
-    };
-    // A request defaults to the limit.
-    let has = |resources: &Value, bound| [bound, "limits"].iter().any(|it| !resources[*it][resource].is_null());
-
-    for bound in BOUNDS.into_iter().filter(|bound| !has(resources, *bound) && !has_default(*bound)) {
-        // If the application lacks the amount too, a later webhook may add it to all containers.
-        let mut containers = pod["containers"].as_array().into_iter().flatten();
-        if !pod["resources"].is_null() || !containers.all(|container| has(&container["resources"], bound)) {
-            continue;
-        }
-        let is_counted =
-            |key: &String| *key == format!("{bound}.{resource}") || (bound == "requests" && key == resource);
-        let quota = limits.quotas.iter().find(|quota| {
-            let for_all_pods = quota.spec.iter().filter(|spec| spec.scopes.is_none() && spec.scope_selector.is_none());
-            for_all_pods.flat_map(|spec| &spec.hard).any(|hard| hard.keys().any(is_counted))
-        });
-        if let Some(quota) = quota {
-            let (name, fix) = (quota.metadata.name.as_deref().unwrap_or_default(), fix(resource, bound));
-            return Err(format!(
-                "the sidecar has no {bound}.{resource}, which the ResourceQuota `{name}` demands: {fix}"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Checks what Kubernetes checks after the injection. Its own message names neither the container nor a fix.

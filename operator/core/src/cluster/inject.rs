@@ -3,9 +3,9 @@
 //! names a Cluster in another namespace, which must allow the pod's namespace.
 
 use coterie_crds::opaque::PodTemplate;
+use k8s_openapi::api::core::v1::LimitRange;
 use serde_json::{Value, json};
 
-pub use super::client_resources::NamespaceLimits;
 use super::validate::{self, Template, ValidatedCluster};
 use super::{client_resources, configuration, pod};
 use crate::{issue, names};
@@ -22,7 +22,7 @@ pub fn is_injected(pod: &Value) -> bool {
     init.into_iter().any(|container| container["name"] == names::CONTAINER)
 }
 
-/// Returns the JSON patch that adds a client sidecar to a pod. The patch is empty if the pod has one. `limits` are
+/// Returns the JSON patch that adds a client sidecar to a pod. The patch is empty if the pod has one. `ranges` are
 /// those of the pod's namespace.
 ///
 /// # Errors
@@ -31,7 +31,7 @@ pub fn patch(
     cluster: &ValidatedCluster,
     namespace: &str,
     pod: &Value,
-    limits: &NamespaceLimits,
+    ranges: &[LimitRange],
 ) -> Result<Vec<Value>, String> {
     if is_injected(pod) {
         return Ok(Vec::new());
@@ -47,7 +47,7 @@ pub fn patch(
     };
     check_name(cluster, namespace, &pod["metadata"])?;
     check_conflicts(&template)?;
-    let resources = client_resources::resolve(cluster, pod, limits)?;
+    let resources = client_resources::resolve(cluster, &pod["metadata"]["annotations"], ranges)?;
 
     let mut labels = pod["metadata"]["labels"].as_object().cloned().unwrap_or_default();
     labels.insert(names::CLUSTER_LABEL.to_owned(), cluster.name.clone().into());

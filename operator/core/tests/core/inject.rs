@@ -20,12 +20,7 @@ fn injected(spec: Value) -> Result<Value, String> {
 /// Injects a sidecar of the Cluster `orders` in the namespace `shop`, which allows the namespace `web`.
 fn injected_in(namespace: &str, spec: Value) -> Result<Value, String> {
     let mut pod = pod(spec);
-    for change in inject::patch(
-        &validated(json!({"clients": {"namespaces": ["web"]}})),
-        namespace,
-        &pod,
-        &inject::NamespaceLimits::default(),
-    )? {
+    for change in inject::patch(&validated(json!({"clients": {"namespaces": ["web"]}})), namespace, &pod, &[])? {
         let path: Vec<&str> = change["path"].as_str().unwrap().split('/').skip(1).collect();
         let (last, parents) = path.split_last().unwrap();
         let at = parents.iter().fold(&mut pod, |at, key| &mut at[*key]);
@@ -91,7 +86,7 @@ fn a_label_names_a_cluster_and_its_namespace_if_that_is_another_one() {
 fn a_pod_that_has_a_sidecar_is_not_patched() {
     let pod = injected(json!({"containers": [{"name": "report"}]})).unwrap();
     assert!(inject::is_injected(&pod));
-    assert_eq!(inject::patch(&validated(json!({})), "shop", &pod, &inject::NamespaceLimits::default()), Ok(Vec::new()));
+    assert_eq!(inject::patch(&validated(json!({})), "shop", &pod, &[]), Ok(Vec::new()));
 }
 
 #[test]
@@ -126,7 +121,7 @@ fn s127_the_client_configuration_declares_an_ephemeral_member_with_seeds() {
 fn patch_with(spec: Value, metadata: Value) -> Result<Vec<Value>, String> {
     let pod =
         json!({"metadata": metadata, "spec": {"containers": [{"name": "a"}], "imagePullSecrets": [{"name": "own"}]}});
-    inject::patch(&validated(spec), "shop", &pod, &inject::NamespaceLimits::default())
+    inject::patch(&validated(spec), "shop", &pod, &[])
 }
 
 #[test]

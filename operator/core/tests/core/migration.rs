@@ -181,21 +181,13 @@ fn every_kind_of_probe_beside_coterie_lead_is_wrapped() {
 fn probes_stay_where_wrapping_could_break_a_pod_that_works() {
     let probe = json!({"tcpSocket": {"port": 1}});
     for (kind, is_wrapped) in [("readinessProbe", false), ("livenessProbe", true)] {
-        let patch = inject::patch(
-            &validated(json!({})),
-            "shop",
-            &leading(kind, &probe)["template"],
-            &inject::NamespaceLimits::default(),
-        )
-        .unwrap();
+        let patch = inject::patch(&validated(json!({})), "shop", &leading(kind, &probe)["template"], &[]).unwrap();
         assert_eq!(patch[1]["value"]["containers"][0][kind] != probe, is_wrapped);
     }
     for (port, is_wrapped) in [(1, true), (2, false)] {
         let mut spec = leading("livenessProbe", &json!({"tcpSocket": {"port": port}}));
         spec["template"]["spec"]["containers"][0]["readinessProbe"] = probe.clone();
-        let patch =
-            inject::patch(&validated(json!({})), "shop", &spec["template"], &inject::NamespaceLimits::default())
-                .unwrap();
+        let patch = inject::patch(&validated(json!({})), "shop", &spec["template"], &[]).unwrap();
         assert_eq!(patch[1]["value"]["containers"][0]["readinessProbe"] != probe, is_wrapped);
     }
     let mut pinned = leading("livenessProbe", &probe);

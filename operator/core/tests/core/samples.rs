@@ -37,10 +37,6 @@ fn the_sample_workloads_get_a_client_sidecar_of_the_sample_cluster() {
         let workload: Value = documents(text).remove(0);
         let pod = &workload["spec"]["template"];
         assert_eq!(inject::requested_cluster("shop", pod), Some((cluster.name.as_str(), "shop")));
-        assert_eq!(
-            inject::patch(&cluster, &cluster.namespace, pod, &inject::NamespaceLimits::default())
-                .map(|changes| changes.len()),
-            Ok(3)
-        );
+        assert_eq!(inject::patch(&cluster, &cluster.namespace, pod, &[]).map(|changes| changes.len()), Ok(3));
     }
 }

@@ -18,7 +18,7 @@ fn the_endpoint_reaches_members_and_clients_as_a_variable_and_changes_nothing_el
     assert_eq!(template, pod::template(&validated(json!({}))));
 
     let pod = json!({"metadata": {}, "spec": {"containers": [{"name": "app"}]}});
-    let patch = inject::patch(&traced, &traced.namespace, &pod, &inject::NamespaceLimits::default()).unwrap();
+    let patch = inject::patch(&traced, &traced.namespace, &pod, &[]).unwrap();
     assert!(patch[1]["value"]["initContainers"][0]["env"].as_array().unwrap().contains(&variable));
 }
 

@@ -364,13 +364,7 @@ fn a_waiting_cluster_applies_its_spec_with_the_old_image_in_all_pods() {
     fleet.clusters[0].spec.sidecar.log_level = "debug".to_owned();
     let cluster = fleet.held(0);
     let options: Dedicated = serde_json::from_value(json!({"members": 3})).unwrap();
-    let client = inject::patch(
-        &cluster,
-        "n0",
-        &json!({"spec": {"containers": [{"name": "app"}]}}),
-        &inject::NamespaceLimits::default(),
-    )
-    .unwrap();
+    let client = inject::patch(&cluster, "n0", &json!({"spec": {"containers": [{"name": "app"}]}}), &[]).unwrap();
     for sidecar in [
         &pod::template(&cluster)["spec"]["containers"][0],
         &pod::template(&cluster.dedicated_to("fast", &options))["spec"]["containers"][0],
@@ -433,13 +427,7 @@ fn the_limit_of_the_machine_version_reaches_members_and_no_clients() {
     let cluster = validated(spec(4));
     let env = pod::template(&cluster)["spec"]["containers"][0]["env"].clone();
     assert!(env.as_array().unwrap().contains(&json!({"name": "COTERIE_MAX_MACHINE_VERSION", "value": "4"})));
-    let client = inject::patch(
-        &cluster,
-        "shop",
-        &json!({"spec": {"containers": [{"name": "app"}]}}),
-        &inject::NamespaceLimits::default(),
-    )
-    .unwrap();
+    let client = inject::patch(&cluster, "shop", &json!({"spec": {"containers": [{"name": "app"}]}}), &[]).unwrap();
     assert!(!json!(client).to_string().contains("COTERIE_MAX_MACHINE_VERSION"));
     let error = validate(&fixtures::cluster(spec(0)), &fixtures::settings()).unwrap_err();
     assert!(error.to_string().contains("spec.sidecar.maxMachineVersion is 0"), "{error}");

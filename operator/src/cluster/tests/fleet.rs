@@ -10,8 +10,7 @@ use crate::webhook;
 fn client_pod(name: &str) -> Value {
     let labels = json!({"coterie.dev/inject": "orders", "coterie.dev/cluster": "orders"});
     json!({
-        "apiVersion": "v1", "kind": "Pod",
-        "spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "2"}}}]},
+        "apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "app"}]},
         "metadata": {"name": name, "namespace": "shop", "uid": name, "labels": labels},
     })
 }
@@ -69,31 +68,6 @@ async fn a_sidecar_beyond_the_ratio_of_a_limit_range_is_refused_with_a_fix_that_
 
     run(&server, json!({"clients": {"resources": {"requests": {"memory": "256Mi"}}}})).await;
     inject(&server).await.expect("the pod is admitted");
-}
-
-#[tokio::test]
-async fn a_sidecar_without_an_amount_that_a_quota_counts_is_refused_unless_it_gets_a_default() {
-    let server = Server::default();
-    let put_quota = |spec| {
-        server.put("/api/v1/namespaces/shop/resourcequotas/team", json!({"metadata": {"name": "team"}, "spec": spec}));
-    };
-    run(&server, json!({})).await;
-    put_quota(json!({"hard": {"limits.cpu": "8"}, "scopes": ["Terminating"]}));
-    inject(&server).await.expect("the quota counts other pods");
-
-    put_quota(json!({"hard": {"limits.cpu": "8"}}));
-    let cause = inject(&server).await.expect_err("the sidecar has no CPU limit by default");
-    assert!(cause.contains("`team`") && cause.contains("spec.clients.resources.limits.cpu"), "{cause}");
-    run(&server, json!({"clients": {"resources": {"limits": {"cpu": "1"}}}})).await;
-    inject(&server).await.expect("the fix works");
-
-    run(&server, json!({})).await;
-    let limits = json!([{"type": "Container", "default": {"cpu": "1"}}]);
-    server.put(
-        "/api/v1/namespaces/shop/limitranges/team",
-        json!({"metadata": {"name": "team"}, "spec": {"limits": limits}}),
-    );
-    inject(&server).await.expect("the LimitRange gives the sidecar a limit");
 }
 
 #[tokio::test]

@@ -107,8 +107,10 @@ fn client_admission(context: &Context<'_>) -> Result<()> {
     kube.run(&["create", "quota", "team", "--hard=limits.cpu=100"])?;
     let mut counted = client_pod(context, "counted");
     counted["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "1"}});
-    let refusal =
-        kube.apply(&counted.to_string()).err().context("a sidecar that the quota cannot count is admitted")?;
+    let refusal = poll::until("the API server's cache to have the quota", seconds(30), || {
+        kube.run(&["delete", "pod", "counted", "--ignore-not-found"])?;
+        kube.apply(&counted.to_string()).err().context("a sidecar that the quota cannot count is admitted")
+    })?;
     ensure!(format!("{refusal:#}").contains("spec.clients.resources.limits.cpu"), "{refusal:#}");
     kube.run(&["delete", "quota", "team"])?;
 
