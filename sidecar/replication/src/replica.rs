@@ -332,9 +332,7 @@ impl Replica {
     pub(crate) fn age(&self) {
         self.with_state_and_hub(|_, hub| hub.drop_aged());
         self.is_log_aged.store(true, Ordering::Relaxed);
-        if self.is_snapshot_due() {
-            self.snapshot_due.notify_one();
-        }
+        self.wake_snapshot_task_if_due();
     }
 
     /// Returns the estimated size of the applied state.
@@ -347,6 +345,10 @@ impl Replica {
         self.meter.count(bytes);
         self.commands_since_snapshot.fetch_add(entries, Ordering::Relaxed);
         self.bytes_since_snapshot.fetch_add(bytes, Ordering::Relaxed);
+        self.wake_snapshot_task_if_due();
+    }
+
+    fn wake_snapshot_task_if_due(&self) {
         if self.is_snapshot_due() {
             self.snapshot_due.notify_one();
         }

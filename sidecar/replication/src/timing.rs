@@ -59,7 +59,7 @@ impl Timing {
         without_quorum.as_millis() / u128::from(self.election_max_ms * 3) % 2 == 1
     }
 
-    /// Returns the timeout of an append with entries. It must cover a flush on a busy disk, because resending would
+    /// Returns the timeout of an append. It must cover a flush on a busy disk, because resending would
     /// only add load.
     pub(crate) fn append_timeout(&self) -> Duration {
         self.lease().max(APPEND_TIMEOUT_MIN)

@@ -2,7 +2,7 @@
 //!
 //! | subject | module |
 //! |---|---|
-//! | openraft's storage, state machine and network | `log_storage`, `state_machine`, `network`, `pipeline` |
+//! | openraft's storage, state machine and network | `log_storage`, `state_machine`, `network`, `pipeline`, `heartbeats` |
 //! | messages from other replicas | `messages` |
 //! | heartbeats, elections and leadership transfer | `leadership` |
 //! | reads and leases | `read`, `read_rounds`, `lease`, `acks` |
@@ -38,6 +38,7 @@ mod compaction;
 pub(crate) mod copied;
 mod engine;
 mod errors;
+mod heartbeats;
 #[cfg(feature = "sim")]
 mod inspect;
 mod leadership;

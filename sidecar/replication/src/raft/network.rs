@@ -21,6 +21,7 @@ use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, StorageError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::heartbeats::Heartbeats;
 use super::lease::Lease;
 use super::pipeline::{AppendResult, Pipeline};
 use super::quorum_override::QuorumOverride;
@@ -40,7 +41,7 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) partition: PartitionId,
     pub(crate) generation: u64,
-    /// The timeout of an append with entries. The receiver flushes them before it responds.
+    /// The timeout of an append. The receiver flushes its entries before it responds.
     pub(crate) append_timeout: Duration,
     /// Collects the free space that the followers report.
     pub(crate) follower_space: Arc<FollowerSpace>,
@@ -59,7 +60,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         self.peer(target, node, AppendMode::Pipelined)
     }
 
-    /// Heartbeats are sent one at a time, and never queue behind entries.
+    /// Heartbeats never queue behind entries.
     async fn new_heartbeat_client(&mut self, target: u64, node: &RaftNode) -> PeerClient {
         self.peer(target, node, AppendMode::Unary)
     }
@@ -73,7 +74,7 @@ impl Network {
             lease: self.lease.clone(),
             env: self.env.clone(),
         };
-        PeerClient { network: self.clone(), appends, observer }
+        PeerClient { network: self.clone(), appends, observer, heartbeats: Heartbeats::new() }
     }
 }
 
@@ -90,6 +91,7 @@ pub(crate) struct PeerClient {
     network: Network,
     appends: AppendMode,
     observer: ResponseObserver,
+    heartbeats: Heartbeats<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>>,
 }
 
 impl PeerClient {
@@ -97,10 +99,18 @@ impl PeerClient {
         self.network.quorum_override.overrides(self.observer.from.node.0)
     }
 
-    async fn exchange<A: DeserializeOwned>(&self, kind: Kind, payload: Bytes, timeout: Duration) -> RpcResult<A> {
-        let Network { transport, partition, generation, .. } = &self.network;
-        let response = transport.send(&self.observer.from, partition, kind as u32, payload, timeout).await;
-        codec::decode_message(*generation, &response.map_err(unreachable)?).map_err(unreachable)
+    fn exchange<A: DeserializeOwned>(
+        &self,
+        kind: Kind,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> impl Future<Output = RpcResult<A>> + use<A> {
+        let (transport, partition) = (self.network.transport.clone(), self.network.partition.clone());
+        let (to, generation) = (self.observer.from.clone(), self.network.generation);
+        async move {
+            let response = transport.send(&to, &partition, kind as u32, payload, timeout).await;
+            codec::decode_message(generation, &response.map_err(unreachable)?).map_err(unreachable)
+        }
     }
 
     async fn call<Q: Serialize, A: DeserializeOwned>(
@@ -138,14 +148,26 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         if request.entries.is_empty() && self.network.lease.are_heartbeats_paused.load(Ordering::Relaxed) {
             return Err(unreachable("heartbeats pause while the leader has no quorum"));
         }
-        // A late heartbeat is worthless, but entries need time to be flushed.
-        let timeout = if request.entries.is_empty() { option.soft_ttl() } else { append_timeout };
-        let response = self.exchange(Kind::Append, codec::encode_append(generation, &request), timeout).await?;
-        let response = self.observer.record_free_space(response);
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.observer.record_ack(sent);
+
+        let exchange = self.exchange(Kind::Append, codec::encode_append(generation, &request), append_timeout);
+        let observer = self.observer.clone();
+        let append = async move {
+            let response = exchange.await?;
+            // This process was paused, and another replica may lead by now.
+            if sent.at.elapsed() > append_timeout {
+                return Err(unreachable("the response to an append arrived after its timeout"));
+            }
+            let response = observer.record_free_space(response);
+            if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                observer.record_ack(sent);
+            }
+            Ok(response)
+        };
+        if !request.entries.is_empty() {
+            return append.await;
         }
-        Ok(response)
+        let response = self.heartbeats.send(request.prev_log_id, append, option.soft_ttl()).await;
+        response.unwrap_or_else(|| Err(unreachable("no response to a heartbeat has arrived")))
     }
 
     fn stream_append<'s, S>(

@@ -44,6 +44,8 @@ struct Net {
     unknown: BTreeMap<u64, u32>,
     transfers: Transfers,
     responses: delays::ResponseGate,
+    /// The delay of the responses outside of streams.
+    round_trip: Duration,
 }
 
 type SharedNet = Arc<Mutex<Net>>;
@@ -89,7 +91,11 @@ impl Transport for Links {
     ) -> Result<Bytes, transport::Error> {
         let answer = self.reach(to, timeout).await?.handle(kind, payload).await.map_err(rejected(to))?;
         self.reach(to, timeout).await?;
-        if self.net.lock().unwrap().responses.are_held() {
+        let round_trip = self.net.lock().unwrap().round_trip;
+        if !round_trip.is_zero() {
+            tokio::time::sleep(round_trip.min(timeout)).await; // plays a slow network
+        }
+        if round_trip > timeout || self.net.lock().unwrap().responses.are_held() {
             return Err(rejected(to)("the response is lost".to_owned()));
         }
         Ok(answer)
@@ -551,6 +557,11 @@ impl Cluster {
 
     pub fn responses(&self) -> delays::ResponseGate {
         self.net.lock().unwrap().responses.clone()
+    }
+
+    /// Delays the responses to heartbeats and votes.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.net.lock().unwrap().round_trip = round_trip;
     }
 
     pub fn stall_disk(&self, node: u64, is_stalled: bool) {

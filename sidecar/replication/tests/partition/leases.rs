@@ -155,6 +155,26 @@ async fn a_late_response_extends_the_lease_only_from_when_its_request_was_sent()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_leader_keeps_its_lease_though_round_trips_outlast_the_heartbeat_interval() {
+    let cluster = Cluster::formed_with(3, Timing::SLOW).await;
+    cluster.set_round_trip(Duration::from_millis(Timing::SLOW.heartbeat_ms + 50));
+    // The first entry of a term earns one lease, so only heartbeats can earn two. A pause of the test machine restarts the count.
+    within(async {
+        loop {
+            let (replica, since) = (cluster.replica(cluster.leader().await), Instant::now());
+            while replica.leads_by_lease() {
+                if since.elapsed() > Timing::SLOW.lease() * 2 {
+                    return;
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await; // waits for a condition
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await; // waits for a condition
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_serves_reads_while_the_disks_of_its_followers_stall() {
     let cluster = Cluster::formed_with(3, Timing::SLOW).await;
     let (revision, _) = cluster.commit(create("a")).await;
