@@ -405,6 +405,19 @@ impl Cluster {
         for node in self.nodes() {
             self.replica(node).form(self.nodes().into_iter().map(target).collect()).await.unwrap();
         }
+
+        // Every founder campaigns. A slow one deposes the first leader, until it follows too.
+        let leader_of = |node| self.replica(node).leadership().borrow().leader.clone();
+        within(async {
+            loop {
+                let leader = Some(member(self.leader().await));
+                if self.nodes().into_iter().all(|node| leader_of(node) == leader) {
+                    return;
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await; // waits for a condition
+            }
+        })
+        .await;
         self
     }
 
