@@ -2,7 +2,7 @@
 //!
 //! openraft sends one heartbeat at a time, and gives it up within a heartbeat interval. An idle partition would then lose its
 //! quorum whenever round trips take longer, though a busy one keeps it through its appends. So a late response stands in for the
-//! response to a later heartbeat. openraft dates it too late, which is why leases count from `acks.rs`.
+//! response to a later heartbeat. openraft dates it too late, so leases and the quorum count from `acks.rs`.
 
 use std::sync::Mutex;
 use std::time::Duration;

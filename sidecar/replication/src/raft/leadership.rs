@@ -52,13 +52,13 @@ impl RaftEngine {
 
     /// Returns how long a leader has not heard from a majority, or a follower from its leader; 0 within a leader's lease.
     pub(super) fn measure_silence_ms(&self) -> u64 {
-        let (raft_leader, is_only_voter) = {
+        let (raft_leader, term, is_only_voter) = {
             let metrics = self.raft.server_metrics();
             let server = metrics.borrow_watched();
-            (server.state == ServerState::Leader, has_one_voter(server.membership_config.membership()))
+            let is_only_voter = has_one_voter(server.membership_config.membership());
+            (server.state == ServerState::Leader, server.vote.leader_id.term, is_only_voter)
         };
-        let acked = || self.raft.data_metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed());
-        match raft_leader.then(acked).flatten() {
+        match raft_leader.then(|| self.quorum_ack_age(term)).flatten() {
             _ if raft_leader && is_only_voter => 0,
             Some(age) if age < self.timing.lease() => 0,
             Some(age) => u64::try_from(age.as_millis()).unwrap_or(u64::MAX),

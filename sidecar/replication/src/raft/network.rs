@@ -146,6 +146,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             return Ok(AppendEntriesResponse::Success);
         }
         if request.entries.is_empty() && self.network.lease.are_heartbeats_paused.load(Ordering::Relaxed) {
+            // One that still waits for a connection would renew the follower's lease.
+            self.heartbeats = Heartbeats::new();
             return Err(unreachable("heartbeats pause while the leader has no quorum"));
         }
 

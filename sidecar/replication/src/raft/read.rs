@@ -20,14 +20,17 @@ use crate::timing::{FOLLOWER_READ_WAIT_MAX, remaining};
 impl RaftEngine {
     /// Returns whether no other replica can be leading, given that this one leads in `term`.
     pub(super) fn is_lease_valid(&self, term: u64) -> bool {
-        let Self { raft, lease, env, .. } = self;
+        let holds = |age| self.lease.holds(term, age, &*self.env.clock);
+        self.quorum_ack_age(term).is_some_and(holds) || is_only_replica(&self.raft) && holds(Duration::ZERO)
+    }
+
+    /// Returns how long ago this leader sent the newest append of `term` that a quorum has acknowledged.
+    pub(super) fn quorum_ack_age(&self, term: u64) -> Option<Duration> {
         // openraft's time may be too late, but openraft learns of a new membership first. Use the older of the two
         // times.
-        let by_raft = raft.data_metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed());
-        let by_acks = quorum_time(raft, &lease.acks.borrow(), term).map(|at| at.elapsed());
-        let age = by_raft.zip(by_acks).map(|(by_raft, by_acks)| by_raft.max(by_acks));
-        let holds = |age| lease.holds(term, age, &*env.clock);
-        age.is_some_and(holds) || is_only_replica(raft) && holds(Duration::ZERO)
+        let by_raft = self.raft.data_metrics().borrow_watched().last_quorum_acked?.elapsed();
+        let by_acks = quorum_time(&self.raft, &self.lease.acks.borrow(), term)?.elapsed();
+        Some(by_raft.max(by_acks))
     }
 
     /// Confirms leadership with a majority, and waits until the commit index of that moment is applied.

@@ -158,17 +158,32 @@ async fn a_late_response_extends_the_lease_only_from_when_its_request_was_sent()
 async fn an_idle_leader_keeps_its_lease_though_round_trips_outlast_the_heartbeat_interval() {
     let cluster = Cluster::formed_with(3, Timing::SLOW).await;
     cluster.set_round_trip(Duration::from_millis(Timing::SLOW.heartbeat_ms + 50));
-    // The first entry of a term earns one lease, so only heartbeats can earn two. A pause of the test machine restarts the count.
+    // The first entry of a term earns one lease, so only heartbeats can earn two.
+    let leads = || cluster.nodes().into_iter().any(|node| cluster.replica(node).leads_by_lease());
+    until_true_for(Timing::SLOW.lease() * 2, leads).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_has_no_quorum_while_round_trips_outlast_the_lease() {
+    let cluster = Cluster::formed_with(3, Timing::FAST).await;
+    cluster.set_round_trip(Timing::FAST.lease() * 2);
+    let serves = |node| {
+        let replica = cluster.replica(node);
+        let now = replica.leadership().borrow().clone();
+        now.leading && now.has_quorum || replica.leads_by_lease()
+    };
+    until_true_for(Timing::FAST.lease() * 10, || !cluster.nodes().into_iter().any(serves)).await;
+}
+
+/// Waits until `condition` has held for `duration` without a break. A pause of the test machine only restarts the count.
+async fn until_true_for(duration: Duration, condition: impl Fn() -> bool) {
     within(async {
-        loop {
-            let (replica, since) = (cluster.replica(cluster.leader().await), Instant::now());
-            while replica.leads_by_lease() {
-                if since.elapsed() > Timing::SLOW.lease() * 2 {
-                    return;
-                }
-                tokio::time::sleep(Duration::from_millis(10)).await; // waits for a condition
-            }
+        let mut since = Instant::now();
+        while since.elapsed() < duration {
             tokio::time::sleep(Duration::from_millis(10)).await; // waits for a condition
+            if !condition() {
+                since = Instant::now();
+            }
         }
     })
     .await;
