@@ -29,9 +29,14 @@ pub(super) fn image_rolled_out_under_load(context: &Context<'_>) -> Result<()> {
             scale(context, fixture, count)?;
             let what = format!("another image over {count} members");
             clients.history().note("all", &what);
-            let (duration, moves) = roll_out(context, fixture, &json!({"sidecar": {"image": image}}))?;
+            let Rollout { duration, moves, led_by_first } =
+                roll_out(context, fixture, &json!({"sidecar": {"image": image}}))?;
             context.measured(format!("{what}: {:.0} s, leaders moved {moves:?} times", duration.as_secs_f64()));
-            ensure!(moves.values().all(|moves| *moves <= 1), "leaders moved more than once: {moves:?}");
+
+            // If every pod leads something, the one that goes first leads a partition, but never the management group.
+            let allowed = |partition: &str| 1 + u64::from(partition != "system/1" && led_by_first.contains(partition));
+            let is_least = moves.iter().all(|(partition, moves)| *moves <= allowed(partition));
+            ensure!(is_least, "leaders moved more often than needed: {moves:?}; the first pod led {led_by_first:?}");
             runtime.block_on(clients.wait_for_writes()).with_context(|| format!("after {what}"))?;
         }
         check_histories(context, runtime, clients)
@@ -83,7 +88,7 @@ pub(super) fn certificates_rotate_under_load(context: &Context<'_>) -> Result<()
         // The current certificates last a week. Restarted sidecars get two-minute certificates at once.
         roll_out(context, fixture, &json!({"sidecar": {"logLevel": "info,rotating=info"}}))?;
         let pods = fixture.pods()?;
-        let terms = terms(context, &pods)?;
+        let before = leaders(context, &pods)?;
         let mut expiries = BTreeSet::new();
         let started = Instant::now();
         while started.elapsed() < ROTATING {
@@ -93,14 +98,14 @@ pub(super) fn certificates_rotate_under_load(context: &Context<'_>) -> Result<()
             runtime.block_on(clients.wait_for_writes()).context("while certificates rotate")?;
         }
         ensure!(fixture.pods()? == pods, "pods were replaced or unready: {:?}", fixture.pods()?);
-        let after = self::terms(context, &pods)?;
+        let after = leaders(context, &pods)?;
         context.measured(format!(
             "certificates were renewed {} times within {} s, no pod was restarted",
             expiries.len(),
             ROTATING.as_secs()
         ));
         ensure!(expiries.len() >= 10, "they were renewed {} times only: {expiries:?}", expiries.len());
-        ensure!(after == terms, "leaders changed: {terms:?} became {after:?}");
+        ensure!(after == before, "leaders changed: {before:?} became {after:?}");
         check_histories(context, runtime, clients)
     })
 }
@@ -115,40 +120,54 @@ fn scale(context: &Context<'_>, fixture: &Fixture<'_>, count: usize) -> Result<(
     fixture.wait_ready()
 }
 
-/// Changes the spec, and waits until all pods are replaced. Returns the duration and each partition's number of leader
-/// changes.
-fn roll_out(context: &Context<'_>, fixture: &Fixture<'_>, spec: &Value) -> Result<(Duration, BTreeMap<String, u64>)> {
+/// What a rollout did.
+struct Rollout {
+    duration: Duration,
+    /// Each partition's number of leader changes.
+    moves: BTreeMap<String, u64>,
+    /// The partitions that the first replaced pod led. They had no up-to-date pod to move to.
+    led_by_first: BTreeSet<String>,
+}
+
+/// Changes the spec, and waits until all pods are replaced.
+fn roll_out(context: &Context<'_>, fixture: &Fixture<'_>, spec: &Value) -> Result<Rollout> {
     let before = fixture.pods()?;
-    let first = terms(context, &before)?;
+    let first = leaders(context, &before)?;
     let started = Instant::now();
     context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": spec}))?;
+
+    let mut first_replaced = None;
     poll::until("every pod to be replaced and ready", ROLLOUT_TIMEOUT, || {
         let pods = fixture.pods()?;
-        let is_replaced = |pod: &Pod| pod.ready && before.iter().all(|before| before.uid != pod.uid);
-        ensure!(pods.len() == before.len() && pods.iter().all(is_replaced), "pods: {pods:?}");
+        let is_new = |pod: &&Pod| before.iter().all(|before| before.uid != pod.uid);
+        first_replaced = first_replaced.take().or_else(|| Some(pods.iter().find(is_new)?.name.clone()));
+        ensure!(pods.len() == before.len() && pods.iter().all(|pod| pod.ready && is_new(&pod)), "pods: {pods:?}");
         Ok(())
     })?;
     let duration = started.elapsed();
     fixture.wait_ready()?;
-    let last = terms(context, &fixture.pods()?)?;
-    let moves = last.into_iter().map(|(partition, term)| {
-        let moves = term.saturating_sub(first.get(&partition).copied().unwrap_or(term));
+
+    let moves = leaders(context, &fixture.pods()?)?.into_iter().map(|(partition, (_, term))| {
+        let moves = term.saturating_sub(first.get(&partition).map_or(term, |(_, term)| *term));
         (partition, moves)
     });
-    Ok((duration, moves.collect()))
+    let moves = moves.collect();
+    let led_by_first = first.into_iter().filter(|(_, (leader, _))| Some(leader) == first_replaced.as_ref());
+    Ok(Rollout { duration, moves, led_by_first: led_by_first.map(|(partition, _)| partition).collect() })
 }
 
-/// Returns the term of each partition, which rises with every leader.
-fn terms(context: &Context<'_>, pods: &[Pod]) -> Result<BTreeMap<String, u64>> {
+/// Returns the leader of each partition and its term, which rises with every leader.
+fn leaders(context: &Context<'_>, pods: &[Pod]) -> Result<BTreeMap<String, (String, u64)>> {
     let status = Api::open(&context.kube, &pods[0].name)?.status()?;
-    let mut terms = BTreeMap::new();
+    let mut leaders = BTreeMap::new();
     for group in status["partition_groups"].as_array().into_iter().flatten() {
         for partition in group["partitions"].as_array().into_iter().flatten() {
             let name = format!("{}/{}", group["name"].as_str().unwrap_or_default(), partition["partition"]);
-            terms.insert(name, crate::api::number(&partition["term"]).unwrap_or_default());
+            let leader = partition["leader"].as_str().unwrap_or_default().to_owned();
+            leaders.insert(name, (leader, crate::api::number(&partition["term"]).unwrap_or_default()));
         }
     }
-    Ok(terms)
+    Ok(leaders)
 }
 
 /// Force-deletes the active operator's pod. Returns false if no operator is active.
