@@ -33,10 +33,13 @@ pub(super) fn image_rolled_out_under_load(context: &Context<'_>) -> Result<()> {
                 roll_out(context, fixture, &json!({"sidecar": {"image": image}}))?;
             context.measured(format!("{what}: {:.0} s, leaders moved {moves:?} times", duration.as_secs_f64()));
 
-            // If every pod leads something, the one that goes first leads a partition, but never the management group.
+            // Pods whose applications lead go later, so a partition's leader may go first. The management leader never does.
             let allowed = |partition: &str| 1 + u64::from(partition != "system/1" && led_by_first.contains(partition));
             let is_least = moves.iter().all(|(partition, moves)| *moves <= allowed(partition));
-            ensure!(is_least, "leaders moved more often than needed: {moves:?}; the first pod led {led_by_first:?}");
+            ensure!(
+                is_least,
+                "leaders moved more often than needed: {moves:?}; their leader went first: {led_by_first:?}"
+            );
             runtime.block_on(clients.wait_for_writes()).with_context(|| format!("after {what}"))?;
         }
         check_histories(context, runtime, clients)
@@ -125,7 +128,7 @@ struct Rollout {
     duration: Duration,
     /// Each partition's number of leader changes.
     moves: BTreeMap<String, u64>,
-    /// The partitions that the first replaced pod led. They had no up-to-date pod to move to.
+    /// The partitions whose leader was the first of their replicas to be replaced. They had no up-to-date pod to move to.
     led_by_first: BTreeSet<String>,
 }
 
@@ -136,35 +139,48 @@ fn roll_out(context: &Context<'_>, fixture: &Fixture<'_>, spec: &Value) -> Resul
     let started = Instant::now();
     context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": spec}))?;
 
-    let mut first_replaced = None;
+    let mut replaced: Vec<String> = Vec::new();
     poll::until("every pod to be replaced and ready", ROLLOUT_TIMEOUT, || {
         let pods = fixture.pods()?;
         let is_new = |pod: &&Pod| before.iter().all(|before| before.uid != pod.uid);
-        first_replaced = first_replaced.take().or_else(|| Some(pods.iter().find(is_new)?.name.clone()));
+        replaced.extend(pods.iter().filter(is_new).map(|pod| pod.name.clone()));
         ensure!(pods.len() == before.len() && pods.iter().all(|pod| pod.ready && is_new(&pod)), "pods: {pods:?}");
         Ok(())
     })?;
     let duration = started.elapsed();
     fixture.wait_ready()?;
 
-    let moves = leaders(context, &fixture.pods()?)?.into_iter().map(|(partition, (_, term))| {
-        let moves = term.saturating_sub(first.get(&partition).map_or(term, |(_, term)| *term));
+    let moves = leaders(context, &fixture.pods()?)?.into_iter().map(|(partition, Leadership { term, .. })| {
+        let moves = term.saturating_sub(first.get(&partition).map_or(term, |first| first.term));
         (partition, moves)
     });
     let moves = moves.collect();
-    let led_by_first = first.into_iter().filter(|(_, (leader, _))| Some(leader) == first_replaced.as_ref());
+    let led_by_first = first.into_iter().filter(|(_, Leadership { leader, replicas, .. })| {
+        replaced.iter().find(|pod| replicas.contains(pod)) == Some(leader)
+    });
     Ok(Rollout { duration, moves, led_by_first: led_by_first.map(|(partition, _)| partition).collect() })
 }
 
-/// Returns the leader of each partition and its term, which rises with every leader.
-fn leaders(context: &Context<'_>, pods: &[Pod]) -> Result<BTreeMap<String, (String, u64)>> {
+/// Who leads a partition, and who could.
+#[derive(Debug, PartialEq)]
+struct Leadership {
+    leader: String,
+    /// Rises with every leader.
+    term: u64,
+    replicas: Vec<String>,
+}
+
+/// Returns the leadership of each partition.
+fn leaders(context: &Context<'_>, pods: &[Pod]) -> Result<BTreeMap<String, Leadership>> {
     let status = Api::open(&context.kube, &pods[0].name)?.status()?;
     let mut leaders = BTreeMap::new();
     for group in status["partition_groups"].as_array().into_iter().flatten() {
         for partition in group["partitions"].as_array().into_iter().flatten() {
             let name = format!("{}/{}", group["name"].as_str().unwrap_or_default(), partition["partition"]);
             let leader = partition["leader"].as_str().unwrap_or_default().to_owned();
-            leaders.insert(name, (leader, crate::api::number(&partition["term"]).unwrap_or_default()));
+            let term = crate::api::number(&partition["term"]).unwrap_or_default();
+            let replicas = serde_json::from_value(partition["replicas"].clone())?;
+            leaders.insert(name, Leadership { leader, term, replicas });
         }
     }
     Ok(leaders)
