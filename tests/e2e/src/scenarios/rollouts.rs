@@ -135,15 +135,20 @@ struct Rollout {
 /// Changes the spec, and waits until all pods are replaced.
 fn roll_out(context: &Context<'_>, fixture: &Fixture<'_>, spec: &Value) -> Result<Rollout> {
     let before = fixture.pods()?;
-    let first = leaders(context, &before)?;
+    let at_start = leaders(context, &before)?;
     let started = Instant::now();
     context.kube.patch(CLUSTERS, CLUSTER, &json!({"spec": spec}))?;
 
+    // Each pod is listed once, in the order of replacement.
     let mut replaced: Vec<String> = Vec::new();
     poll::until("every pod to be replaced and ready", ROLLOUT_TIMEOUT, || {
         let pods = fixture.pods()?;
         let is_new = |pod: &&Pod| before.iter().all(|before| before.uid != pod.uid);
-        replaced.extend(pods.iter().filter(is_new).map(|pod| pod.name.clone()));
+        for pod in pods.iter().filter(is_new) {
+            if !replaced.contains(&pod.name) {
+                replaced.push(pod.name.clone());
+            }
+        }
         ensure!(pods.len() == before.len() && pods.iter().all(|pod| pod.ready && is_new(&pod)), "pods: {pods:?}");
         Ok(())
     })?;
@@ -151,21 +156,21 @@ fn roll_out(context: &Context<'_>, fixture: &Fixture<'_>, spec: &Value) -> Resul
     fixture.wait_ready()?;
 
     let moves = leaders(context, &fixture.pods()?)?.into_iter().map(|(partition, Leadership { term, .. })| {
-        let moves = term.saturating_sub(first.get(&partition).map_or(term, |first| first.term));
+        let moves = term.saturating_sub(at_start.get(&partition).map_or(term, |start| start.term));
         (partition, moves)
     });
     let moves = moves.collect();
-    let led_by_first = first.into_iter().filter(|(_, Leadership { leader, replicas, .. })| {
+    let led_by_first = at_start.into_iter().filter(|(_, Leadership { leader, replicas, .. })| {
         replaced.iter().find(|pod| replicas.contains(pod)) == Some(leader)
     });
     Ok(Rollout { duration, moves, led_by_first: led_by_first.map(|(partition, _)| partition).collect() })
 }
 
-/// Who leads a partition, and who could.
+/// A partition's leader, its term, and the members that host its replicas.
 #[derive(Debug, PartialEq)]
 struct Leadership {
     leader: String,
-    /// Rises with every leader.
+    /// The term rises with every leader.
     term: u64,
     replicas: Vec<String>,
 }
