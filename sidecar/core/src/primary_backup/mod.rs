@@ -45,5 +45,5 @@ mod timing;
 pub use configuration::{Change, ChangeRejection, ChangeRequest, Configuration, PreviousPrimary};
 pub use log::{Entry, LogPosition};
 pub use message::{Append, AppendResponse, OutgoingMessage};
-pub use replica::{AHEAD_ENTRIES_MAX, InstallOutcome, ProposalRejection, Replica};
+pub use replica::{AHEAD_ENTRIES_MAX, APPEND_ENTRIES_MAX, InstallOutcome, ProposalRejection, Replica};
 pub use timing::Timing;

@@ -14,6 +14,8 @@ use crate::ids::Run;
 
 /// The most entries that a primary acknowledges before all in-sync backups have them.
 pub const AHEAD_ENTRIES_MAX: u64 = 64;
+/// The most entries in one append. A backup that catches up applies them at once, and serves nothing meanwhile.
+pub const APPEND_ENTRIES_MAX: usize = 32;
 
 /// Why a proposal is rejected. It entered no log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -206,7 +208,8 @@ impl Replica {
             bytes += entry.body.len();
             fits
         };
-        let entries: Vec<Entry> = self.log.iter_from(backup.next_index).take_while(fits).cloned().collect();
+        let unsent = self.log.iter_from(backup.next_index);
+        let entries: Vec<Entry> = unsent.take(APPEND_ENTRIES_MAX).take_while(fits).cloned().collect();
         let is_due = backup.sent_ms.is_none_or(|sent_ms| now_ms >= sent_ms + self.timing.heartbeat_ms);
         if entries.is_empty() && backup.sent_commit >= committed && !is_due {
             return None;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coterie_core::command;
 use coterie_core::machine::snapshot::Restorer;
-use coterie_core::primary_backup::InstallOutcome;
+use coterie_core::primary_backup::{APPEND_ENTRIES_MAX, InstallOutcome};
 use coterie_env::thread::Worker;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, once, unfold};
@@ -17,7 +17,7 @@ use super::{Dependencies, MemoryEngine};
 use crate::codec::{self, log_id};
 use crate::engine::ResponseStream;
 use crate::replica::State;
-use crate::timing::SNAPSHOT_IDLE_TIMEOUT;
+use crate::timing::{APPEND_BYTES_MAX, SNAPSHOT_IDLE_TIMEOUT};
 use crate::types::StoredMembership;
 
 /// Why a message is rejected.
@@ -47,7 +47,7 @@ impl MemoryEngine {
         let responses = unfold(Some((self, messages)), |state| async {
             let (memory, mut messages) = state?;
             let payload = messages.recv().await?;
-            match memory.handle_append(&payload) {
+            match memory.handle_append(&payload).await {
                 Ok(response) => Some((Ok(response), Some((memory, messages)))),
                 Err(error) => Some((Err(error.to_string()), None)),
             }
@@ -55,13 +55,18 @@ impl MemoryEngine {
         responses.boxed()
     }
 
-    fn handle_append(&self, payload: &Bytes) -> Result<Bytes, Error> {
+    async fn handle_append(&self, payload: &Bytes) -> Result<Bytes, Error> {
         let Dependencies { generation, run, replica, .. } = &self.deps;
         let (Route { from, to }, append) = decode_append(*generation, payload)?;
         if to != *run {
             return Err(Error::WrongRun);
         }
+        let is_full = append.entries.len() >= APPEND_ENTRIES_MAX || payload.len() >= APPEND_BYTES_MAX;
         let response = self.append(from, append).ok_or(Error::Retired)?;
+        // While a backup catches up, the next append is always ready, so yield explicitly.
+        if is_full {
+            tokio::task::yield_now().await;
+        }
         Ok(encode_response(*generation, &response, &replica.meter.free_space(0).for_version(replica.version())))
     }
 

@@ -124,20 +124,18 @@ impl Transport for Links {
             let (feed, fed) = mpsc::channel(1_000);
             let _ = feed.try_send(first);
             let mut responses = replica.handle_append_stream(fed).await;
-            loop {
-                tokio::select! {
-                    answer = responses.next() => match answer {
-                        Some(answer) => drop(answered.send(answer)),
-                        None => return,
-                    },
-                    payload = sent.recv() => match payload {
-                        Some(payload) if links.reach(&to, Duration::ZERO).await.is_ok() => {
-                            let _ = feed.try_send(payload);
-                        }
-                        Some(_) | None => return,
-                    },
+            // As in a sidecar, the replica has a task of its own, which arriving messages do not wake while it yields.
+            let serving = tokio::spawn(async move {
+                while let Some(answer) = responses.next().await {
+                    drop(answered.send(answer));
                 }
+            });
+            while let Some(payload) = sent.recv().await
+                && links.reach(&to, Duration::ZERO).await.is_ok()
+            {
+                let _ = feed.try_send(payload);
             }
+            serving.abort();
         });
         Ok(Box::new(stream))
     }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::memory::{MemoryCluster, get};
 use crate::common::within;
+use coterie_core::primary_backup::APPEND_ENTRIES_MAX;
 use coterie_core::{ErrorCode, Run};
 use coterie_replication::{ProposeError, ReadKind};
 
@@ -52,6 +53,29 @@ async fn s116_an_empty_member_joins_the_backup_is_killed_and_the_primary_is_kill
     let written = write(&cluster, 100).await;
     has_all(&cluster, written).await;
     assert_eq!(cluster.recorded().configuration.losses, 0);
+}
+
+#[tokio::test]
+async fn other_tasks_run_while_a_new_backup_replays_the_log() {
+    const ENTRIES: u64 = 1_000;
+    let mut cluster = MemoryCluster::new(1).await;
+    for key in 0..ENTRIES {
+        cluster.put(&key.to_string(), "v").await;
+    }
+    cluster.start(2);
+    let progress = cluster.replica(2).applied();
+    let (mut applied, mut longest_step) = (0, 0);
+    within(async {
+        while applied < ENTRIES {
+            tokio::task::yield_now().await;
+            let index = progress.borrow().index;
+            longest_step = longest_step.max(index - applied);
+            applied = index;
+        }
+    })
+    .await;
+    // The runtime wakes the tasks that yielded in any order, so the backup may run twice in a row.
+    assert!(longest_step <= 2 * APPEND_ENTRIES_MAX as u64, "{longest_step} entries were applied without a pause");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
