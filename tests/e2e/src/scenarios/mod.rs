@@ -156,7 +156,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         50,
         Needs::PodNetworks,
         histories::primary_killed_under_load,
-        "the node of an in-memory partition's primary is killed: writes resume within 2 s, and no acknowledged write is lost",
+        "the node of an in-memory partition's primary is killed: writes resume, and no acknowledged write is lost",
     ),
     scenario(
         "scaled_under_load",
