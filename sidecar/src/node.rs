@@ -16,6 +16,7 @@ use futures_util::{TryFutureExt as _, future};
 use crate::applications::locks::Locks;
 use crate::applications::messages::Messages;
 use crate::applications::presence::Presences;
+use crate::applications::rate_limiters::RateLimiters;
 use crate::applications::sessions::Sessions;
 use crate::applications::tasks::Tasks;
 use crate::base::limits;
@@ -63,6 +64,7 @@ struct Inner {
     locks: Locks,
     tasks: Tasks,
     messages: Messages,
+    rate_limiters: RateLimiters,
     tls: Option<Arc<Tls>>,
     /// Present on a sidecar without an address, which opens reverse links itself.
     reverse_links: Option<ReverseLinks>,
@@ -313,6 +315,7 @@ impl Node {
             locks: locks.clone(),
             tasks: tasks.clone(),
             messages: messages.clone(),
+            rate_limiters: self.0.rate_limiters.clone(),
             reverse_links: reverse_links.clone(),
             session_timeout_ms: context.config().session_timeout_ms,
             state: context.state(),
@@ -322,7 +325,8 @@ impl Node {
     }
 
     fn peer_service(&self) -> peer::Service {
-        peer::Service::new(self.context().clone(), self.0.messages.clone(), self.0.topology.clone())
+        let Inner { context, messages, rate_limiters, topology, .. } = &*self.0;
+        peer::Service::new(context.clone(), messages.clone(), rate_limiters.clone(), topology.clone())
     }
 }
 

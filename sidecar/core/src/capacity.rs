@@ -52,6 +52,8 @@ impl WriteClass {
                 // The reply takes more space than its task frees.
                 QueueOp::Settle { settlement: Settlement::Done(Some(_)), .. } => Self::Coordination,
                 QueueOp::Consume { .. }
+                | QueueOp::ConsumeWithDetails { .. }
+                | QueueOp::Working { .. }
                 | QueueOp::Credit { .. }
                 | QueueOp::Leave(_)
                 | QueueOp::Disconnect(_)

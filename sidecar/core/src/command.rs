@@ -46,15 +46,15 @@ pub use lock::{
 pub use map::{EntryPage, MapEvent, MapOp, MapView};
 pub use query::{NameUsage, Query, QueryResult};
 pub use queue::{
-    Addressee, AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DueTime, MemberResult, QueueEvent,
-    QueueOp, QueueStatus, QueueView, Settlement, Submission, TaskResult, TaskStatus, TaskTimes, WaitingTask,
-    WaitingTaskPage,
+    Addressee, AttemptError, AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DeliveryDetails,
+    DueTime, MemberResult, QueueEvent, QueueOp, QueueStatus, QueueView, RetryPolicy, Settlement, Submission,
+    TaskResult, TaskStatus, TaskTimes, WaitingTask, WaitingTaskPage,
 };
 pub use registry::{RegistryOp, ReplicaMove};
 pub use restore::{RestoreOp, RestorePlan};
 pub use schedule::{MissedPolicy, Recurrence, Schedule, ScheduleOp, SchedulePage, ScheduleSpec, ScheduleStep};
 pub use scope::WatchScope;
-pub use transaction::{ChangeResult, EntryChange, Expectation, Lifetime, Transaction, TransactionResult};
+pub use transaction::{ChangeResult, EntryChange, Expectation, Lifetime, Transaction, TransactionResult, number_in};
 
 /// A command with the ID of its request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -281,6 +281,8 @@ pub enum Reply {
     Transacted(Box<TransactionResult>),
     /// The schedule that was set.
     Schedule(Box<Schedule>),
+    /// The attempts of a [`QueueOp::Working`] that its consumer does not hold.
+    LostAttempts(Vec<(TaskId, u32)>),
 }
 
 impl Envelope {

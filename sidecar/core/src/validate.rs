@@ -10,7 +10,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use crate::code::{ErrorCode, Rejection};
-use crate::command::{GroupConfig, Recurrence, ScheduleSpec, Share, TaskTimes};
+use crate::command::{AttemptError, GroupConfig, Recurrence, ScheduleSpec, Share, TaskTimes};
 use crate::ids::PrimitiveKind;
 use crate::limits::{
     ATTEMPTS_MAX, GRACE_MS_MAX, GROUP_MEMBERS_DEFAULT, GROUP_MEMBERS_MAX, HOLD_MS_MIN, INTERVAL_MS_MIN, KEY_BYTES_MAX,
@@ -149,6 +149,19 @@ pub fn times(times: &TaskTimes) -> Result<(), Rejection> {
         return Err(invalid("hold_ms", format_args!("is {hold_ms}; choose {HOLD_MS_MIN} or more, or 0 for no end")));
     }
     Ok(())
+}
+
+/// Checks the reason and the retry policy of a requeue.
+///
+/// # Errors
+/// `invalid_argument`, naming the field.
+pub fn attempt_error(AttemptError { reason, retry }: &AttemptError) -> Result<(), Rejection> {
+    label("reason", reason)?;
+    let Some(retry) = retry else { return Ok(()) };
+    in_range("retry.first_pause_ms", retry.first_pause_ms, 0..=TASK_TIME_MS_MAX, " milliseconds")?;
+    in_range("retry.longest_pause_ms", retry.longest_pause_ms, 0..=TASK_TIME_MS_MAX, " milliseconds")?;
+    in_range("retry.factor_percent", retry.factor_percent, 100..=u32::MAX, " percent")?;
+    in_range("retry.jitter_percent", retry.jitter_percent, 0..=100, " percent")
 }
 
 /// Checks a schedule, except whether its cron expression and time zone exist, which depends on the release.

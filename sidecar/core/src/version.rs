@@ -17,7 +17,7 @@
 use crate::code::{ErrorCode, Rejection};
 
 /// The newest machine version that this binary supports.
-pub const MACHINE_VERSION: u32 = 8;
+pub const MACHINE_VERSION: u32 = 9;
 
 /// The version that every machine starts with.
 pub const V1: u32 = 1;
@@ -46,6 +46,10 @@ pub const V7: u32 = 7;
 /// Client sidecars have a limit of their own, and those of version 7 are still accepted.
 pub const V8: u32 = 8;
 
+/// Consumers report the tasks that they start, deliveries count attempts, and a requeue has a reason and a retry policy.
+/// Partition leaders queue the waiters of rate limiters.
+pub const V9: u32 = 9;
+
 /// The state has an active machine version that this binary does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("has machine version {version}; this binary supports up to {supported}")]
@@ -70,10 +74,10 @@ pub fn require(feature: &str, needed: u32, current: u32) -> Result<(), Rejection
     Err(Rejection::new(ErrorCode::NotInThisVersion, message))
 }
 
-/// Returns the version that a client sidecar must support while `active` is active. It has no replica, and version 8
-/// sends it nothing that version 7 cannot read.
+/// Returns the version that a client sidecar must support while `active` is active. It has no replica, and versions 8
+/// and 9 send it nothing that version 7 cannot read.
 pub fn required_of_client(active: u32) -> u32 {
-    if active == V8 { V7 } else { active }
+    if (V8..=V9).contains(&active) { V7 } else { active }
 }
 
 /// Returns the rejection of a member whose binary does not support the active `version`.

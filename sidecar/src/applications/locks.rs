@@ -5,7 +5,7 @@
 //! | token of | lasts while |
 //! |---|---|
 //! | a waiter | its caller waits: it is released when the caller is cancelled or its wait time ends |
-//! | a holder with a lease | the lease is renewed |
+//! | a holder with a lease | the lease is renewed, and its stream is open if it asked for that |
 //! | a holder on a stream | the stream of operations is open |
 //!
 //! Every token is a [claim](crate::applications::sessions::claim) on this sidecar's session, so no token stays without
@@ -123,10 +123,10 @@ struct Lease {
 }
 
 impl Lease {
-    /// Extends the lease to `ttl_ms` from `now_ms`. Returns false if it has expired.
+    /// Extends the lease to `ttl_ms` from `now_ms`. Returns false if it has expired or ended.
     fn extend(&self, now_ms: u64, ttl_ms: u64) -> bool {
         let extended = |until_ms: u64| (until_ms > now_ms).then(|| until_ms.max(now_ms + ttl_ms));
-        self.until_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, extended).is_ok()
+        !self.ended.is_cancelled() && self.until_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, extended).is_ok()
     }
 }
 
@@ -331,11 +331,12 @@ impl Locks {
         Ok(LockGuard { locks: self.clone(), key, revision, request })
     }
 
-    /// Hands a granted lock over to a lease. Returns for how many milliseconds the lock is promised.
+    /// Hands a granted lock over to a lease. Returns for how many milliseconds the lock is promised, and a token that is
+    /// cancelled when the lease ends. Cancelling it ends the lease.
     ///
     /// # Errors
     /// As [`Locks::renew_lease`].
-    pub fn start_lease(&self, guard: LockGuard, ttl_ms: u64) -> Result<u64, Rejection> {
+    pub fn start_lease(&self, guard: LockGuard, ttl_ms: u64) -> Result<(u64, CancellationToken), Rejection> {
         let mut tokens = self.tokens();
         let now_ms = self.0.env.clock.monotonic_ms();
         let entry = tokens.get_mut(&guard.key).ok_or_else(|| guard.key.token_unknown())?;
@@ -343,17 +344,20 @@ impl Locks {
             return Err(guard.key.token_unknown());
         }
         let guaranteed_ms = entry.promise(&guard.key, ttl_ms, now_ms, self.0.promise_limit.get())?;
-        if entry.lease.is_some() {
-            return Ok(guaranteed_ms);
+        if let Some(lease) = &entry.lease {
+            return Ok((guaranteed_ms, lease.ended.clone()));
         }
-        let lease =
-            Arc::new(Lease { ttl_ms, until_ms: AtomicU64::new(now_ms + ttl_ms), ended: CancellationToken::new() });
+        let ended = CancellationToken::new();
+        let lease = Arc::new(Lease { ttl_ms, until_ms: AtomicU64::new(now_ms + ttl_ms), ended: ended.clone() });
         entry.lease = Some(Arc::clone(&lease));
         let session = entry.session.clone();
         drop(tokens);
         let this = self.clone();
-        self.spawn("lock-lease", async move { this.hold_until_lease_expires(guard, &lease, &session).await });
-        Ok(guaranteed_ms)
+        self.spawn("lock-lease", async move {
+            this.hold_until_lease_expires(guard, &lease, &session).await;
+            lease.ended.cancel();
+        });
+        Ok((guaranteed_ms, ended))
     }
 
     /// Keeps the guard until the lease expires or the lock is released.

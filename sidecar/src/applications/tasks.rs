@@ -16,10 +16,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::command::{
-    Command, EventKind, Query, QueryResult, QueueEvent, QueueOp, Reply, TaskResult, TaskStatus, WatchScope,
+    Command, DeliveryDetails, EventKind, Query, QueryResult, QueueEvent, QueueOp, Reply, TaskResult, TaskStatus,
+    WatchScope,
 };
 use coterie_core::{
-    ConsumerId, ErrorCode, EventId, MemberId, PartitionId, QueueId, Rejection, RequestId, Revision, TaskId,
+    ConsumerId, ErrorCode, EventId, MemberId, PartitionId, QueueId, Rejection, RequestId, Revision, TaskId, version,
 };
 use coterie_env::Env;
 use coterie_replication::ReadKind;
@@ -28,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub use self::feed::DeliveredTask;
+pub use self::starts::Heartbeat;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::client::shutting_down;
 use crate::applications::sessions::{Session, Sessions};
@@ -41,10 +43,12 @@ use crate::routing::watch::{Watch, WatchUpdate};
 mod drain;
 mod feed;
 mod reports;
+mod started_attempts;
+mod starts;
 
 use drain::DrainedTags;
 use feed::{LocalConsumer, QueueFeed};
-use reports::Reports;
+use reports::{Departure, Reports};
 
 /// A wait for a result keeps this fraction of its time to read the status of an unfinished task.
 const STATUS_READ_DIVISOR: u32 = 10;
@@ -121,12 +125,15 @@ struct ConsumerGuard {
 
 impl Drop for ConsumerGuard {
     fn drop(&mut self) {
-        let received = self.tasks.feeds().get_mut(&self.address).and_then(|feed| {
-            feed.consumers.remove(&self.consumer)?;
-            Some(feed.delivered_through)
+        let departure = self.tasks.feeds().get_mut(&self.address).and_then(|feed| {
+            let started = feed.consumers.remove(&self.consumer)?.started.unreported();
+            Some(Departure { received: feed.delivered_through, started })
         });
-        let received = if self.tasks.is_drained(self.tag) { Revision(0) } else { received.unwrap_or(Revision::MAX) };
-        self.tasks.report_departure(&self.address, self.consumer, received);
+        let departure = match self.tasks.is_drained(self.tag) {
+            true => Departure::default(),
+            false => departure.unwrap_or(Departure { received: Revision::MAX, started: None }),
+        };
+        self.tasks.report_departure(&self.address, self.consumer, departure);
     }
 }
 
@@ -146,8 +153,16 @@ impl Claim for ConsumerClaim {
     }
 
     async fn propose(&self, attempt: &ClaimAttempt, deadline: Deadline) -> ClaimOutcome {
-        let command = self.address.command(QueueOp::Consume { session: attempt.session.id(), member: self.member });
-        self.tasks.0.router.write(attempt.request, self.partition(), command, deadline).await
+        let (router, session, member) = (&self.tasks.0.router, attempt.session.id(), self.member);
+        let write = |op| router.write(attempt.request, self.partition(), self.address.command(op), deadline);
+        if router.machine_version() >= version::V9 {
+            match write(QueueOp::ConsumeWithDetails { session, member }).await {
+                // The partition lags behind the management group.
+                Err(rejection) if rejection.code == ErrorCode::NotInThisVersion => {}
+                outcome => return outcome,
+            }
+        }
+        write(QueueOp::Consume { session, member }).await
     }
 
     fn accept(&self, attempt: ClaimAttempt, _: Revision, reply: Reply) -> Result<Option<Self::Guard>, Rejection> {
@@ -160,7 +175,7 @@ impl Claim for ConsumerClaim {
 
     fn abandon(self, _: ClaimAttempt, outcome: ClaimOutcome) {
         if let Ok((_, Reply::Consumer { consumer, session: _ })) = outcome {
-            self.tasks.report_departure(&self.address, consumer, Revision(0));
+            self.tasks.report_departure(&self.address, consumer, Departure::default());
         }
     }
 }
@@ -174,7 +189,7 @@ impl Tasks {
     }
 
     /// Registers a consumer that holds at most `credit` tasks at once. It also gets the tasks addressed to `member`.
-    /// `tag` names it in [`Tasks::drain`].
+    /// `tag` names it in [`Tasks::heartbeat`] and [`Tasks::drain`].
     ///
     /// # Errors
     /// Any rejection from the partition.
@@ -407,17 +422,16 @@ impl Tasks {
             WatchUpdate::Event(event) => {
                 *after = event.id;
                 match &event.kind {
-                    EventKind::Queue(QueueEvent::Delivered(delivery)) => {
-                        feed.deliver(event.id.revision, delivery, None)
-                    }
-                    EventKind::Queue(QueueEvent::DeliveredOnSchedule(delivery, due)) => {
-                        feed.deliver(event.id.revision, delivery, Some(due));
-                    }
                     EventKind::Queue(QueueEvent::Settled { task, result }) => feed.record_result(*task, result.clone()),
                     // Dropping the feed wakes the waiting producers, which then read the status.
                     EventKind::Queue(QueueEvent::Deleted) => {
                         feeds.remove(address);
                         return FeedProgress::Removed;
+                    }
+                    EventKind::Queue(change) => {
+                        if let Some((delivery, details)) = change.delivery() {
+                            feed.deliver(event.id.revision, delivery, details);
+                        }
                     }
                     EventKind::Group(_) | EventKind::Map(_) | EventKind::Lock(_) => {}
                 }
@@ -460,15 +474,17 @@ impl Tasks {
         loop {
             let query = Query::HeldTasks { queue: address.queue.clone(), consumer, after };
             let read = self.0.router.read(&address.partition, query, ReadKind::Linearizable, deadline).await?;
+            let with_due = |(delivery, due)| (delivery, DeliveryDetails { due, ..DeliveryDetails::default() });
             let held = match read.answer {
-                QueryResult::HeldTasks(Some(held)) => held.into_iter().map(|delivery| (delivery, None)).collect(),
-                QueryResult::HeldScheduledTasks(held) => held,
+                QueryResult::HeldTasks(Some(held)) => held.into_iter().map(|it| with_due((it, None))).collect(),
+                QueryResult::HeldScheduledTasks(held) => held.into_iter().map(with_due).collect(),
+                QueryResult::HeldTasksWithDetails(held) => held,
                 _ => return Ok(false),
             };
             let Some(last) = held.iter().map(|(delivery, _)| delivery.task).max() else { return Ok(true) };
             after = last;
             if let Some(feed) = self.feeds().get_mut(address) {
-                held.iter().for_each(|(delivery, due)| feed.deliver(read.revision, delivery, due.as_ref()));
+                held.into_iter().for_each(|(delivery, details)| feed.deliver(read.revision, &delivery, details));
             }
         }
     }

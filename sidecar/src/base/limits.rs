@@ -233,6 +233,12 @@ pub const FEED_OUTCOMES_BYTES_MAX: usize = 1024 * 1024;
 pub const DELIVERIES_KEPT: usize = 4 * coterie_core::limits::CREDIT_MAX as usize;
 /// The drained consumer tags that a sidecar remembers. A consumer needs its tag only while it stops.
 pub const DRAINED_TAGS_KEPT: usize = 1_024;
+/// How long the start of a task stays unreported. A task that is settled sooner costs no write for its start.
+pub const START_REPORT_DELAY_MS: u64 = 100;
+/// The longest time for which heartbeats write nothing. A write is how a consumer learns that it has lost a task.
+pub const HEARTBEAT_WRITE_MS_MAX: u64 = 1_500;
+/// The waiters of all rate limiters whose partitions this member leads.
+pub const PERMIT_WAITERS_MAX: usize = 65_536;
 /// How long the end of a consumer waits for the ends of others. A dying application ends all its consumers at once, and
 /// the tasks of one must not go to the next.
 pub const CONSUMER_END_BATCH_MS: u64 = 1;

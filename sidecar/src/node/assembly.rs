@@ -17,6 +17,7 @@ use super::Inner;
 use crate::applications::locks::Locks;
 use crate::applications::messages::{self, Messages};
 use crate::applications::presence::Presences;
+use crate::applications::rate_limiters::RateLimiters;
 use crate::applications::sessions::client;
 use crate::applications::sessions::tracker::SessionTrackers;
 use crate::applications::tasks::Tasks;
@@ -130,6 +131,7 @@ pub(super) async fn assemble(
         stopping: stopping.clone(),
     });
     let tasks = Tasks::new(&env, router.clone(), sessions.clone(), &stopping);
+    let rate_limiters = RateLimiters::new(&env, router.clone(), peers.clone(), partitions.clone());
     let context = ClusterContext(Arc::new(context::Parts {
         env,
         config,
@@ -165,6 +167,7 @@ pub(super) async fn assemble(
         locks,
         tasks,
         messages,
+        rate_limiters,
         tls,
         shutdown: Shutdown { stopping, ..Shutdown::default() },
         draining: tokio::sync::Mutex::new(false),

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::applications::messages::{Messages, ReceiverAddress};
+use crate::applications::rate_limiters::{LimiterAddress, PermitRequest, RateLimiters};
 use crate::applications::sessions::ReleaseAck;
 use crate::applications::sessions::tracker::{KeepAlive, KeepAliveResult};
 use crate::base::limits;
@@ -101,12 +102,18 @@ fn allowed(allowed: bool, whose: &str) -> Result<(), Status> {
 pub(crate) struct Service {
     context: ClusterContext,
     messages: Messages,
+    rate_limiters: RateLimiters,
     topology: TopologyPublisher,
 }
 
 impl Service {
-    pub(crate) fn new(context: ClusterContext, messages: Messages, topology: TopologyPublisher) -> Self {
-        Self { context, messages, topology }
+    pub(crate) fn new(
+        context: ClusterContext,
+        messages: Messages,
+        rate_limiters: RateLimiters,
+        topology: TopologyPublisher,
+    ) -> Self {
+        Self { context, messages, rate_limiters, topology }
     }
 
     /// Returns the local replica of a partition. Without one, the error names the partition's leader.
@@ -189,6 +196,13 @@ impl Service {
             }
         };
         peer::ProposeResponse { answers }
+    }
+
+    async fn take_permits_here(&self, request: peer::TakePermitsRequest) -> Result<(), ProposeError> {
+        let peer::TakePermitsRequest { partition, map, key, permits, limit, period_ms, waited_ms } = request;
+        let (partition, _) = self.local(partition)?;
+        let address = LimiterAddress { partition, map: map.as_str().into(), key: key.into() };
+        self.rate_limiters.take_here(&address, PermitRequest::new(permits, limit, period_ms)?, waited_ms).await
     }
 
     async fn query_here(&self, request: peer::QueryRequest) -> peer::QueryResponse {
@@ -434,6 +448,17 @@ impl Peer for Service {
         let peer::DescribeReplicaRequest { partition, generation } = request.into_inner();
         let id = from_wire(partition).map_err(|it| Status::invalid_argument(it.message))?;
         Ok(Response::new(cluster::copies::describe_replica(&self.context, &id, generation)?))
+    }
+
+    async fn take_permits(&self, request: Request<peer::TakePermitsRequest>) -> RpcResult<peer::TakePermitsResponse> {
+        use peer::take_permits_response::Result as Answer;
+        require_sidecar(&request)?;
+        let result = match self.take_permits_here(request.into_inner()).await {
+            Ok(()) => Answer::Taken(true),
+            Err(ProposeError::NotLeader(leader)) => Answer::NotLeader(not_leader(leader)),
+            Err(ProposeError::Rejected(rejection)) => Answer::Failure(failure(&rejection)),
+        };
+        Ok(Response::new(peer::TakePermitsResponse { result: Some(result) }))
     }
 
     async fn ping(&self, request: Request<peer::PingRequest>) -> RpcResult<peer::PingResponse> {

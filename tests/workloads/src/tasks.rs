@@ -1,4 +1,4 @@
-//! Producers and consumers of a task queue. A consumer acks, requeues or abandons a task. A producer retries a
+//! Producers and consumers of a task queue. A consumer acks, requeues or abandons a task, and may report its starts. A producer retries a
 //! submission whose outcome is unknown. Any client may read a task's result.
 
 use std::sync::Arc;
@@ -89,18 +89,35 @@ impl Client {
             let end = Instant::now() + self.actor.rng.millis(100, 5_000);
             let credit = u32::try_from(1 + self.actor.rng.below(4)).expect("a small number");
             let (group, queue) = (GROUP.to_owned(), QUEUE.to_owned());
-            let message = v1::ConsumeRequest { group, queue, credit, ..v1::ConsumeRequest::default() };
+            let tag = (self.actor.rng.below(2) == 0).then(|| format!("{:032x}", self.actor.rng.below(u64::MAX)));
+            let message =
+                v1::ConsumeRequest { group, queue, credit, tag: tag.clone().unwrap_or_default(), ..Default::default() };
             let call = self.tasks.consume(request(message, TIMEOUT));
             let Some(mut tasks) = self.actor.call("consume", TIMEOUT, call).await else { continue };
             while let Ok(Ok(Some(v1::ConsumeResponse { kind: Some(Kind::Task(task)) }))) =
                 timeout_at(end, tasks.message()).await
             {
+                // Older sidecars take no reports.
+                if let Some(tag) = tag.as_ref().filter(|_| task.max_attempts > 0) {
+                    self.report_start(tag, &task).await;
+                }
                 self.work(task).await;
             }
         }
     }
 
-    async fn work(&mut self, v1::Task { task, attempt, value, .. }: v1::Task) {
+    /// Starts a task, and sends a heartbeat, which also keeps the abandoned tasks held.
+    async fn report_start(&mut self, tag: &str, &v1::Task { task, attempt, .. }: &v1::Task) {
+        let (group, queue) = (GROUP.to_owned(), QUEUE.to_owned());
+        let message = v1::StartRequest { group, queue, task, attempt, ..v1::StartRequest::default() };
+        let call = self.tasks.start(request(message, TIMEOUT));
+        self.actor.call(&format!("start {task}"), TIMEOUT, call).await;
+
+        let call = self.tasks.heartbeat(request(v1::HeartbeatRequest { tag: tag.to_owned() }, TIMEOUT));
+        self.actor.call("heartbeat", TIMEOUT, call).await;
+    }
+
+    async fn work(&mut self, v1::Task { task, attempt, value, max_attempts, .. }: v1::Task) {
         let value = text(&value);
         self.actor.note(&format!("received task {task} {value} attempt {attempt}"));
         self.actor.observations().tasks.0.entry(task).or_default().delivered.push(value);
@@ -113,8 +130,9 @@ impl Client {
             1 => {
                 // The backoff of later attempts would outlast the run.
                 let delay_ms = (attempt > 2).then_some(100);
+                let reason = if max_attempts > 0 && attempt % 2 == 0 { "it failed".to_owned() } else { String::new() };
                 let message =
-                    v1::RequeueRequest { group, queue, task, attempt, delay_ms, ..v1::RequeueRequest::default() };
+                    v1::RequeueRequest { group, queue, task, attempt, delay_ms, reason, ..Default::default() };
                 let call = self.tasks.requeue(request(message, TIMEOUT));
                 self.actor.call(&format!("requeue {task}"), TIMEOUT, call).await;
             }

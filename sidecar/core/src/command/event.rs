@@ -74,9 +74,11 @@ impl Event {
             EventKind::Group(GroupEvent::Joined(member) | GroupEvent::Updated(member)) => {
                 member.metadata.iter().map(|(key, value)| key.len() + value.len()).sum()
             }
-            EventKind::Queue(QueueEvent::Delivered(delivery) | QueueEvent::DeliveredOnSchedule(delivery, _)) => {
-                delivery.value.len()
-            }
+            EventKind::Queue(
+                QueueEvent::Delivered(delivery)
+                | QueueEvent::DeliveredOnSchedule(delivery, _)
+                | QueueEvent::DeliveredWithDetails(delivery, _),
+            ) => delivery.value.len(),
             EventKind::Queue(QueueEvent::Settled { task: _, result }) => result.bytes(),
             EventKind::Group(_) | EventKind::Map(MapEvent::Dropped) | EventKind::Lock(_) | EventKind::Queue(_) => 0,
         };

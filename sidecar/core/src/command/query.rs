@@ -9,7 +9,7 @@ use super::group::GroupView;
 use super::listing::{ListPage, ListQuery};
 use super::lock::LockView;
 use super::map::EntryPage;
-use super::queue::{DeadLetterPage, Delivery, DueTime, QueueStatus, TaskStatus, WaitingTaskPage};
+use super::queue::{DeadLetterPage, Delivery, DeliveryDetails, DueTime, QueueStatus, TaskStatus, WaitingTaskPage};
 use super::schedule::SchedulePage;
 use super::transaction::Lifetime;
 use crate::ids::{
@@ -161,6 +161,19 @@ pub enum QueryResult {
     Usage(Vec<NameUsage>),
     /// The result of [`Query::NonCanonicalNames`]: the kind, the group of a queue, and the name.
     NonCanonicalNames(Vec<(PrimitiveKind, String, String)>),
+    /// The result of [`Query::HeldTasks`] for a consumer that reads details.
+    HeldTasksWithDetails(Vec<(Delivery, DeliveryDetails)>),
+}
+
+impl QueryResult {
+    /// Returns the result of [`Query::Entry`] in either of its forms; `None` for that of another query.
+    pub fn into_entry(self) -> Option<(Option<Entry>, Lifetime)> {
+        match self {
+            Self::Entry(entry) => Some((entry, Lifetime::default())),
+            Self::EndingEntry(ending) => Some((Some(ending.0), ending.1)),
+            _ => None,
+        }
+    }
 }
 
 /// What a partition holds under a name.

@@ -62,12 +62,30 @@ pub enum QueueOp {
     Cancel(Option<TaskId>),
     /// Records that producers have read the results of these tasks.
     MarkRead(BTreeSet<TaskId>),
+    /// Like [`QueueOp::Consume`], for a sidecar that reads [`QueueEvent::DeliveredWithDetails`].
+    ConsumeWithDetails {
+        /// The session that owns the consumer.
+        session: SessionId,
+        /// The group member whose addressed tasks it also receives.
+        member: Option<MemberId>,
+    },
+    /// Records that a consumer works on these attempts, and restarts their hold times. From its first such command on,
+    /// the machine does not infer which tasks the consumer has begun.
+    Working {
+        /// The consumer.
+        consumer: ConsumerId,
+        /// Each task with its attempt number.
+        attempts: BTreeSet<(TaskId, u32)>,
+    },
 }
 
 impl QueueOp {
     /// Returns the machine version that introduced this operation.
     pub(super) fn version(&self) -> u32 {
         match self {
+            Self::Settle { settlement: Settlement::Errored(_), .. }
+            | Self::ConsumeWithDetails { .. }
+            | Self::Working { .. } => version::V9,
             Self::Settle { settlement: Settlement::Delayed { .. }, .. }
             | Self::Disconnect(_)
             | Self::Cancel(_)
@@ -153,6 +171,59 @@ pub enum Settlement {
         /// The delay; 0 redelivers at once.
         delay_ms: u64,
     },
+    /// A requeue with a reason or a retry policy.
+    Errored(Box<AttemptError>),
+}
+
+/// Why an attempt failed, and when the next one follows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptError {
+    /// The text that a dead letter keeps; empty for none.
+    pub reason: String,
+    /// `None` uses the queue's own backoff.
+    pub retry: Option<RetryPolicy>,
+}
+
+/// Growing pauses between the attempts of a task. It has whole numbers only, so that all replicas compute the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetryPolicy {
+    /// The pause after the first attempt.
+    pub first_pause_ms: u64,
+    /// Each pause in percent of the one before.
+    pub factor_percent: u32,
+    /// The longest pause.
+    pub longest_pause_ms: u64,
+    /// A pause is shortened by up to so many percent.
+    pub jitter_percent: u32,
+    /// The task becomes a dead letter once so many attempts are used; 0 for no limit beside the task's own.
+    pub attempts_max: u32,
+}
+
+impl RetryPolicy {
+    /// Returns the policy whose pauses are all `pause_ms`.
+    pub fn fixed(pause_ms: u64) -> Self {
+        Self {
+            first_pause_ms: pause_ms,
+            factor_percent: 100,
+            longest_pause_ms: pause_ms,
+            jitter_percent: 0,
+            attempts_max: 0,
+        }
+    }
+
+    /// Returns the pause once so many attempts are used. `chance` is any well-mixed number, and chooses the jitter.
+    pub fn pause_ms(&self, attempts_used: u32, chance: u64) -> u64 {
+        // In microseconds, so that a small factor is not rounded away.
+        let longest_us = u128::from(self.longest_pause_ms) * 1_000;
+        let mut pause_us = longest_us.min(u128::from(self.first_pause_ms) * 1_000);
+        for _ in 1..attempts_used {
+            pause_us = longest_us.min(pause_us * u128::from(self.factor_percent) / 100);
+        }
+
+        let jitter_us = pause_us * u128::from(self.jitter_percent.min(100)) / 100;
+        let pause_us = pause_us - u128::from(chance) % (jitter_us + 1);
+        u64::try_from(pause_us / 1_000).expect("a pause is at most the longest one")
+    }
 }
 
 /// A selection of dead letters.
@@ -223,6 +294,19 @@ pub struct Delivery {
     pub value: Bytes,
 }
 
+/// What a consumer learns beside a [`Delivery`]. The numbers are 0 for a consumer of [`QueueOp::Consume`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeliveryDetails {
+    /// The attempts that count, this one included.
+    pub attempts_used: u32,
+    /// The attempts that the task gets at its submission and at each redrive.
+    pub attempts_max: u32,
+    /// The task's hold time; 0 for none.
+    pub hold_ms: u64,
+    /// The origin of a task that a schedule has submitted.
+    pub due: Option<DueTime>,
+}
+
 /// The origin of a task that a schedule has submitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DueTime {
@@ -248,6 +332,22 @@ pub enum QueueEvent {
     Deleted,
     /// A task of a schedule was delivered to a consumer.
     DeliveredOnSchedule(Delivery, Box<DueTime>),
+    /// A task was delivered to a consumer of [`QueueOp::ConsumeWithDetails`].
+    DeliveredWithDetails(Delivery, Box<DeliveryDetails>),
+}
+
+impl QueueEvent {
+    /// Returns the delivery that this event reports, in any of its forms.
+    pub fn delivery(&self) -> Option<(&Delivery, DeliveryDetails)> {
+        match self {
+            Self::Delivered(delivery) => Some((delivery, DeliveryDetails::default())),
+            Self::DeliveredOnSchedule(delivery, due) => {
+                Some((delivery, DeliveryDetails { due: Some(DueTime::clone(due)), ..DeliveryDetails::default() }))
+            }
+            Self::DeliveredWithDetails(delivery, details) => Some((delivery, DeliveryDetails::clone(details))),
+            Self::Settled { .. } | Self::Deleted => None,
+        }
+    }
 }
 
 /// The starting point of a queue watch. It lists no tasks: a watcher that missed events queries what it needs.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::entries::Condition;
+use super::entries::{Condition, Entry};
+use crate::code::{ErrorCode, Rejection};
 use crate::ids::{Revision, SessionId};
 
 /// Conditions and changes. All see the map as it was before the transaction.
@@ -115,4 +116,21 @@ pub struct Lifetime {
     pub expires_ms: u64,
     /// The session with which the entry ends.
     pub session: Option<SessionId>,
+}
+
+/// Returns the number in an entry, as shells and editors write it: with a byte order mark, spaces or a line end. A missing
+/// or empty entry counts as 0.
+///
+/// # Errors
+/// `invalid_argument` if the entry holds something else.
+pub fn number_in(key: &str, entry: Option<&Entry>) -> Result<i64, Rejection> {
+    let text = str::from_utf8(entry.map_or(&[], |entry| &entry.value)).ok();
+    let number = text.and_then(|text| match text.trim_start_matches('\u{feff}').trim_ascii() {
+        "" => Some(0),
+        text => text.parse().ok(),
+    });
+    number.ok_or_else(|| {
+        let problem = "holds no whole number of 64 bits; put decimal text such as `0`, or delete it";
+        Rejection::new(ErrorCode::InvalidArgument, format!("key: `{key}` {problem}"))
+    })
 }

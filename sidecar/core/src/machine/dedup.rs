@@ -434,6 +434,7 @@ fn without_members(outcome: &Outcome) -> Outcome {
             | Reply::Transacted(_)
             | Reply::Schedule(_)
             | Reply::HoldExtended { .. }
+            | Reply::LostAttempts(_)
             | Reply::Configuration(_),
         )
         | Err(_) => outcome.clone(),

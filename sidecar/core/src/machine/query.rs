@@ -3,7 +3,7 @@
 use super::{Machine, group};
 use crate::code::Rejection;
 use crate::command::listing::{ListItem, ListKind, ListPage, ListQuery};
-use crate::command::{Delivery, Query, QueryResult};
+use crate::command::{Query, QueryResult};
 use crate::ids::{ConsumerId, GroupName, LockName, MapName, Primitive, PrimitiveKind, QueueId, Run, TaskId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::registry::PrimitiveAddress;
@@ -92,12 +92,15 @@ impl Machine {
     }
 
     fn held_tasks(&self, queue: &QueueId, consumer: ConsumerId, after: TaskId) -> QueryResult {
-        let due = |delivery: &Delivery| self.queues.due_time(queue, delivery.task).cloned();
-        match self.queues.held(queue, consumer, after) {
-            Some(held) if held.iter().any(|delivery| due(delivery).is_some()) => {
-                QueryResult::HeldScheduledTasks(held.iter().map(|delivery| (delivery.clone(), due(delivery))).collect())
-            }
-            held => QueryResult::HeldTasks(held),
+        let Some((mode, held)) = self.queues.held(queue, consumer, after) else { return QueryResult::HeldTasks(None) };
+        if mode.reads_details {
+            QueryResult::HeldTasksWithDetails(held)
+        } else if held.iter().any(|(_, details)| details.due.is_some()) {
+            QueryResult::HeldScheduledTasks(
+                held.into_iter().map(|(delivery, details)| (delivery, details.due)).collect(),
+            )
+        } else {
+            QueryResult::HeldTasks(Some(held.into_iter().map(|(delivery, _)| delivery).collect()))
         }
     }
 

@@ -30,8 +30,8 @@ use super::context::ApplyContext;
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
-    AwaitMode, Delivery, DueTime, EventKind, MemberResult, QueueEvent, QueueStatus, Settlement, TaskResult, TaskStatus,
-    TaskTimes,
+    AwaitMode, Delivery, DeliveryDetails, DueTime, EventKind, MemberResult, QueueEvent, QueueStatus, Settlement,
+    TaskResult, TaskStatus, TaskTimes,
 };
 use crate::ids::{ConsumerId, EventId, MemberId, QueueId, Revision, SessionId, TaskId};
 use crate::limits::{DELIVERIES_PER_COMMAND_MAX, HELD_BYTES_MAX};
@@ -42,6 +42,7 @@ mod attempts;
 mod available;
 mod commands;
 mod deliveries;
+mod errors;
 mod keys;
 pub(super) mod partition;
 mod progress;
@@ -168,6 +169,18 @@ pub(super) struct Consumer {
     /// A snapshot stores this as a separate part.
     #[serde(skip)]
     deliveries: Deliveries,
+    /// A snapshot stores this as a separate part.
+    #[serde(skip)]
+    mode: ConsumerMode,
+}
+
+/// What a consumer and its sidecar understand.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ConsumerMode {
+    /// Whether its deliveries have [`DeliveryDetails`].
+    pub(super) reads_details: bool,
+    /// Whether it says which tasks it has begun.
+    reports_starts: bool,
 }
 
 impl Consumer {
@@ -222,7 +235,7 @@ pub(super) struct Queue {
     /// The timers of tasks, earliest first.
     #[serde(skip)]
     timers: ChunkedMap<(u64, TaskId), ()>,
-    /// The size of the task values, dead-letter reasons and partial broadcast results.
+    /// The size of the task values, last errors, dead-letter reasons and partial broadcast results.
     #[serde(skip)]
     bytes: usize,
     /// The slots reserved for the results of broadcast copies. Each counts as one task.
@@ -236,6 +249,9 @@ pub(super) struct Queue {
     /// The origins of the tasks that schedules have submitted.
     #[serde(skip)]
     pub(super) due_times: ChunkedMap<TaskId, DueTime>,
+    /// The reason of the last failed attempt, of each task that is retried.
+    #[serde(skip)]
+    pub(super) last_errors: ChunkedMap<TaskId, String>,
 }
 
 /// The sort key of a ready task: by addressee, then highest priority first, then in submission order.
@@ -352,6 +368,7 @@ impl Queue {
         let task = self.tasks.remove(&task_id)?;
         self.bytes -= task.value.len();
         self.due_times.remove(&task_id);
+        self.take_last_error(task_id);
         Some(task)
     }
 
@@ -433,12 +450,24 @@ impl Queue {
         } else {
             self.set_hold_timer(context, consumer, task_id, true);
         }
+        let reads_details = self.consumers.get(&consumer).is_some_and(|consumer| consumer.mode.reads_details);
         let event = match self.due_times.get(&task_id) {
+            _ if reads_details => QueueEvent::DeliveredWithDetails(delivery, Box::new(self.details(task_id))),
             None => QueueEvent::Delivered(delivery),
             Some(due) => QueueEvent::DeliveredOnSchedule(delivery, Box::new(due.clone())),
         };
         self.emit(context, id, event);
         bytes
+    }
+
+    fn details(&self, task_id: TaskId) -> DeliveryDetails {
+        let task = self.tasks.get(&task_id).expect("a delivered task exists");
+        DeliveryDetails {
+            attempts_used: task.attempts_used(),
+            attempts_max: task.attempts_max,
+            hold_ms: task.times.hold_ms,
+            due: self.due_times.get(&task_id).cloned(),
+        }
     }
 
     /// Takes a task from the consumer that holds it, if one does. The caller must change the task's state.
@@ -456,6 +485,7 @@ impl Queue {
 
     /// Turns a task that no consumer holds into a dead letter.
     fn dead_letter(&mut self, context: &mut ApplyContext, id: &QueueId, task_id: TaskId, reason: String) {
+        self.take_last_error(task_id);
         self.set_state(task_id, TaskState::Dead(reason.clone()));
         let task = self.tasks.get_mut(&task_id).expect("a dead letter is kept");
         let (awaits, member) = (task.awaits, task.member);
@@ -519,6 +549,7 @@ impl Queue {
         match settlement {
             Settlement::Requeued => self.requeue(context, id, task_id, holder, backoff_ms),
             Settlement::Delayed { delay_ms } => self.requeue(context, id, task_id, holder, *delay_ms),
+            Settlement::Errored(error) => self.retry_after_error(context, id, task_id, holder, error),
             Settlement::Failed(reason) => {
                 self.unassign(context, task_id);
                 self.dead_letter(context, id, task_id, reason.clone());

@@ -218,7 +218,13 @@ fn queue(hash: Fingerprint, op: &QueueOp) -> Fingerprint {
             let hash = hash.word(1).text(key).word(to).words([times.delay_ms, times.retention_ms, times.hold_ms]);
             hash.bytes(value).word((*priority).into()).word((*attempts_max).into()).word(awaits)
         }
-        QueueOp::Consume { session: _, member } => hash.word(2).word(member.map_or(0, |member| member.0)),
+        QueueOp::Consume { session: _, member } | QueueOp::ConsumeWithDetails { session: _, member } => {
+            hash.word(2).word(member.map_or(0, |member| member.0))
+        }
+        QueueOp::Working { consumer, attempts } => hash
+            .word(13)
+            .word(consumer.0)
+            .words(attempts.iter().flat_map(|(task, attempt)| [task.0, (*attempt).into()])),
         QueueOp::Credit { consumer, credit } => hash.word(3).word(consumer.0).word((*credit).into()),
         QueueOp::Leave(leaving) => hash.word(4).words(leaving.iter().map(|consumer| consumer.0)),
         QueueOp::Settle { task, attempt, settlement } => {
@@ -229,6 +235,7 @@ fn queue(hash: Fingerprint, op: &QueueOp) -> Fingerprint {
                 Settlement::Failed(_) => hash.word(3),
                 Settlement::Requeued => hash.word(4),
                 Settlement::Delayed { delay_ms } => hash.word(5).word(*delay_ms),
+                Settlement::Errored(_) => hash.word(6),
             }
         }
         QueueOp::Redrive(which) => hash.word(6).dead_letters(which),

@@ -3,16 +3,17 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use coterie_core::command::{Delivery, DueTime, TaskResult};
+use coterie_core::command::{Delivery, DeliveryDetails, TaskResult};
 use coterie_core::{ConsumerId, Revision, TaskId};
 use tokio::sync::{mpsc, oneshot, watch};
 use uuid::Uuid;
 
+use super::started_attempts::StartedAttempts;
 use crate::applications::sessions::SessionStatus;
 use crate::base::limits::{DELIVERIES_KEPT, FEED_OUTCOMES_BYTES_MAX, FEED_OUTCOMES_KEPT};
 
-/// A delivery, and the origin of its task if a schedule has submitted it.
-pub type DeliveredTask = (Delivery, Option<DueTime>);
+/// A delivery with its details.
+pub type DeliveredTask = (Delivery, DeliveryDetails);
 
 /// The users of one queue's watch.
 #[derive(Default)]
@@ -41,12 +42,15 @@ pub(super) struct LocalConsumer {
     pub(super) delivered: BTreeMap<TaskId, DeliveredAttempt>,
     /// The settled ones among them.
     settled: BTreeSet<TaskId>,
+    pub(super) started: StartedAttempts,
 }
 
 /// The latest attempt of a task that was delivered to a consumer.
 #[derive(Clone, Copy)]
 pub(super) struct DeliveredAttempt {
     attempt: u32,
+    /// The task's hold time; `None` if the partition was too old to tell it when the consumer registered.
+    pub(super) hold_ms: Option<u64>,
     /// Until when the attempt is promised to the consumer, in monotonic milliseconds; 0 if there is no promise.
     pub(super) promised_until_ms: u64,
 }
@@ -57,11 +61,19 @@ impl LocalConsumer {
         session: watch::Receiver<SessionStatus>,
         tag: Option<Uuid>,
     ) -> Self {
-        Self { sender, session, tag, delivered: BTreeMap::new(), settled: BTreeSet::new() }
+        Self {
+            sender,
+            session,
+            tag,
+            delivered: BTreeMap::new(),
+            settled: BTreeSet::new(),
+            started: StartedAttempts::default(),
+        }
     }
 
-    pub(super) fn deliver(&mut self, delivery: Delivery, due: Option<DueTime>) {
-        let delivered = DeliveredAttempt { attempt: delivery.attempt, promised_until_ms: 0 };
+    pub(super) fn deliver(&mut self, delivery: Delivery, details: DeliveryDetails) {
+        let hold_ms = (details.attempts_max > 0).then_some(details.hold_ms);
+        let delivered = DeliveredAttempt { attempt: delivery.attempt, hold_ms, promised_until_ms: 0 };
         match self.delivered.entry(delivery.task) {
             Entry::Occupied(present) if present.get().attempt == delivered.attempt => return,
             Entry::Occupied(mut present) => _ = present.insert(delivered),
@@ -75,7 +87,7 @@ impl LocalConsumer {
             self.delivered.remove(&task);
         }
         // If the stream has ended, its guard disconnects the consumer.
-        let _ = self.sender.send((delivery, due));
+        let _ = self.sender.send((delivery, details));
     }
 
     /// Returns the attempt if it is the latest one delivered for the task.
@@ -83,8 +95,14 @@ impl LocalConsumer {
         self.delivered.get_mut(&task).filter(|delivered| delivered.attempt == attempt)
     }
 
+    /// Returns the attempt if it is the latest one delivered for the task, and is not settled.
+    pub(super) fn open_attempt(&mut self, task: TaskId, attempt: u32) -> Option<DeliveredAttempt> {
+        self.attempt_mut(task, attempt).copied().filter(|_| !self.settled.contains(&task))
+    }
+
     /// Marks an attempt as settled, which ends its promise.
     pub(super) fn settle(&mut self, task: TaskId, attempt: u32) {
+        self.started.settle((task, attempt));
         if let Some(delivered) = self.attempt_mut(task, attempt) {
             delivered.promised_until_ms = 0;
             self.settled.insert(task);
@@ -99,11 +117,11 @@ impl QueueFeed {
         Self { complete_after, used: true, ..Self::default() }
     }
 
-    pub(super) fn deliver(&mut self, revision: Revision, delivery: &Delivery, due: Option<&DueTime>) {
+    pub(super) fn deliver(&mut self, revision: Revision, delivery: &Delivery, details: DeliveryDetails) {
         self.delivered_through = self.delivered_through.max(revision);
         // Other sidecars deliver to their own consumers.
         if let Some(consumer) = self.consumers.get_mut(&delivery.consumer) {
-            consumer.deliver(delivery.clone(), due.cloned());
+            consumer.deliver(delivery.clone(), details);
         }
     }
 
@@ -165,11 +183,11 @@ mod tests {
         assert!(waiting.try_recv() == Err(oneshot::error::TryRecvError::Closed) && feed.complete_after == task(20_000));
         let delivery = |attempt| Delivery { consumer: ConsumerId(7), task: task(5), attempt, value: "a".into() };
         for attempt in [1, 1, 2] {
-            feed.deliver(Revision(20_001), &delivery(attempt), None);
+            feed.deliver(Revision(20_001), &delivery(attempt), DeliveryDetails::default());
         }
         assert_eq!(
             (tasks.try_recv(), tasks.try_recv()),
-            (Ok((delivery(1), None)), Ok((delivery(2), None))),
+            (Ok((delivery(1), DeliveryDetails::default())), Ok((delivery(2), DeliveryDetails::default()))),
             "each attempt once"
         );
         assert_eq!(tasks.try_recv(), Err(mpsc::error::TryRecvError::Empty));
@@ -181,16 +199,16 @@ mod tests {
             (mpsc::unbounded_channel(), SessionStatus { state: SessionState::Live, valid_until_ms: 9 });
         let mut consumer = LocalConsumer::new(sender, watch::channel(live).1, None);
         let delivery = |task| Delivery { consumer: ConsumerId(7), task: TaskId(task), attempt: 1, value: "a".into() };
-        consumer.deliver(delivery(1), None);
+        consumer.deliver(delivery(1), DeliveryDetails::default());
         for task in 2..DELIVERIES_KEPT as u64 * 2 {
-            consumer.deliver(delivery(task), None);
+            consumer.deliver(delivery(task), DeliveryDetails::default());
             consumer.settle(TaskId(task), 1);
         }
         assert!(consumer.delivered.len() <= DELIVERIES_KEPT && consumer.attempt_mut(TaskId(1), 1).is_some());
         while tasks.try_recv().is_ok() {}
-        consumer.deliver(delivery(1), None);
+        consumer.deliver(delivery(1), DeliveryDetails::default());
         assert!(tasks.try_recv().is_err(), "a held task is not delivered twice");
-        consumer.deliver(Delivery { attempt: 2, ..delivery(1) }, None);
+        consumer.deliver(Delivery { attempt: 2, ..delivery(1) }, DeliveryDetails::default());
         consumer.settle(TaskId(1), 1);
         assert!(tasks.try_recv().is_ok() && !consumer.settled.contains(&TaskId(1)), "the second attempt stays open");
     }

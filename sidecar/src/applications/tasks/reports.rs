@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use coterie_core::command::QueueOp;
 use coterie_core::{ConsumerId, ErrorCode, Revision, TaskId};
+use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 
+use super::started_attempts::Attempt;
 use super::{QueueAddress, Tasks};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{CONSUMER_END_BATCH_MS, MARK_READ_BATCH_MS};
@@ -15,22 +17,30 @@ use crate::base::limits::{CONSUMER_END_BATCH_MS, MARK_READ_BATCH_MS};
 /// A submission waits for departures for at most this fraction of its time.
 const DEPARTURE_WAIT_DIVISOR: u32 = 10;
 
+/// What the partition must know of a consumer that has ended. By default no delivery reached it.
+#[derive(Default)]
+pub(super) struct Departure {
+    /// No delivery of a later revision reached it.
+    pub(super) received: Revision,
+    /// The starts that the partition has not been told, if a report is due.
+    pub(super) started: Option<BTreeSet<Attempt>>,
+}
+
 /// The unsent reports, by queue.
 #[derive(Default)]
 pub(super) struct Reports {
-    /// See [`QueueOp::Disconnect`].
-    leaving: BTreeMap<QueueAddress, BTreeMap<ConsumerId, Revision>>,
+    leaving: BTreeMap<QueueAddress, BTreeMap<ConsumerId, Departure>>,
     /// Cancelled once the latest batch of `leaving` is applied.
     departures: BTreeMap<QueueAddress, CancellationToken>,
     read: BTreeMap<QueueAddress, BTreeSet<TaskId>>,
 }
 
 impl Tasks {
-    /// Reports that a consumer has ended, and that no delivery after `received` reached it.
-    pub(super) fn report_departure(&self, address: &QueueAddress, consumer: ConsumerId, received: Revision) {
+    /// Reports that a consumer has ended.
+    pub(super) fn report_departure(&self, address: &QueueAddress, consumer: ConsumerId, departure: Departure) {
         let mut reports = self.reports();
         let is_first = !reports.leaving.contains_key(address);
-        reports.leaving.entry(address.clone()).or_default().insert(consumer, received);
+        reports.leaving.entry(address.clone()).or_default().insert(consumer, departure);
         if !is_first {
             return;
         }
@@ -46,8 +56,15 @@ impl Tasks {
         });
     }
 
-    async fn disconnect(&self, address: &QueueAddress, leaving: BTreeMap<ConsumerId, Revision>) {
+    async fn disconnect(&self, address: &QueueAddress, mut leaving: BTreeMap<ConsumerId, Departure>) {
         let (router, stopping) = (&self.0.router, &self.0.stopping);
+        let starts = leaving.iter_mut().filter_map(|(&consumer, departure)| {
+            Some(address.command(QueueOp::Working { consumer, attempts: departure.started.take()? }))
+        });
+        let starts: Vec<_> = starts.collect();
+        join_all(starts.iter().map(|command| router.write_until_done(&address.partition, command, stopping))).await;
+
+        let leaving: BTreeMap<_, _> = leaving.into_iter().map(|(id, departure)| (id, departure.received)).collect();
         let leave = address.command(QueueOp::Leave(leaving.keys().copied().collect()));
         let disconnect = address.command(QueueOp::Disconnect(leaving));
         // Machine version 1 knows only `Leave`, and its releases forbid a client sidecar any command that they cannot

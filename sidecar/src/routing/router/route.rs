@@ -164,8 +164,28 @@ impl Router {
         answers.into_iter().map(|answer| answer.expect("every request has a result or timed out")).collect()
     }
 
-    /// Calls a member that may lead a partition, and gives up once another leader is known. A machine that lost power
-    /// sends neither a response nor a reset.
+    /// Runs a call that may wait without limit at a partition's leader, and repeats it at each new leader. The call must be
+    /// safe to repeat.
+    pub(crate) async fn wait_at_leader<R>(
+        &self,
+        partition: &PartitionId,
+        wait_at: impl Fn(MemberName) -> R,
+    ) -> Result<(), Rejection>
+    where
+        R: Future<Output = Result<(), ProposeError>>,
+    {
+        let never = Deadline::after_ms(&self.0.env, u64::MAX);
+        let attempt = |member: MemberName, _, _| {
+            let waiting = wait_at(member.clone());
+            async move {
+                let waited = self.unless_deposed(partition, &member, waiting).await;
+                let waited = waited.unwrap_or_else(|leader| Err(ProposeError::NotLeader(Some(leader))));
+                vec![waited.map_or_else(|error| as_read_result(proposed(error)), AttemptResult::Done)]
+            }
+        };
+        self.route_all(partition, never, 1, attempt).await.pop().expect("one result for each request")
+    }
+
     async fn call(
         &self,
         partition: &PartitionId,
@@ -173,18 +193,29 @@ impl Router {
         body: Body,
         budget: Duration,
     ) -> Result<Body, CallError> {
+        let answer = self.unless_deposed(partition, member, self.0.peers.call(member, body, budget)).await;
+        answer.map_err(|leader| CallError::Unanswered(format!("no response, and {leader} has become the leader")))?
+    }
+
+    /// Awaits a call to a member that may lead a partition. Gives up once another leader is known, and returns that one:
+    /// a machine that lost power sends neither a response nor a reset.
+    async fn unless_deposed<T>(
+        &self,
+        partition: &PartitionId,
+        member: &MemberName,
+        called: impl Future<Output = T>,
+    ) -> Result<T, MemberName> {
         let mut known = self.0.cluster_view.leader(partition);
-        let mut called = std::pin::pin!(self.0.peers.call(member, body, budget));
+        let mut called = std::pin::pin!(called);
         loop {
             tokio::select! {
                 biased;
-                answer = &mut called => return answer,
+                answer = &mut called => return Ok(answer),
                 () = self.0.cluster_view.leader_after(partition, known.as_ref()) => {}
             }
             known = self.0.cluster_view.leader(partition);
             if let Some(leading) = known.as_ref().filter(|leading| leading.member != *member) {
-                let why = format!("no response, and {} has become the leader", leading.member);
-                return Err(CallError::Unanswered(why));
+                return Err(leading.member.clone());
             }
         }
     }

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::applications::locks::Locks;
 use crate::applications::messages::Messages;
 use crate::applications::presence::Presences;
+use crate::applications::rate_limiters::RateLimiters;
 use crate::applications::sessions::Sessions;
 use crate::applications::tasks::Tasks;
 use crate::base::state::SidecarState;
@@ -37,6 +38,7 @@ pub struct Backend {
     pub(crate) locks: Locks,
     pub(crate) tasks: Tasks,
     pub(crate) messages: Messages,
+    pub(crate) rate_limiters: RateLimiters,
     /// Present on a sidecar without an address, which members call over reverse links.
     pub(crate) reverse_links: Option<ReverseLinks>,
     pub(crate) session_timeout_ms: u64,

@@ -144,6 +144,7 @@ impl Groups for Services {
     method!(set_candidate(SetCandidateRequest) -> Member = set_candidate);
     method!(watch(WatchRequest) -> WatchStream<GroupEvent> = watch, first_frame::respond);
     method!(self_(SelfRequest) -> SelfResponse = self_state);
+    method!(wait_for_members(WaitForMembersRequest) -> WaitForMembersResponse = wait_for_members);
 }
 
 impl Maps for Services {
@@ -158,6 +159,8 @@ impl Maps for Services {
     method!(touch(TouchRequest) -> TouchResponse = touch);
     method!(add(AddRequest) -> AddResponse = add);
     method!(transact(TransactRequest) -> TransactResponse = transact);
+    method!(take_permits(TakePermitsRequest) -> TakePermitsResponse = take_permits);
+    method!(wait_for_number(WaitForNumberRequest) -> WaitForNumberResponse = wait_for_number);
 }
 
 impl Locks for Services {
@@ -173,6 +176,8 @@ impl Tasks for Services {
     method!(submit(SubmitRequest) -> TaskState = submit);
     method!(wait(WaitTaskRequest) -> TaskState = wait_task);
     method!(consume(ConsumeRequest) -> ConsumeStream<ConsumeResponse> = consume, respond_with_stream);
+    method!(start(StartRequest) -> StartResponse = start_task);
+    method!(heartbeat(HeartbeatRequest) -> HeartbeatResponse = heartbeat);
     method!(ack(AckRequest) -> SettleResponse = ack);
     method!(fail(FailRequest) -> SettleResponse = fail);
     method!(requeue(RequeueRequest) -> SettleResponse = requeue);

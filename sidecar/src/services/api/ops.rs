@@ -40,6 +40,7 @@ mod maps;
 mod messages;
 pub(super) mod tasks;
 pub(super) mod transactions;
+mod waits;
 
 /// The result of an operation, or of one of its steps.
 type Result<T, E = Rejection> = std::result::Result<T, E>;
@@ -50,6 +51,8 @@ pub struct Ops {
     inner: Arc<Inner>,
     /// Set if the request is already admitted.
     permit: Option<Arc<RequestPermit>>,
+    /// Whether the requests come over a stream of operations, where a wait may outlast its deadline.
+    is_stream: bool,
 }
 
 struct Inner {
@@ -109,6 +112,8 @@ pub(super) enum OperationClass {
     WaitingAcquire,
     /// An ordinary operation that keeps or ends a claim, or that another call waits for. It has a reserve.
     Upkeep,
+    /// A wait for permits, a latch or a barrier. It counts as a watch.
+    Wait,
     /// The renewal of a lease. It needs no quorum, so it does not share a limit with calls that wait for one.
     Renewal,
 }
@@ -117,11 +122,7 @@ pub(super) enum OperationClass {
 fn admit(state: &SidecarState, class: OperationClass) -> Result<()> {
     match state {
         SidecarState::Running => Ok(()),
-        SidecarState::Draining
-            if matches!(class, OperationClass::Ordinary | OperationClass::Upkeep | OperationClass::Renewal) =>
-        {
-            Ok(())
-        }
+        SidecarState::Draining if !matches!(class, OperationClass::NewClaim | OperationClass::WaitingAcquire) => Ok(()),
         SidecarState::Draining => {
             Err(Rejection::new(ErrorCode::ShuttingDown, "the sidecar is draining and accepts no new members"))
         }
@@ -152,7 +153,7 @@ impl Ops {
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             operations: Arc::default(),
         };
-        Self { inner: Arc::new(inner), permit: None }
+        Self { inner: Arc::new(inner), permit: None, is_stream: false }
     }
 
     /// Admits a request before its body is read, and starts its timeout.
@@ -160,11 +161,12 @@ impl Ops {
     /// # Errors
     /// `overloaded`.
     pub(super) fn admit_request(&self, class: OperationClass, timeout_ms: u64) -> Result<Arc<RequestPermit>> {
-        let Inner { requests, upkeep_requests, renewals, waiting_acquires, .. } = &*self.inner;
+        let Inner { requests, upkeep_requests, renewals, waiting_acquires, watches, .. } = &*self.inner;
         let take = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned();
         let (permit, limit, calls) = match class {
             OperationClass::Ordinary | OperationClass::NewClaim => (take(requests), REQUESTS_MAX, "requests"),
             OperationClass::WaitingAcquire => (take(waiting_acquires), WAITING_ACQUIRES_MAX, "acquires with wait_ms"),
+            OperationClass::Wait => (take(watches), WATCHES_MAX, "watches and waits"),
             OperationClass::Renewal => (take(renewals), UPKEEP_REQUESTS_MAX, "renewals"),
             OperationClass::Upkeep => {
                 (take(upkeep_requests).or_else(|_| take(requests)), REQUESTS_MAX + UPKEEP_REQUESTS_MAX, "requests")
@@ -182,7 +184,12 @@ impl Ops {
     /// Returns the operations for a request that is already admitted. With `None`, each operation is admitted
     /// separately.
     pub fn with_permit(&self, permit: Option<Arc<RequestPermit>>) -> Self {
-        Self { inner: Arc::clone(&self.inner), permit }
+        Self { inner: Arc::clone(&self.inner), permit, is_stream: self.is_stream }
+    }
+
+    /// Returns the operations for a stream of operations.
+    pub(super) fn for_stream(self) -> Self {
+        Self { is_stream: true, ..self }
     }
 
     /// Returns the parts that operations run on.

@@ -29,7 +29,6 @@ use super::map_feed::MapMessage;
 use super::ops::entries::EntryWrite;
 use super::ops::tasks::submissions::SubmittedTask;
 use super::ops::{OperationClass, Ops};
-use crate::applications::locks::LockGuard;
 use crate::base::limits::{EVENTS_AT_ONCE, RESULT_BYTES_MAX, RESULTS_BYTES, STREAM_WINDOW, STREAM_WINDOW_BYTES};
 use crate::base::rejections::invalid;
 use crate::base::traces::{Span, SpanContext};
@@ -46,7 +45,7 @@ use batching::{CompletedOperation, Completion, OperationTicket, PendingBatches};
 use coalescing::ResultCoalescer;
 use encoding::{RESULT_OVERHEAD_BYTES, encoded_size, failure, response, too_large};
 use locations::LocationCache;
-use locks::LockGrant;
+use locks::{LockGrant, OwnedLock};
 use unary::value_bytes;
 
 /// One message of a watch.
@@ -71,8 +70,6 @@ enum Progress {
     BatchCompleted(Vec<CompletedOperation>),
     /// An acquire completed, or was cancelled and has no outcome.
     AcquireEnded { id: u64, is_in_window: bool, outcome: Option<Result<LockGrant, Rejection>> },
-    /// A release completed, possibly of a lock that the stream owns.
-    LockReleased { id: u64, response: Response },
     /// A watch continues. `messages` is `None` when it has just started.
     WatchMessages { messages: Option<Vec<WatchMessage>>, watching: ActiveWatch },
     /// A task was accepted, and its producer may wait for the result.
@@ -109,7 +106,7 @@ pub struct OperationStream {
     window_bytes: usize,
     /// The operations that can be cancelled, by ID.
     cancels: BTreeMap<u64, AbortHandle>,
-    lock_guards: Vec<LockGuard>,
+    owned_locks: Vec<OwnedLock>,
     locations: LocationCache,
     /// Unsent results, each with its approximate size.
     ready: VecDeque<(shared::Result, usize)>,
@@ -125,7 +122,7 @@ impl OperationStream {
     pub fn new(ops: Ops, incoming: Streaming<v1::OperationBatch>) -> Self {
         let stopped = Box::pin(ops.backend().stopping.clone().cancelled_owned());
         Self {
-            ops,
+            ops: ops.for_stream(),
             incoming: Some(incoming),
             backlog: VecDeque::new(),
             batches: PendingBatches::default(),
@@ -133,7 +130,7 @@ impl OperationStream {
             window: 0,
             window_bytes: 0,
             cancels: BTreeMap::new(),
-            lock_guards: Vec::new(),
+            owned_locks: Vec::new(),
             locations: LocationCache::default(),
             ready: VecDeque::new(),
             ready_bytes: 0,
@@ -375,10 +372,6 @@ impl OperationStream {
                 self.window -= usize::from(is_in_window);
                 let response = outcome.map_or(Response::Ended(v1::Ended {}), |acquired| self.accept_grant(acquired));
                 self.complete_outside_window(id, response);
-            }
-            Progress::LockReleased { id, response } => {
-                self.lock_guards.retain(LockGuard::is_active);
-                self.complete_cancellable(id, response, 0);
             }
             Progress::WatchMessages { messages, watching } => {
                 let id = watching.id;

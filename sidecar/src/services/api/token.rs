@@ -13,6 +13,9 @@ use ring::digest::{Digest, SHA256, digest};
 
 use super::{error, page};
 
+/// The authentication scheme, in any letter case (RFC 9110, 11.1).
+const SCHEME: &[u8] = b"Bearer ";
+
 /// The hash of the API token. Only hashes are compared, so the time of a comparison reveals nothing about the token.
 #[derive(Clone, Copy)]
 pub(super) struct Token(Digest);
@@ -23,8 +26,10 @@ impl Token {
     }
 
     fn matches(&self, headers: &HeaderMap) -> bool {
-        let bearer = headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-        bearer.is_some_and(|bearer| digest(&SHA256, bearer).as_ref() == self.0.as_ref())
+        let credentials = headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().split_at_checked(SCHEME.len()));
+        credentials.is_some_and(|(scheme, token)| {
+            scheme.eq_ignore_ascii_case(SCHEME) && digest(&SHA256, token.trim_ascii()).as_ref() == self.0.as_ref()
+        })
     }
 }
 

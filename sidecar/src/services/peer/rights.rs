@@ -47,8 +47,20 @@ fn is_own(
         Command::Schedule { queue: _, name: _, op } => !matches!(op, ScheduleOp::Advance { .. }),
         Command::Queue { id: _, op } => match op {
             QueueOp::AdvanceTime => false,
-            QueueOp::Consume { session, member: _ } => holds(session),
-            _ => true,
+            QueueOp::Consume { session, member: _ } | QueueOp::ConsumeWithDetails { session, member: _ } => {
+                holds(session)
+            }
+            QueueOp::Submit(_)
+            | QueueOp::Credit { .. }
+            | QueueOp::Leave(_)
+            | QueueOp::Settle { .. }
+            | QueueOp::Redrive(_)
+            | QueueOp::Purge(_)
+            | QueueOp::Extend { .. }
+            | QueueOp::Disconnect(_)
+            | QueueOp::Cancel(_)
+            | QueueOp::MarkRead(_)
+            | QueueOp::Working { .. } => true,
         },
         Command::Group { name, op } => match op {
             GroupOp::ReleaseTimedOut(_) => false,

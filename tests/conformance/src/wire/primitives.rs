@@ -27,6 +27,12 @@ pub trait Primitives {
     async fn touch(&self, request: v1::TouchRequest) -> CallResult<v1::TouchResponse>;
     /// Adds to the number in an entry.
     async fn add(&self, request: v1::AddRequest) -> CallResult<v1::AddResponse>;
+    /// Takes permits of a rate limiter.
+    async fn take_permits(&self, request: v1::TakePermitsRequest) -> CallResult<()>;
+    /// Waits for the number in an entry, and returns it.
+    async fn wait_for_number(&self, request: v1::WaitForNumberRequest) -> CallResult<i64>;
+    /// Waits for the members of a group.
+    async fn wait_for_members(&self, request: v1::WaitForMembersRequest) -> CallResult<()>;
     /// Changes several entries together.
     async fn transact(&self, request: v1::TransactRequest) -> CallResult<v1::TransactResponse>;
     /// Lists entries.

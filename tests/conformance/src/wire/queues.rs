@@ -33,6 +33,12 @@ pub trait Queues {
     ) -> CallResult<Events<ConsumeEvent>>;
     /// Drains the consumers with a tag. Returns their number.
     async fn drain(&self, tag: &str) -> CallResult<u32>;
+    /// Reports the start of a task.
+    async fn start(&self, target: &Queue, task: &v1::Task) -> CallResult<()>;
+    /// Sends a heartbeat for the consumers with a tag.
+    async fn heartbeat(&self, tag: &str) -> CallResult<v1::HeartbeatResponse>;
+    /// Requeues a task with a reason and a retry policy.
+    async fn retry(&self, target: &Queue, task: &v1::Task, reason: &str, policy: v1::RetryPolicy) -> CallResult<()>;
     /// Acks a task, with an optional reply.
     async fn ack(&self, target: &Queue, task: &v1::Task, reply: Option<&'static str>) -> CallResult<()>;
     /// Fails a task.

@@ -204,13 +204,14 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
 }
 
 /// Every path of the HTTP API.
-const PATHS: [&str; 49] = [
+const PATHS: [&str; 57] = [
     "/v1/maps",
     "/v1/locks",
     "/v1/queues",
     "/v1/groups/{group}/queues",
     "/openapi.json",
     "/v1/consumers/{tag}/drain",
+    "/v1/consumers/{tag}/heartbeat",
     "/v1/groups",
     "/v1/groups/{group}",
     "/v1/groups/{group}/members",
@@ -234,11 +235,13 @@ const PATHS: [&str; 49] = [
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/extend",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/fail",
     "/v1/groups/{group}/queues/{queue}/tasks/{task}/requeue",
+    "/v1/groups/{group}/queues/{queue}/tasks/{task}/start",
     "/v1/groups/{group}/queues/{queue}/waiting",
     "/v1/groups/{group}/queues/{queue}/waiting/purge",
     "/v1/groups/{group}/release",
     "/v1/groups/{group}/self",
     "/v1/groups/{group}/step-down",
+    "/v1/groups/{group}/wait",
     "/v1/groups/{group}/watch",
     "/v1/locks/{lock}",
     "/v1/locks/{lock}/acquire",
@@ -249,6 +252,11 @@ const PATHS: [&str; 49] = [
     "/v1/maps/{map}/entries/{key}",
     "/v1/maps/{map}/entries/{key}/add",
     "/v1/maps/{map}/entries/{key}/touch",
+    "/v1/maps/{map}/entry",
+    "/v1/maps/{map}/entry/add",
+    "/v1/maps/{map}/entry/take",
+    "/v1/maps/{map}/entry/touch",
+    "/v1/maps/{map}/entry/wait",
     "/v1/maps/{map}/transaction",
     "/v1/maps/{map}/watch",
     "/v1/messages/{message}/reply",

@@ -14,5 +14,7 @@ mod maps;
 mod messages;
 mod schedules;
 mod shares;
+mod starts;
 mod tasks;
 mod transactions;
+mod waits;

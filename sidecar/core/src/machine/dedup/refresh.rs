@@ -41,6 +41,7 @@ impl Machine {
                 | Reply::SettledTooLate(_)
                 | Reply::Consumer { .. }
                 | Reply::Count(_)
+                | Reply::LostAttempts(_)
                 | Reply::Transacted(_)
                 | Reply::Schedule(_)
                 | Reply::Configuration(_),

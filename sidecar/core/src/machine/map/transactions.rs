@@ -9,7 +9,7 @@ use super::{Map, Maps, check_condition, check_task_fence};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{
     ChangeResult, Entry, EntryChange, Expectation, Fence, Lifetime, MapEvent, Outcome, Reply, Transaction,
-    TransactionResult,
+    TransactionResult, number_in,
 };
 use crate::ids::{MapName, Revision, SessionId};
 use crate::limits::EPHEMERAL_ENTRIES_MAX;
@@ -202,12 +202,7 @@ fn touched_ttl_ms(key: &str, entry: Option<&Entry>, current: Option<Lifetime>, t
 }
 
 fn add(key: &str, entry: Option<&Entry>, by: i64, min: i64, max: i64) -> Result<i64, Rejection> {
-    let number = entry.map_or(Some(0), |entry| parse_decimal(&entry.value)).ok_or_else(|| {
-        invalid(
-            "key",
-            format_args!("`{key}` holds no whole number of 64 bits; put decimal text such as `0`, or delete it"),
-        )
-    })?;
+    let number = number_in(key, entry)?;
     let sum = i128::from(number) + i128::from(by);
     let checked = if is_on(Mutant::AddBeyondBounds) { number.into() } else { sum };
     let (field, bound) = match i64::try_from(sum) {
@@ -217,12 +212,4 @@ fn add(key: &str, entry: Option<&Entry>, by: i64, min: i64, max: i64) -> Result<
     };
     let message = format!("{field}: is {bound}, and `{key}` would go from {number} to {sum}; nothing was added");
     Err(Rejection::new(ErrorCode::OutOfRange, message))
-}
-
-/// Parses a number as shells and editors write it: with a byte order mark, spaces or a line end. Nothing counts as 0.
-fn parse_decimal(value: &[u8]) -> Option<i64> {
-    match str::from_utf8(value).ok()?.trim_start_matches('\u{feff}').trim_ascii() {
-        "" => Some(0),
-        text => text.parse().ok(),
-    }
 }

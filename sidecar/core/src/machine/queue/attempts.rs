@@ -32,7 +32,7 @@ impl Task {
         self.attempts_until = self.attempts_until.saturating_add(1);
     }
 
-    fn attempts_used(&self) -> u32 {
+    pub(super) fn attempts_used(&self) -> u32 {
         self.attempts_max.saturating_sub(self.attempts_left())
     }
 
@@ -90,9 +90,10 @@ impl Queue {
     /// Stops deliveries to a consumer that has stopped, and counts the attempts of the tasks that it holds. Its sidecar
     /// passed on the deliveries up to `received`; `None` if the session is lost.
     pub(super) fn end_consumer(&mut self, context: &ApplyContext, id: ConsumerId, received: Option<Revision>) {
-        let mut held: Vec<OpenDelivery> = Vec::new();
+        let (mut held, mut reports_starts) = (Vec::<OpenDelivery>::new(), false);
         self.update_consumer(id, |consumer| {
             consumer.credit = 0;
+            reports_starts = consumer.mode.reports_starts;
             held.extend(std::mem::take(&mut consumer.deliveries).held());
         });
         let may_have_arrived = |open: &OpenDelivery| received.is_none_or(|received| open.revision <= received);
@@ -100,14 +101,16 @@ impl Queue {
         let may_park = context.version >= version::V4 && received.is_some();
         for open in &held {
             let task = self.tasks.get_mut(&open.task).expect("consumers hold tasks that exist");
-            if !may_have_arrived(open) {
+            // A sidecar reports all starts before it reports the end of their consumer.
+            let is_unstarted = reports_starts && received.is_some() && open.progress != Progress::Begun;
+            if !may_have_arrived(open) || is_unstarted {
                 task.refund_attempt();
                 continue;
             }
             if is_crash || task.losses.crashes > 0 {
                 task.losses.crashes = task.losses.crashes.saturating_add(1);
             }
-            let is_unconfirmed = received.is_none() && open.progress == Progress::Begun;
+            let is_unconfirmed = received.is_none() && !reports_starts && open.progress == Progress::Begun;
             task.count_loss(if is_unconfirmed { Progress::Presumed } else { open.progress }, may_park);
         }
     }
@@ -146,10 +149,13 @@ impl Queue {
             task.expires_ms = after(until_ms, task.times.retention_ms);
             self.set_state(task_id, if delay_ms == 0 { TaskState::Ready } else { TaskState::Delayed { until_ms } });
         } else {
-            let attempts = task.attempts % ATTEMPTS_JUMP;
-            let reason = format!("it was given to a consumer {attempts} times, and nobody has done it");
-            self.dead_letter(context, id, task_id, reason);
+            self.dead_letter(context, id, task_id, self.out_of_attempts_reason(task_id));
         }
+    }
+
+    pub(super) fn out_of_attempts_reason(&self, task_id: TaskId) -> String {
+        let attempts = self.tasks.get(&task_id).map_or(0, |task| task.attempts % ATTEMPTS_JUMP);
+        self.with_last_error(task_id, &format!("it was given to a consumer {attempts} times, and nobody has done it"))
     }
 
     /// Acts like [`Queue::retry`], and prefers another consumer than `by`.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Consumer, ConsumerLosses, Queue, Task, TaskState, addressed, after, unknown};
+use super::{Consumer, ConsumerLosses, ConsumerMode, Queue, Task, TaskState, addressed, after, unknown};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{
     Addressee, AwaitMode, DeadLetterSelection, DueTime, Event, EventKind, Outcome, QueueEvent, QueueOp, Reply,
@@ -57,7 +57,20 @@ impl Machine {
         }
         match op {
             QueueOp::Submit(submission) => self.submit(context, id, submission, None),
-            QueueOp::Consume { session, member } => self.consume(context, id, *session, *member),
+            QueueOp::Consume { session, member } => {
+                self.consume(context, id, *session, *member, ConsumerMode::default())
+            }
+            QueueOp::ConsumeWithDetails { session, member } => self.consume(
+                context,
+                id,
+                *session,
+                *member,
+                ConsumerMode { reads_details: true, reports_starts: false },
+            ),
+            QueueOp::Working { consumer, attempts } => Ok(Reply::LostAttempts(match self.queue(id) {
+                Some(queue) => queue.record_working(context, *consumer, attempts),
+                None => attempts.iter().copied().collect(),
+            })),
             QueueOp::Credit { consumer, credit } => self.set_credit(context, id, *consumer, *credit),
             QueueOp::Leave(leaving) => {
                 let leaving = leaving.iter().map(|consumer| (*consumer, context.revision)).collect();
@@ -78,6 +91,7 @@ impl Machine {
                     Settlement::Done(reply) => validate::value(reply.as_ref().map_or(0, Bytes::len))?,
                     Settlement::Failed(reason) => validate::label("reason", reason)?,
                     Settlement::Requeued => {}
+                    Settlement::Errored(error) => validate::attempt_error(error)?,
                     Settlement::Delayed { delay_ms } => {
                         validate::times(&TaskTimes { delay_ms: *delay_ms, ..TaskTimes::default() })?;
                     }
@@ -108,17 +122,15 @@ impl Machine {
         }
     }
 
-    /// Returns whether an event delivers a task to a consumer that is known to be on another sidecar.
+    /// Returns whether an event delivers a task that does not concern this sidecar. Details go only to the sidecar that has
+    /// asked for them, even if their consumer is gone, because an older one cannot decode them.
     pub fn is_delivered_elsewhere(&self, event: &Event, sidecar: &MemberName) -> bool {
-        let EventKind::Queue(QueueEvent::Delivered(delivery) | QueueEvent::DeliveredOnSchedule(delivery, _)) =
-            &event.kind
-        else {
-            return false;
-        };
+        let EventKind::Queue(change) = &event.kind else { return false };
+        let Some((delivery, _)) = change.delivery() else { return false };
         let queue = QueueId::parse(&event.primitive.name).and_then(|id| self.queues.by_id.get(&id));
         let consumer = queue.and_then(|queue| queue.consumers.get(&delivery.consumer));
         let session = consumer.and_then(|consumer| self.sessions.live().get(&consumer.session));
-        session.is_some_and(|session| session.member != *sidecar)
+        session.map_or(matches!(change, QueueEvent::DeliveredWithDetails(..)), |session| session.member != *sidecar)
     }
 
     /// Returns an existing queue for writing.
@@ -231,6 +243,7 @@ impl Machine {
         id: &QueueId,
         session: SessionId,
         member: Option<MemberId>,
+        mode: ConsumerMode,
     ) -> Outcome {
         self.sessions.get(session)?;
         let is_gone =
@@ -244,7 +257,7 @@ impl Machine {
             let problem = format!("queue `{id}` has {CONSUMERS_MAX} consumers, which is the limit; end one of them");
             return Err(limit_reached(problem));
         }
-        let new = Consumer { session, member, last_delivery: context.revision, ..Consumer::default() };
+        let new = Consumer { session, member, mode, last_delivery: context.revision, ..Consumer::default() };
         queue.consumers.insert(consumer, new);
         self.sessions.attach(session, SessionResource::Consumer(id.clone(), consumer));
         Ok(Reply::Consumer { consumer, session })

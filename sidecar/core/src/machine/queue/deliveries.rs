@@ -1,7 +1,7 @@
-//! Infers which of its tasks a consumer has begun. Only those use up hold time and attempts.
+//! Tracks which of its tasks a consumer has begun. Only those use up hold time and attempts.
 //!
-//! Consumers do not report a start. The inference assumes that a consumer begins tasks in the order of delivery, one at a time or
-//! in parallel.
+//! For a consumer that does not report its starts, the machine infers them. It assumes that the consumer begins tasks in the
+//! order of delivery, one at a time or in parallel.
 //!
 //! | progress | entered when | timer | if the consumer ends |
 //! |---|---|---|---|
@@ -10,6 +10,9 @@
 //! | `Presumed` | the consumer settles the last task before it | hold time | the attempt is doubtful ([`super::attempts`]) |
 //! | `Begun` | delivered to an idle consumer; or the consumer extends it, or settles or extends a later one | hold time | the attempt is used |
 //! | `Overdue` | its timer took it from the consumer, which may still work on it | none | |
+//!
+//! If a consumer reports its starts, a task is `Begun` only once the consumer names it. Its first task is still `Presumed` until
+//! then, so that a timer takes it from a consumer that hangs. That uses no attempt.
 //!
 //! Machine version 1 records no deliveries: every task counts as begun from its delivery.
 
@@ -71,6 +74,17 @@ impl Deliveries {
         self.open.iter().position(|open| (open.task, open.attempt) == (task, attempt))
     }
 
+    pub(super) fn has_begun(&self, task: TaskId) -> bool {
+        self.open.iter().any(|open| open.task == task && open.progress == Progress::Begun)
+    }
+
+    /// Takes back the inference that tasks are begun. Their timers keep running, since the consumer may rely on them.
+    pub(super) fn forget_inferred_starts(&mut self) {
+        for open in self.open.iter_mut().filter(|open| open.progress == Progress::Begun) {
+            open.progress = Progress::Presumed;
+        }
+    }
+
     /// Counts a hold time of a stranded task, and returns how many it has waited. `None` if it is not stranded.
     pub(super) fn count_stranded_hold(&mut self, task: TaskId) -> Option<u8> {
         let open = self.open.iter_mut().find(|open| open.task == task && open.progress == Progress::Stranded)?;
@@ -95,10 +109,13 @@ impl Deliveries {
 
     /// Applies the table above, given that the consumer has reached the first `reached` deliveries. Returns the tasks whose timer
     /// starts (`true`) or stops.
-    pub(super) fn advance(&mut self, reached: usize) -> Vec<(TaskId, bool)> {
+    pub(super) fn advance(&mut self, reached: usize, reports_starts: bool) -> Vec<(TaskId, bool)> {
         let mut timers = Vec::new();
         for position in (0..reached).rev() {
             let open = &mut self.open[position];
+            if reports_starts && position + 1 < reached && open.progress != Progress::Overdue {
+                continue;
+            }
             match std::mem::replace(&mut open.progress, Progress::Begun) {
                 Progress::Buffered | Progress::Stranded => timers.push((open.task, true)),
                 Progress::Overdue => {

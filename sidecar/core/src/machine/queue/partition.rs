@@ -3,13 +3,13 @@
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use super::{Queue, QueueUsage, Task, TaskState, unknown};
+use super::{ConsumerMode, Queue, QueueUsage, Task, TaskState, unknown};
 use crate::chunks::ChunkedMap;
 use crate::code::{Rejection, limit_reached};
 use crate::command::listing::page;
 use crate::command::{
-    AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DueTime, QueueOp, QueueStatus, QueueView,
-    Settlement, TaskStatus,
+    AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DeliveryDetails, QueueOp, QueueStatus,
+    QueueView, Settlement, TaskStatus,
 };
 use crate::ids::{ConsumerId, EventId, GroupName, QueueId, QueueName, Revision, TaskId};
 use crate::limits::{
@@ -81,7 +81,7 @@ impl Queues {
         total.add(Overhead::COLLECTION, self.by_id.len(), 0);
         for queue in self.by_id.values() {
             total.add(Overhead::RECORD, queue.consumers.len(), 0);
-            total.add(Overhead::ENTRY, queue.due_times.len(), 0);
+            total.add(Overhead::ENTRY, queue.due_times.len() + queue.last_errors.len(), 0);
         }
     }
 
@@ -140,6 +140,8 @@ impl Queues {
             QueueOp::AdvanceTime
             | QueueOp::Submit(_)
             | QueueOp::Consume { .. }
+            | QueueOp::ConsumeWithDetails { .. }
+            | QueueOp::Working { .. }
             | QueueOp::Credit { .. }
             | QueueOp::Redrive(_)
             | QueueOp::Extend { .. } => false,
@@ -156,26 +158,27 @@ impl Queues {
         self.by_id.iter().map(|(id, queue)| (id, queue.status()))
     }
 
-    /// Returns one page of the tasks that a consumer holds; `None` if there is no such consumer.
-    pub(in crate::machine) fn held(&self, id: &QueueId, consumer: ConsumerId, after: TaskId) -> Option<Vec<Delivery>> {
+    /// Returns a consumer's mode and one page of the tasks that it holds; `None` if there is no such consumer.
+    pub(in crate::machine) fn held(
+        &self,
+        id: &QueueId,
+        consumer: ConsumerId,
+        after: TaskId,
+    ) -> Option<(ConsumerMode, Vec<(Delivery, DeliveryDetails)>)> {
         let queue = self.by_id.get(id)?;
         let (mut held, mut bytes) = (Vec::new(), 0);
         let holder = queue.consumers.get(&consumer)?;
         for task_id in holder.held.range((Excluded(after), Unbounded)) {
             let Some(Task { value, attempts, .. }) = queue.tasks.get(task_id) else { continue };
             bytes += value.len();
-            held.push(Delivery { consumer, task: *task_id, attempt: *attempts, value: value.clone() });
+            let delivery = Delivery { consumer, task: *task_id, attempt: *attempts, value: value.clone() };
+            held.push((delivery, queue.details(*task_id)));
             if bytes > PAGE_BYTES_MAX {
                 break;
             }
         }
-        held.sort_by_cached_key(|delivery| holder.deliveries.position(delivery.task, delivery.attempt));
-        Some(held)
-    }
-
-    /// Returns the origin of a task that a schedule has submitted.
-    pub(in crate::machine) fn due_time(&self, id: &QueueId, task: TaskId) -> Option<&DueTime> {
-        self.by_id.get(id)?.due_times.get(&task)
+        held.sort_by_cached_key(|(delivery, _)| holder.deliveries.position(delivery.task, delivery.attempt));
+        Some((holder.mode, held))
     }
 
     /// Returns one page of dead letters.

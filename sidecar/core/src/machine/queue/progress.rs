@@ -1,7 +1,9 @@
 //! Tracks deliveries and starts their hold timers, by the rules of [`super::deliveries`].
 
+use std::collections::BTreeSet;
+
 use super::deliveries::{Deliveries, OpenDelivery, Progress};
-use super::{Queue, TaskState, after};
+use super::{Consumer, ConsumerMode, Queue, TaskState, after};
 use crate::ids::{ConsumerId, Revision, TaskId};
 use crate::machine::context::ApplyContext;
 
@@ -10,10 +12,10 @@ impl Queue {
     pub(super) fn record_delivery(&mut self, context: &ApplyContext, by: ConsumerId, task_id: TaskId) {
         let task = self.tasks.get(&task_id).expect("the task was just delivered");
         let (attempt, isolation_ms) = (task.attempts, task.isolation_ms());
-        let deliveries = &mut self.consumers.get_mut(&by).expect("the consumer was just given a task").deliveries;
+        let Consumer { deliveries, mode, .. } = self.consumers.get_mut(&by).expect("it was just given a task");
         let is_alone = deliveries.open.is_empty();
         // A consumer that settles its last task and then stops still receives the next task from that same command.
-        let was_idle = is_alone && deliveries.last_report != context.revision;
+        let is_begun = is_alone && deliveries.last_report != context.revision && !mode.reports_starts;
         let (revision, progress) = (context.revision, Progress::Buffered);
         deliveries.open.push_back(OpenDelivery { task: task_id, attempt, revision, progress, stranded_holds: 0 });
         if is_alone && let Some(isolation_ms) = isolation_ms {
@@ -21,10 +23,32 @@ impl Queue {
                 consumer.deliveries.isolated_until_ms = Some(after(context.time_ms, isolation_ms))
             });
         }
-        self.advance(context, by, usize::from(was_idle));
+        self.advance(context, by, usize::from(is_begun));
     }
 
-    /// Records that a consumer settles or extends an attempt: it has begun that one and all before it.
+    /// Records that a consumer works on these attempts, and restarts their hold times. Returns those that it does not hold.
+    pub(super) fn record_working(
+        &mut self,
+        context: &ApplyContext,
+        by: ConsumerId,
+        attempts: &BTreeSet<(TaskId, u32)>,
+    ) -> Vec<(TaskId, u32)> {
+        if let Some(consumer) = self.consumers.get_mut(&by).filter(|consumer| !consumer.mode.reports_starts) {
+            consumer.mode.reports_starts = true;
+            consumer.deliveries.forget_inferred_starts();
+        }
+
+        let mut lost = Vec::new();
+        for &(task_id, attempt) in attempts {
+            let is_held = self.held(task_id, attempt).is_ok_and(|(_, holder)| holder == by);
+            if !is_held || self.extend(context, task_id, attempt, 0).is_err() {
+                lost.push((task_id, attempt));
+            }
+        }
+        lost
+    }
+
+    /// Records that a consumer settles or extends an attempt, and so has begun it.
     pub(super) fn record_report(&mut self, context: &ApplyContext, by: ConsumerId, task_id: TaskId, attempt: u32) {
         let Some(consumer) = self.consumers.get_mut(&by) else { return };
         let Some(position) = consumer.deliveries.position(task_id, attempt) else { return };
@@ -35,7 +59,7 @@ impl Queue {
     /// Updates the progress and the timers of a consumer's tasks; see [`Deliveries::advance`].
     pub(super) fn advance(&mut self, context: &ApplyContext, by: ConsumerId, reached: usize) {
         let Some(consumer) = self.consumers.get_mut(&by) else { return };
-        for (task_id, runs) in consumer.deliveries.advance(reached) {
+        for (task_id, runs) in consumer.deliveries.advance(reached, consumer.mode.reports_starts) {
             self.set_hold_timer(context, by, task_id, runs);
         }
     }
@@ -65,6 +89,18 @@ impl Queue {
     pub(in crate::machine) fn deliveries(&self) -> impl Iterator<Item = (ConsumerId, &Deliveries)> {
         let all = self.consumers.iter().map(|(id, consumer)| (*id, &consumer.deliveries));
         all.filter(|(_, deliveries)| **deliveries != Deliveries::default())
+    }
+
+    /// Iterates over the modes that a snapshot stores.
+    pub(in crate::machine) fn modes(&self) -> impl Iterator<Item = (ConsumerId, ConsumerMode)> {
+        let all = self.consumers.iter().map(|(id, consumer)| (*id, consumer.mode));
+        all.filter(|(_, mode)| *mode != ConsumerMode::default())
+    }
+
+    /// Restores a consumer's mode. Returns `None` if there is no such consumer.
+    pub(in crate::machine) fn restore_mode(&mut self, id: ConsumerId, mode: ConsumerMode) -> Option<()> {
+        self.consumers.get_mut(&id)?.mode = mode;
+        Some(())
     }
 
     /// Restores a consumer's deliveries after the tasks. Returns `None` if they contradict what it holds.

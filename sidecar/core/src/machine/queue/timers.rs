@@ -57,8 +57,8 @@ impl Queue {
                 TaskState::Delayed { .. } => self.set_state(task_id, TaskState::Ready),
                 TaskState::Held { by, .. } => self.expire_hold(context, id, task_id, by),
                 TaskState::Ready | TaskState::Dead(_) => {
-                    let reason = "its retention ended before a consumer had done it";
-                    self.dead_letter(context, id, task_id, reason.to_owned());
+                    let reason = self.with_last_error(task_id, "its retention ended before a consumer had done it");
+                    self.dead_letter(context, id, task_id, reason);
                 }
             }
         }
@@ -82,7 +82,8 @@ impl Queue {
     fn expire_hold(&mut self, context: &mut ApplyContext, id: &QueueId, task_id: TaskId, by: ConsumerId) {
         let task = self.tasks.get_mut(&task_id).expect("a timer belongs to a task");
         let (attempt, bytes, member) = (task.attempts, task.value.len(), task.member);
-        let deliveries = &mut self.consumers.get_mut(&by).expect("consumers that hold tasks exist").deliveries;
+        let Consumer { deliveries, mode, .. } = self.consumers.get_mut(&by).expect("consumers that hold tasks exist");
+        let is_unstarted = mode.reports_starts && !deliveries.has_begun(task_id);
         if let Some(holds) = deliveries.count_stranded_hold(task_id) {
             let could_take = |other: &Consumer| match other.deliveries.is_stalled() {
                 _ if member.is_some() && other.member != member => false,
@@ -92,6 +93,8 @@ impl Queue {
             if !self.consumers.values().any(could_take) {
                 return self.set_hold_timer(context, by, task_id, true);
             }
+            task.refund_attempt();
+        } else if is_unstarted {
             task.refund_attempt();
         }
         self.update_consumer(by, |consumer| {

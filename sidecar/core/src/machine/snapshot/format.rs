@@ -13,7 +13,7 @@ use crate::machine::dedup::{Client, StoredOutcome};
 use crate::machine::group::{Group, Member};
 use crate::machine::lock::LockRequest;
 use crate::machine::map::Map;
-use crate::machine::queue::{Broadcast, ConsumerLosses, Deliveries, Queue, Task};
+use crate::machine::queue::{Broadcast, ConsumerLosses, ConsumerMode, Deliveries, Queue, Task};
 use crate::machine::schedules::ScheduleId;
 use crate::machine::sessions::Session;
 use crate::registry::{MemberRecord, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
@@ -70,6 +70,9 @@ pub(super) enum Part<'a> {
     ShareRequest(Cow<'a, LockRequest>, Share),
     DueTime(TaskId, Cow<'a, DueTime>),
     Schedule(Cow<'a, ScheduleId>, Box<Cow<'a, Schedule>>),
+    /// This part and the next are of machine version 9.
+    ConsumerMode(ConsumerId, ConsumerMode),
+    LastError(TaskId, Cow<'a, String>),
 }
 
 /// The scalar state of the machine.

@@ -194,11 +194,13 @@ impl MachineImage {
             let losses = queue.losses().map(|(id, losses)| Part::ConsumerLosses(id, losses));
             let deliveries = queue.deliveries().map(|(id, deliveries)| Part::Deliveries(id, Ref(deliveries)));
             let due_times = queue.due_times.iter().map(|(id, due)| Part::DueTime(*id, Ref(due)));
+            let modes = queue.modes().map(|(id, mode)| Part::ConsumerMode(id, mode));
+            let last_errors = queue.last_errors.iter().map(|(id, error)| Part::LastError(*id, Ref(error)));
             let keys = queue.keys.iter().map(|(id, key)| Part::Key(id, Ref(key)));
             let broadcasts = queue.broadcasts.iter().map(|(id, whole)| Part::Broadcast(*id, Ref(whole)));
             let queue = std::iter::once(Part::Queue(Ref(id), Box::new(Ref(queue))));
             let queue = queue.chain(broadcasts).chain(tasks).chain(settled).chain(keys).chain(losses);
-            queue.chain(deliveries).chain(due_times)
+            queue.chain(deliveries).chain(due_times).chain(modes).chain(last_errors)
         });
         let schedules = self.schedules.iter().map(|(id, schedule)| Part::Schedule(Ref(id), Box::new(Ref(schedule))));
         let primitives = maps.chain(locks).chain(queues).chain(schedules);

@@ -150,6 +150,10 @@ impl Restorer {
             (Part::Deliveries(id, deliveries), OpenRecord::Queue(_, queue)) => {
                 queue.restore_deliveries(id, deliveries.into_owned())
             }
+            (Part::ConsumerMode(id, mode), OpenRecord::Queue(_, queue)) => queue.restore_mode(id, mode),
+            (Part::LastError(id, error), OpenRecord::Queue(_, queue)) => {
+                queue.restore_last_error(id, error.into_owned())
+            }
             (Part::Key(id, key), OpenRecord::Queue(_, queue)) => queue.keys.restore(id, key.into_owned()),
             (part, open) => {
                 finish_record(std::mem::take(open), machine)?;
@@ -204,6 +208,8 @@ impl Restorer {
             | Part::LockRequest(_)
             | Part::ShareRequest(..)
             | Part::DueTime(..)
+            | Part::ConsumerMode(..)
+            | Part::LastError(..)
             | Part::Broadcast(..)
             | Part::Task(..)
             | Part::ReadResult(..)

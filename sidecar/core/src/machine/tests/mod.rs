@@ -37,6 +37,7 @@ mod schedules;
 mod sessions;
 mod shares;
 mod snapshots;
+mod starts;
 mod transactions;
 mod unused_names;
 mod versions;

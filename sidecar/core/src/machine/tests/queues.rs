@@ -7,8 +7,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::command::{
-    Addressee, AwaitMode, DeadLetterSelection, Delivery, QueueEvent, QueueOp, QueueStatus, Settlement, Submission,
-    TaskResult, TaskStatus, TaskTimes,
+    Addressee, AttemptError, AwaitMode, DeadLetterSelection, Delivery, QueueEvent, QueueOp, QueueStatus, RetryPolicy,
+    Settlement, Submission, TaskResult, TaskStatus, TaskTimes,
 };
 use crate::ids::{ConsumerId, QueueId, QueueName, TaskId};
 use crate::limits::{
@@ -69,7 +69,9 @@ impl Partition {
         let applied = self.send(command);
         applied.outcome.unwrap();
         let delivered = |event: Event| match event.kind {
-            EventKind::Queue(QueueEvent::Delivered(delivery)) => Some(delivery),
+            EventKind::Queue(QueueEvent::Delivered(delivery) | QueueEvent::DeliveredWithDetails(delivery, _)) => {
+                Some(delivery)
+            }
             _ => None,
         };
         applied.events.into_iter().filter_map(delivered).collect()
@@ -533,7 +535,7 @@ proptest! {
     /// whole state. The witness checks that each completes once.
     #[test]
     fn no_task_is_lost_and_none_waits_in_vain(
-        steps in proptest::collection::vec((0..16_u8, 0..200_usize), 1..200),
+        steps in proptest::collection::vec((0..20_u8, 0..200_usize), 1..200),
         raised_at in 0..60_usize,
     ) {
         let (mut partition, sessions) = partition();
@@ -570,6 +572,16 @@ proptest! {
                     QueueOp::Extend { task, attempt, hold_ms: 0 }
                 }
                 14 if index >= raised_at && !open.is_empty() => QueueOp::Cancel(open.iter().nth(pick(open.len())).copied()),
+                16 | 17 if index >= raised_at && !delivered.is_empty() => {
+                    let Delivery { consumer, task, attempt, .. } = delivered[pick(delivered.len())];
+                    QueueOp::Working { consumer, attempts: [(task, attempt)].into() }
+                }
+                18 if index >= raised_at && !delivered.is_empty() => {
+                    let Delivery { task, attempt, .. } = delivered.swap_remove(pick(delivered.len()));
+                    let retry = (at % 2 == 0).then_some(RetryPolicy { attempts_max: 2, ..RetryPolicy::fixed(0) });
+                    let settlement = Settlement::Errored(Box::new(AttemptError { reason: "x".repeat(at % 3), retry }));
+                    QueueOp::Settle { task, attempt, settlement }
+                }
                 _ => QueueOp::Redrive(DeadLetterSelection::All),
             };
             let applied = partition.send(queue(command.clone()));
@@ -582,7 +594,7 @@ proptest! {
                     }
                 }
                 Ok(Reply::Count(1)) => open.retain(|task| command != QueueOp::Cancel(Some(*task))),
-                Ok(Reply::Count(_) | Reply::SettledTooLate(_) | Reply::HoldExtended { .. }) => {}
+                Ok(Reply::Count(_) | Reply::SettledTooLate(_) | Reply::HoldExtended { .. } | Reply::LostAttempts(_)) => {}
                 other => prop_assert!(matches!(&other, Err(why) if why.code == ErrorCode::TaskUnknown), "{:?}", other),
             }
             for event in applied.events {

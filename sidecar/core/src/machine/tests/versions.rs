@@ -28,7 +28,7 @@ fn a_version_is_raised_once_and_never_lowered() {
     }
     let rejection = partition.rejected(Command::RaiseVersion(NEXT - 1));
     assert_eq!(rejection.code, ErrorCode::InvalidArgument);
-    assert_eq!(rejection.message, "machine_version: is 8; the partition acts by 9, and that is never lowered");
+    assert_eq!(rejection.message, "machine_version: is 9; the partition acts by 10, and that is never lowered");
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_version_that_the_binary_does_not_support_is_not_applied() {
     let mut machine = Machine::new(0);
     let before = machine.clone();
     let unknown = machine.apply(Revision(1), 1_000, &raise(NEXT)).unwrap_err();
-    assert_eq!(unknown.to_string(), "has machine version 9; this binary supports up to 8");
+    assert_eq!(unknown.to_string(), "has machine version 10; this binary supports up to 9");
     assert_eq!(machine, before, "nothing changed");
 }
 
@@ -47,7 +47,7 @@ fn the_management_group_is_raised_only_once_every_recorded_member_supports_the_v
     partition.ok(member("b", MACHINE_VERSION));
     let rejection = partition.rejected(Command::RaiseVersion(NEXT));
     assert_eq!(rejection.code, ErrorCode::NotInThisVersion);
-    assert_eq!(rejection.message, "member `b` knows machine version 8, the cluster needs 9: run a newer version");
+    assert_eq!(rejection.message, "member `b` knows machine version 9, the cluster needs 10: run a newer version");
     assert_eq!(partition.machine.version(), version::V1);
     partition.ok(member("b", NEXT));
     partition.ok(Command::RaiseVersion(NEXT));
@@ -78,7 +78,7 @@ fn a_snapshot_keeps_its_version_and_is_rejected_by_an_older_binary() {
     assert_eq!(restorer.finish().unwrap(), partition.machine);
     let error = restore(&chunks).unwrap_err();
     assert!(error.is_unknown_version());
-    assert_eq!(error.to_string(), "has machine version 9; this binary supports up to 8");
+    assert_eq!(error.to_string(), "has machine version 10; this binary supports up to 9");
 }
 
 proptest! {

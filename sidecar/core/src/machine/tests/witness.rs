@@ -54,7 +54,9 @@ struct QueueModel {
 impl QueueModel {
     fn observe(&mut self, kind: &QueueEvent) {
         match kind {
-            QueueEvent::Delivered(delivery) | QueueEvent::DeliveredOnSchedule(delivery, _) => {
+            QueueEvent::Delivered(delivery)
+            | QueueEvent::DeliveredOnSchedule(delivery, _)
+            | QueueEvent::DeliveredWithDetails(delivery, _) => {
                 let attempts = self.attempts.entry(delivery.task).or_default();
                 // Attempts jump in a recovery.
                 let is_next = delivery.attempt % ATTEMPTS_JUMP == *attempts % ATTEMPTS_JUMP + 1;

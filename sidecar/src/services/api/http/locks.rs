@@ -12,6 +12,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("GET", "/v1/locks/{lock}", "getLock", "Locks.Get", unary!(get_lock)),
     Route::new("POST", "/v1/locks/{lock}/acquire", "acquireLock", "Locks.Acquire", unary!(acquire))
         .json_body("Acquire", &["wait_ms", "ttl_ms", "permits", "of"])
+        .skip(&["ends_with_stream"])
         .nonzero(&["permits", "of"])
         .zero_advice("give 1 or more, or leave it out for all"),
     Route::new("POST", "/v1/locks/{lock}/renew", "renewLock", "Locks.Renew", unary!(renew_lock))

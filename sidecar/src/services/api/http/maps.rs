@@ -23,31 +23,59 @@ pub(super) static ROUTES: &[Route] = &[
         .skip(&["fence"])
         .extra_parameters(FENCE),
     Route::new("GET", "/v1/maps/{map}/entries", "listEntries", "Maps.List", unary!(list_entries)),
-    Route::new("PUT", "/v1/maps/{map}/entries/{key}", "putEntry", "Maps.Put", unary!(put_entry, decode_put))
-        .raw_body("value")
-        .skip(&["fence"])
-        .extra_parameters(FENCE),
-    Route::new("GET", "/v1/maps/{map}/entries/{key}", "getEntry", "Maps.Get", custom!(get_entry)),
-    Route::new("DELETE", "/v1/maps/{map}/entries/{key}", "deleteEntry", "Maps.Delete",
-        unary!(write_entry, decode_delete))
-        .skip(&["fence", "if_absent"])
-        .extra_parameters(FENCE),
-    Route::new("POST", "/v1/maps/{map}/entries/{key}/touch", "touchEntry", "Maps.Touch", unary!(touch, decode_touch))
-        .upkeep()
+    PUT_ENTRY,
+    GET_ENTRY,
+    DELETE_ENTRY,
+    TOUCH_ENTRY,
+    ADD_TO_ENTRY,
+    // Clients resolve `.` and `..` in a path, and some decode `%2F`. A query carries any key.
+    PUT_ENTRY.at("/v1/maps/{map}/entry", "putEntryByQuery"),
+    GET_ENTRY.at("/v1/maps/{map}/entry", "getEntryByQuery"),
+    DELETE_ENTRY.at("/v1/maps/{map}/entry", "deleteEntryByQuery"),
+    TOUCH_ENTRY.at("/v1/maps/{map}/entry/touch", "touchEntryByQuery"),
+    ADD_TO_ENTRY.at("/v1/maps/{map}/entry/add", "addToEntryByQuery"),
+    Route::new("POST", "/v1/maps/{map}/entry/take", "takePermits", "Maps.TakePermits", unary!(take_permits))
         .json_body("Nothing", &[])
-        .nonzero(&["if_revision"])
-        .skip(&["fence"])
-        .extra_parameters(FENCE),
-    Route::new("POST", "/v1/maps/{map}/entries/{key}/add", "addToEntry", "Maps.Add", unary!(add, decode_add))
-        .json_body("Nothing", &[])
-        .skip(&["fence"])
-        .extra_parameters(FENCE),
+        .nonzero(&["permits"]),
+    Route::new("GET", "/v1/maps/{map}/entry/wait", "waitForNumber", "Maps.WaitForNumber", unary!(wait_for_number)),
     Route::new("POST", "/v1/maps/{map}/transaction", "transact", "Maps.Transact", unary!(transact, decode_transact))
         .json_body("Transaction", &["conditions", "changes"])
         .skip(&["fence"])
         .extra_parameters(FENCE),
     Route::new("GET", "/v1/maps/{map}/watch", "watchMap", "Maps.Watch", streaming!(watch_map, decode_watch)),
 ];
+
+const PUT_ENTRY: Route =
+    Route::new("PUT", "/v1/maps/{map}/entries/{key}", "putEntry", "Maps.Put", unary!(put_entry, decode_put))
+        .raw_body("value")
+        .skip(&["fence"])
+        .extra_parameters(FENCE);
+
+const GET_ENTRY: Route = Route::new("GET", "/v1/maps/{map}/entries/{key}", "getEntry", "Maps.Get", custom!(get_entry));
+
+const DELETE_ENTRY: Route = Route::new(
+    "DELETE",
+    "/v1/maps/{map}/entries/{key}",
+    "deleteEntry",
+    "Maps.Delete",
+    unary!(write_entry, decode_delete),
+)
+.skip(&["fence", "if_absent"])
+.extra_parameters(FENCE);
+
+const TOUCH_ENTRY: Route =
+    Route::new("POST", "/v1/maps/{map}/entries/{key}/touch", "touchEntry", "Maps.Touch", unary!(touch, decode_touch))
+        .upkeep()
+        .json_body("Nothing", &[])
+        .nonzero(&["if_revision"])
+        .skip(&["fence"])
+        .extra_parameters(FENCE);
+
+const ADD_TO_ENTRY: Route =
+    Route::new("POST", "/v1/maps/{map}/entries/{key}/add", "addToEntry", "Maps.Add", unary!(add, decode_add))
+        .json_body("Nothing", &[])
+        .skip(&["fence"])
+        .extra_parameters(FENCE);
 
 const FENCE: &[Parameter] = &[
     Parameter {
@@ -77,7 +105,7 @@ async fn get_entry(ops: Ops, request: HttpRequest) -> Result<Response, Rejection
     let message = request.decode()?;
     let call = RequestMetadata::from_headers(&request.headers);
     let response = ops.with_permit(request.permit.clone()).get_entry(call, message).await;
-    let (map, key) = (request.path("map"), request.path("key"));
+    let (map, key) = (request.path("map"), request.query("key").unwrap_or_else(|| request.path("key")));
     let unknown = || Rejection::new(ErrorCode::EntryUnknown, format!("map `{map}` has no entry `{key}`"));
     Ok(match response {
         Ok(v1::GetEntryResponse { entry: Some(entry), expires_ms, ephemeral, .. }) => {

@@ -48,6 +48,9 @@ impl HttpRequest {
             Query::try_from_uri(&parts.uri).map_err(|error| invalid("query", error))?;
         let mut query = BTreeMap::new();
         for (name, value) in pairs.0 {
+            if has_replaced_bytes(&value, parts.uri.query().unwrap_or_default()) {
+                return Err(invalid(&name, "is not UTF-8; percent-encode its UTF-8 bytes"));
+            }
             if query.insert(name.clone(), value).is_some() {
                 return Err(invalid(&name, "is given twice"));
             }
@@ -157,6 +160,13 @@ impl HttpRequest {
         }
         Ok(())
     }
+}
+
+/// Returns whether decoding a query has replaced bytes that are not UTF-8. Different keys would then be the same.
+fn has_replaced_bytes(value: &str, raw_query: &str) -> bool {
+    let is_meant =
+        || raw_query.contains(char::REPLACEMENT_CHARACTER) || raw_query.to_ascii_uppercase().contains("%EF%BF%BD");
+    value.contains(char::REPLACEMENT_CHARACTER) && !is_meant()
 }
 
 /// Parses the ID of a member, a task or a message in a path.

@@ -110,6 +110,11 @@ impl Route {
         }
     }
 
+    /// Returns the same route at another path.
+    pub(super) const fn at(self, path: &'static str, operation_id: &'static str) -> Self {
+        Self { path, operation_id, ..self }
+    }
+
     pub(super) const fn json_body(self, schema: &'static str, fields: &'static [&'static str]) -> Self {
         Self { body: BodyFormat::Json { schema, fields }, ..self }
     }

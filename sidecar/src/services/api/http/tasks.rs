@@ -23,7 +23,12 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("GET", "/v1/groups/{group}/queues/{queue}/tasks", "consumeTasks", "Tasks.Consume", streaming!(consume))
         .nonzero(&["credit", "member"]),
     Route::new("POST", "/v1/consumers/{tag}/drain", "drainConsumers", "Tasks.Drain", unary!(drain_consumers)),
+    Route::new("POST", "/v1/consumers/{tag}/heartbeat", "heartbeat", "Tasks.Heartbeat", unary!(heartbeat))
+        .upkeep(),
     Route::new("GET", "/v1/groups/{group}/queues/{queue}/tasks/{task}", "waitTask", "Tasks.Wait", unary!(wait_task)),
+    Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/start", "startTask", "Tasks.Start",
+        unary!(start_task))
+        .upkeep(),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/ack", "ackTask", "Tasks.Ack", unary!(ack))
         .upkeep()
         .raw_body("reply")
@@ -35,6 +40,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/requeue", "requeueTask", "Tasks.Requeue",
         unary!(requeue))
         .upkeep()
+        .json_body("RequeueTask", &["reason", "retry"])
         .omit(&["valid_ms"]),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks/{task}/extend", "extendTask", "Tasks.Extend",
         unary!(extend))

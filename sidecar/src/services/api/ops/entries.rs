@@ -1,6 +1,6 @@
 //! Put, get and delete. They always run in batches, each for one partition; a unary call is a batch of one.
 
-use coterie_core::command::{Command, Condition, Entry, Lifetime, MapOp, Query, QueryResult, Reply};
+use coterie_core::command::{Command, Condition, Entry, Lifetime, MapOp, Query, Reply};
 use coterie_core::{PrimitiveKind, Revision, validate};
 use coterie_proto::v1;
 use coterie_replication::{Read, ReadKind};
@@ -168,11 +168,7 @@ pub(in crate::services::api) fn entry_query(
 /// Turns the result of an [`entry_query`] into the response.
 pub(in crate::services::api) fn entry_response(key: String, read: Result<Read>) -> Result<v1::GetEntryResponse> {
     let Read { answer, revision, stale_ms } = read?;
-    let (entry, Lifetime { expires_ms, session, .. }) = match answer {
-        QueryResult::Entry(entry) => (entry, Lifetime::default()),
-        QueryResult::EndingEntry(ending) => (Some(ending.0), ending.1),
-        _ => return Err(unexpected_reply()),
-    };
+    let (entry, Lifetime { expires_ms, session, .. }) = answer.into_entry().ok_or_else(unexpected_reply)?;
     let entry = entry.map(|Entry { value, revision, task: _ }| v1::Entry { key, value, revision: revision.0 });
     Ok(v1::GetEntryResponse { entry, revision: revision.0, stale_ms, expires_ms, ephemeral: session.is_some() })
 }

@@ -388,7 +388,7 @@ impl Ops {
         group_of(reply, location)
     }
 
-    async fn read(
+    pub(super) async fn read(
         &self,
         location: &PrimitiveLocation,
         kind: ReadKind,

@@ -4,7 +4,9 @@ use coterie_core::command::{Query, QueryResult, Share};
 use coterie_core::limits::{LOCK_WAIT_MS_MAX, SESSION_TTL_MS_DEFAULT};
 use coterie_core::{ErrorCode, PrimitiveKind, Rejection, Token, validate, version};
 use coterie_proto::v1;
+use tokio_util::sync::CancellationToken;
 
+use super::waits::cut_short;
 use super::{Caller, OperationClass, Ops, Result, read_kind, unexpected_reply};
 use crate::applications::locks::{LockGuard, LockRequest};
 use crate::applications::sessions::claim::bind_request_id;
@@ -35,26 +37,35 @@ impl Ops {
         // A waiter gives up the permit under which its HTTP body was read.
         self.permit.take_if(|_| class == OperationClass::WaitingAcquire);
         self.run("acquire", call, class, async |caller| {
+            if request.ends_with_stream {
+                return Err(invalid("ends_with_stream", "applies only to the stream of operations; leave it out"));
+            }
             let ttl_ms = if request.ttl_ms == 0 { SESSION_TTL_MS_DEFAULT } else { request.ttl_ms };
             // A unary caller is gone after its deadline, so do not wait longer.
             let left = caller.deadline.remaining(&self.backend().env).as_millis();
             let wait_ms = request.wait_ms.min(u64::try_from(left).unwrap_or(u64::MAX));
             let location = self.locate(PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-            self.acquire_with_lease(&caller, &location, v1::AcquireRequest { ttl_ms, wait_ms, ..request }).await
+            let is_cut_short = wait_ms < request.wait_ms;
+
+            match self.acquire_with_lease(&caller, &location, v1::AcquireRequest { ttl_ms, wait_ms, ..request }).await {
+                Err(rejection) if rejection.code == ErrorCode::LockHeld && is_cut_short => Err(cut_short(rejection)),
+                acquired => acquired.map(|(_, granted)| granted),
+            }
         })
         .await
     }
 
-    /// Acquires a located lock with a lease.
+    /// Acquires a located lock with a lease. Cancelling the returned token ends the lease.
     pub(in crate::services::api) async fn acquire_with_lease(
         &self,
         caller: &Caller,
         location: &PrimitiveLocation,
         request: v1::AcquireRequest,
-    ) -> Result<v1::AcquireResponse> {
+    ) -> Result<(CancellationToken, v1::AcquireResponse)> {
         validate::ttl_ms(request.ttl_ms)?;
         let (guard, response) = self.acquire_guard(caller, location, &request).await?;
-        Ok(v1::AcquireResponse { ttl_ms: self.backend().locks.start_lease(guard, request.ttl_ms)?, ..response })
+        let (ttl_ms, ended) = self.backend().locks.start_lease(guard, request.ttl_ms)?;
+        Ok((ended, v1::AcquireResponse { ttl_ms, ..response }))
     }
 
     /// Acquires a located lock. It is held until the guard is dropped. The response has no `ttl_ms` yet.

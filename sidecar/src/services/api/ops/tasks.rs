@@ -1,7 +1,8 @@
 //! Operations on task queues.
 
 use coterie_core::command::{
-    DeadLetter, DeadLetterSelection, Delivery, MemberResult, Query, QueryResult, QueueOp, Reply, TaskResult, TaskStatus,
+    DeadLetter, DeadLetterSelection, Delivery, DeliveryDetails, MemberResult, Query, QueryResult, QueueOp, Reply,
+    TaskResult, TaskStatus,
 };
 use coterie_core::limits::CREDIT_MAX;
 use coterie_core::{MemberId, QueueId, QueueName, TaskId, names, validate};
@@ -12,7 +13,7 @@ use futures_util::stream::BoxStream;
 use uuid::Uuid;
 
 use super::{Caller, OperationClass, Ops, Result, page_limit, read_kind, unexpected_reply};
-use crate::applications::tasks::{Consumer, QueueAddress};
+use crate::applications::tasks::{Consumer, Heartbeat, QueueAddress};
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::backend::Backend;
@@ -63,12 +64,34 @@ impl Ops {
         let (consumer, permit) = consumer.await?;
         let wrap = |kind| v1::ConsumeResponse { kind: Some(kind) };
         let tasks = futures_util::stream::unfold(consumer, move |mut consumer: Consumer| async move {
-            let (Delivery { consumer: _, task, attempt, value }, due) = consumer.next().await?;
+            let (Delivery { consumer: _, task, attempt, value }, details) = consumer.next().await?;
+            let DeliveryDetails { attempts_used, attempts_max: max_attempts, hold_ms, due } = details;
             let (schedule, due_ms) = due.map_or((String::new(), 0), |due| (due.schedule.to_string(), due.due_ms));
-            Some((wrap(Kind::Task(v1::Task { task: task.0, attempt, value, schedule, due_ms })), consumer))
+            let task =
+                v1::Task { task: task.0, attempt, value, schedule, due_ms, attempts_used, max_attempts, hold_ms };
+            Some((wrap(Kind::Task(task)), consumer))
         });
         let lost = wrap(Kind::Session(v1::SessionState::Lost.into()));
         Ok(self.stream_until_lost(tasks, lost, permit))
+    }
+
+    /// Extends the holds of the tasks that the consumers with a tag have started.
+    pub async fn heartbeat(
+        &self,
+        call: ParsedMetadata,
+        request: v1::HeartbeatRequest,
+    ) -> Result<v1::HeartbeatResponse> {
+        self.run_without_id("heartbeat", call, OperationClass::Upkeep, async |_, deadline| {
+            let Heartbeat { consumers, lost } = self.backend().tasks.heartbeat(tag(&request.tag)?, deadline).await?;
+            let lost = lost.into_iter().map(|(QueueId { group, queue }, task, attempt)| v1::LostTask {
+                group: group.to_string(),
+                queue: queue.to_string(),
+                task: task.0,
+                attempt,
+            });
+            Ok(v1::HeartbeatResponse { lost: lost.collect(), consumers: consumers.try_into().unwrap_or(u32::MAX) })
+        })
+        .await
     }
 
     /// Begins the graceful stop of the consumers with a tag.

@@ -7,6 +7,7 @@ use coterie_proto::v1;
 use coterie_proto::v1::result::Response;
 use futures_util::future::Either;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::encoding::response;
 use super::{OperationStream, Progress};
@@ -15,8 +16,34 @@ use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::RequestMetadata;
 use crate::services::api::ops::{Caller, OperationClass, Ops};
 
-/// A granted lock, with its guard if the stream owns it.
-pub(super) type LockGrant = (Option<LockGuard>, v1::AcquireResponse);
+/// A granted lock, and what releases it if it ends with the stream.
+pub(super) type LockGrant = (Option<OwnedLock>, v1::AcquireResponse);
+
+/// A lock that ends with its stream. Dropping this releases it.
+pub(super) enum OwnedLock {
+    /// The lock has no lease.
+    Guard(LockGuard),
+    /// Cancelling the token ends the lock's lease.
+    Lease(CancellationToken),
+}
+
+impl OwnedLock {
+    /// Returns whether the lock has not ended in another way.
+    pub(super) fn is_active(&self) -> bool {
+        match self {
+            Self::Guard(guard) => guard.is_active(),
+            Self::Lease(ended) => !ended.is_cancelled(),
+        }
+    }
+}
+
+impl Drop for OwnedLock {
+    fn drop(&mut self) {
+        if let Self::Lease(ended) = self {
+            ended.cancel();
+        }
+    }
+}
 
 impl OperationStream {
     pub(super) fn start_acquire(
@@ -56,14 +83,19 @@ impl OperationStream {
 
     /// Returns the response to an acquire, and keeps a lock that the stream owns.
     pub(super) fn accept_grant(&mut self, acquired: Result<LockGrant, Rejection>) -> Response {
-        let granted = acquired.and_then(|(guard, granted)| {
-            let Some(guard) = guard else { return Ok(granted) };
-            let ttl_ms = self.ops.backend().locks.promise(&guard)?;
-            // Locks that were released by other calls must not pile up.
-            if self.lock_guards.len() == self.lock_guards.capacity() {
-                self.lock_guards.retain(LockGuard::is_active);
+        let granted = acquired.and_then(|(owned, granted)| {
+            let Some(owned) = owned else { return Ok(granted) };
+            let ttl_ms = match &owned {
+                OwnedLock::Guard(guard) => self.ops.backend().locks.promise(guard)?,
+                OwnedLock::Lease(_) => granted.ttl_ms,
+            };
+
+            // Locks that have ended must not pile up.
+            if self.owned_locks.len() == self.owned_locks.capacity() {
+                self.owned_locks.retain(OwnedLock::is_active);
+                self.owned_locks.reserve(self.owned_locks.len());
             }
-            self.lock_guards.push(guard);
+            self.owned_locks.push(owned);
             Ok(v1::AcquireResponse { ttl_ms, ..granted })
         });
         response(granted, Response::Acquire)
@@ -108,13 +140,13 @@ impl OperationStream {
             let released = ops.release_lock_at(&caller, &location, &request).await;
             span.finish(&released);
             ops.count("release_lock", started.elapsed(), &released);
-            Progress::LockReleased { id, response: response(released, Response::ReleaseLock) }
+            Progress::Completed { id, response: response(released, Response::ReleaseLock), bytes: 0 }
         });
         Ok(())
     }
 }
 
-/// Acquires a lock, which the stream owns unless the request has a lease.
+/// Acquires a lock, which ends with the stream if it has no lease or asks for that.
 async fn acquire(
     ops: &Ops,
     caller: &Caller,
@@ -122,8 +154,10 @@ async fn acquire(
     request: v1::AcquireRequest,
 ) -> Result<LockGrant, Rejection> {
     if request.ttl_ms > 0 {
-        return Ok((None, ops.acquire_with_lease(caller, location, request).await?));
+        let ends_with_stream = request.ends_with_stream;
+        let (ended, granted) = ops.acquire_with_lease(caller, location, request).await?;
+        return Ok((ends_with_stream.then(|| OwnedLock::Lease(ended)), granted));
     }
     let (guard, granted) = ops.acquire_guard(caller, location, &request).await?;
-    Ok((Some(guard), granted))
+    Ok((Some(OwnedLock::Guard(guard)), granted))
 }

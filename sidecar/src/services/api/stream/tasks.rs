@@ -58,7 +58,7 @@ impl OperationStream {
             });
         };
         let operation = request.operation;
-        match PendingSettlement::prepare(address, request) {
+        match PendingSettlement::prepare(&self.ops, address, request) {
             Ok((command, pending)) => {
                 let pending = PendingWrite::Settlement { operation, pending, answer };
                 self.batches.add_write(&group.partition, ticket, command, pending);

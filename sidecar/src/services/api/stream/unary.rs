@@ -1,8 +1,8 @@
 //! Starts the operations of a stream on locks, groups, task queues and messages. Most run as their unary calls.
 //!
 //! An operation that waits for another application leaves the window meanwhile, because that application may respond
-//! over this same stream. This applies to a lock, the result of a task and the reply to a message. Each
-//! has its own limit.
+//! over this same stream. This applies to a lock, permits, a latch, a barrier, the result of a task and the reply to a
+//! message. Other limits count them.
 
 use coterie_core::{PrimitiveKind, Rejection};
 use coterie_proto::v1;
@@ -55,6 +55,18 @@ impl OperationStream {
                     let done = ops.$method(Ok(call), $request).await;
                     Progress::Completed { id, response: response(done, |done| Response::$of(done.into())), bytes }
                 })
+            };
+        }
+        // An operation whose order among the others does not matter, so it splits no batch.
+        macro_rules! unordered {
+            ($of:ident, $method:ident, $request:ident) => {
+                self.running.push(Box::pin(async move {
+                    Progress::Completed {
+                        id,
+                        response: response(ops.$method(Ok(call), $request).await, Response::$of),
+                        bytes,
+                    }
+                }))
             };
         }
         macro_rules! waits {
@@ -133,8 +145,20 @@ impl OperationStream {
             Request::DeleteSchedule(request) => once!(DeleteSchedule, delete_schedule, request),
             Request::ListSchedules(request) => once!(ListSchedules, list_schedules, request),
             Request::Drain(request) => once!(Drain, drain_consumers, request),
-            // The stream serves the others itself.
-            other => return Ok(Some(other)),
+            Request::Start(request) => unordered!(Start, start_task, request),
+            Request::Heartbeat(request) => unordered!(Heartbeat, heartbeat, request),
+            Request::TakePermits(request) => waits!(TakePermits, take_permits, request),
+            Request::WaitForNumber(request) => waits!(WaitForNumber, wait_for_number, request),
+            Request::WaitForMembers(request) => waits!(WaitForMembers, wait_for_members, request),
+            // The stream serves these itself.
+            other @ (Request::Put(_)
+            | Request::Get(_)
+            | Request::Delete(_)
+            | Request::List(_)
+            | Request::Watch(_)
+            | Request::GetLock(_)
+            | Request::GetGroup(_)
+            | Request::Cancel(_)) => return Ok(Some(other)),
         }
         Ok(None)
     }

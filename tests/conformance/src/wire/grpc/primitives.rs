@@ -45,6 +45,21 @@ impl<const STREAMED: bool> Primitives for Grpc<STREAMED> {
         Ok(self.maps().add(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
+    async fn take_permits(&self, request: v1::TakePermitsRequest) -> CallResult<()> {
+        let message = v1::TakePermitsRequest { partition_group: self.partition_group.clone(), ..request };
+        self.maps().take_permits(self.unary_request(message)).await.map_err(failure).map(|_| ())
+    }
+
+    async fn wait_for_number(&self, request: v1::WaitForNumberRequest) -> CallResult<i64> {
+        let message = v1::WaitForNumberRequest { partition_group: self.partition_group.clone(), ..request };
+        Ok(self.maps().wait_for_number(self.unary_request(message)).await.map_err(failure)?.into_inner().value)
+    }
+
+    async fn wait_for_members(&self, request: v1::WaitForMembersRequest) -> CallResult<()> {
+        let message = v1::WaitForMembersRequest { partition_group: self.partition_group.clone(), ..request };
+        self.groups().wait_for_members(self.unary_request(message)).await.map_err(failure).map(|_| ())
+    }
+
     async fn transact(&self, request: v1::TransactRequest) -> CallResult<v1::TransactResponse> {
         let message = v1::TransactRequest { partition_group: self.partition_group.clone(), ..request };
         Ok(self.maps().transact(self.unary_request(message)).await.map_err(failure)?.into_inner())

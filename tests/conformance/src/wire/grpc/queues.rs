@@ -49,6 +49,25 @@ impl<const STREAMED: bool> Queues for Grpc<STREAMED> {
         Ok(self.tasks().drain(self.unary_request(message)).await.map_err(failure)?.into_inner().consumers)
     }
 
+    async fn start(&self, target: &Queue, task: &v1::Task) -> CallResult<()> {
+        let [group, partition_group, queue] = self.names(target);
+        let message = v1::StartRequest { group, partition_group, queue, task: task.task, attempt: task.attempt };
+        self.tasks().start(self.unary_request(message)).await.map_err(failure).map(|_| ())
+    }
+
+    async fn heartbeat(&self, tag: &str) -> CallResult<v1::HeartbeatResponse> {
+        let message = v1::HeartbeatRequest { tag: tag.to_owned() };
+        Ok(self.tasks().heartbeat(self.unary_request(message)).await.map_err(failure)?.into_inner())
+    }
+
+    async fn retry(&self, target: &Queue, task: &v1::Task, reason: &str, policy: v1::RetryPolicy) -> CallResult<()> {
+        let [group, partition_group, queue] = self.names(target);
+        let (task, attempt, reason, retry) = (task.task, task.attempt, reason.to_owned(), Some(policy));
+        let message =
+            v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms: None, reason, retry };
+        self.tasks().requeue(self.unary_request(message)).await.map_err(failure).map(|_| ())
+    }
+
     async fn ack(&self, target: &Queue, task: &v1::Task, reply: Option<&'static str>) -> CallResult<()> {
         let ([group, partition_group, queue], reply) = (self.names(target), reply.map(Bytes::from));
         let (task, attempt) = (task.task, task.attempt);
@@ -66,7 +85,8 @@ impl<const STREAMED: bool> Queues for Grpc<STREAMED> {
     async fn requeue_after(&self, target: &Queue, task: &v1::Task, delay_ms: Option<u64>) -> CallResult<()> {
         let [group, partition_group, queue] = self.names(target);
         let (task, attempt) = (task.task, task.attempt);
-        let message = v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms };
+        let message =
+            v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms, ..Default::default() };
         self.tasks().requeue(self.unary_request(message)).await.map_err(failure).map(|_| ())
     }
 

@@ -100,6 +100,37 @@ impl Primitives for Http {
         Ok(transactions::added(&self.call(request).await?))
     }
 
+    async fn take_permits(&self, request: v1::TakePermitsRequest) -> CallResult<()> {
+        let v1::TakePermitsRequest { map, partition_group: _, key, permits, limit, period_ms, wait_ms } = request;
+        let parameters = [
+            ("key", Some(key)),
+            unless_default("permits", permits),
+            unless_default("limit", limit),
+            unless_default("period-ms", period_ms),
+            unless_default("wait-ms", wait_ms),
+        ];
+        let path = format!("maps/{}/entry/take{}", segment(&map), query(&parameters));
+        self.call(self.request(Method::POST, &path)).await.map(|_| ())
+    }
+
+    async fn wait_for_number(&self, request: v1::WaitForNumberRequest) -> CallResult<i64> {
+        let v1::WaitForNumberRequest { map, partition_group: _, key, min, max, wait_ms } = request;
+        let signed = |name, number: Option<i64>| (name, number.map(|number| number.to_string()));
+        let parameters =
+            [("key", Some(key)), signed("min", min), signed("max", max), unless_default("wait-ms", wait_ms)];
+        let path = format!("maps/{}/entry/wait{}", segment(&map), query(&parameters));
+        let found = self.call(self.request(Method::GET, &path)).await?;
+        Ok(json::text(&found, "value").parse().expect("the value is a decimal string"))
+    }
+
+    async fn wait_for_members(&self, request: v1::WaitForMembersRequest) -> CallResult<()> {
+        let v1::WaitForMembersRequest { group, partition_group: _, members, member, wait_ms } = request;
+        let parameters =
+            [unless_default("members", members), unless_default("member", member), unless_default("wait-ms", wait_ms)];
+        let path = format!("groups/{}/wait{}", segment(&group), query(&parameters));
+        self.call(self.request(Method::GET, &path)).await.map(|_| ())
+    }
+
     async fn transact(&self, request: v1::TransactRequest) -> CallResult<v1::TransactResponse> {
         let v1::TransactRequest { map, partition_group: _, conditions, changes, fence } = request;
         let path = format!("maps/{}/transaction{}", segment(&map), query(&[fenced(fence)]));
@@ -149,7 +180,8 @@ impl Primitives for Http {
     }
 
     async fn acquire(&self, request: v1::AcquireRequest) -> CallResult<v1::AcquireResponse> {
-        let v1::AcquireRequest { lock, partition_group: _, wait_ms, ttl_ms, permits, of } = request;
+        let v1::AcquireRequest { lock, partition_group: _, wait_ms, ttl_ms, permits, of, ends_with_stream: _ } =
+            request;
         let mut body = json!({ "wait_ms": wait_ms.to_string(), "ttl_ms": ttl_ms.to_string() });
         for (name, count) in [("permits", permits), ("of", of)].into_iter().filter(|(_, count)| *count != 0) {
             body[name] = json!(count);

@@ -76,6 +76,9 @@ fn consumed(name: &str, _: &str, data: &Value) -> ConsumeEvent {
             due_ms: number(data, "due_ms"),
             task: number(data, "task"),
             attempt: count(data, "attempt"),
+            attempts_used: count(data, "attempts_used"),
+            max_attempts: count(data, "max_attempts"),
+            hold_ms: number(data, "hold_ms"),
             value: bytes(data, "value"),
         }),
         "session" => ConsumeEvent::Session(session(field(data, "state")).into()),
@@ -143,6 +146,34 @@ impl Queues for Http {
     async fn drain(&self, tag: &str) -> CallResult<u32> {
         let request = self.request(Method::POST, &format!("consumers/{}/drain", segment(tag)));
         Ok(count(&self.call(request).await?, "consumers"))
+    }
+
+    async fn start(&self, target: &Queue, task: &v1::Task) -> CallResult<()> {
+        let path = path(target, &format!("/tasks/{}/start?attempt={}", task.task, task.attempt));
+        self.call(self.request(Method::POST, &path)).await.map(|_| ())
+    }
+
+    async fn heartbeat(&self, tag: &str) -> CallResult<v1::HeartbeatResponse> {
+        let found = self.call(self.request(Method::POST, &format!("consumers/{}/heartbeat", segment(tag)))).await?;
+        let lost = |value: &Value| v1::LostTask {
+            group: text(value, "group"),
+            queue: text(value, "queue"),
+            task: number(value, "task"),
+            attempt: count(value, "attempt"),
+        };
+        Ok(v1::HeartbeatResponse { lost: list(&found, "lost", lost), consumers: count(&found, "consumers") })
+    }
+
+    async fn retry(&self, target: &Queue, task: &v1::Task, reason: &str, policy: v1::RetryPolicy) -> CallResult<()> {
+        let v1::RetryPolicy { first_pause_ms, factor_percent, longest_pause_ms, jitter_percent, max_attempts } = policy;
+        let retry = json!({
+            "first_pause_ms": first_pause_ms,
+            "factor_percent": factor_percent,
+            "longest_pause_ms": longest_pause_ms,
+            "jitter_percent": jitter_percent,
+            "max_attempts": max_attempts,
+        });
+        self.settle(target, task, "requeue", Some(json!({ "reason": reason, "retry": retry }).to_string().into())).await
     }
 
     async fn ack(&self, target: &Queue, task: &v1::Task, reply: Option<&'static str>) -> CallResult<()> {

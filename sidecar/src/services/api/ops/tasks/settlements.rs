@@ -1,8 +1,9 @@
 //! The operations of a task's holder. The steps before and after the write of a settlement are separate, so that a
 //! stream can write many at once.
 
-use coterie_core::command::{Command, QueueOp, Reply, Settlement};
-use coterie_core::{ErrorCode, Revision, TaskId, validate};
+use coterie_core::command::{AttemptError, Command, QueueOp, Reply, RetryPolicy, Settlement, TaskTimes};
+use coterie_core::limits::NAME_BYTES_MAX;
+use coterie_core::{ErrorCode, Revision, TaskId, validate, version};
 use coterie_proto::v1;
 
 use super::{OperationClass, Ops, Result, task, unexpected_reply};
@@ -10,6 +11,15 @@ use crate::applications::sessions::RATE_MARGIN;
 use crate::applications::tasks::QueueAddress;
 use crate::base::rejections::invalid;
 use crate::services::api::call::ParsedMetadata;
+
+/// The defaults of a request's retry policy. The SDKs have the same.
+const DEFAULT_RETRY: RetryPolicy = RetryPolicy {
+    first_pause_ms: 100,
+    factor_percent: 200,
+    longest_pause_ms: 10_000,
+    jitter_percent: 20,
+    attempts_max: 0,
+};
 
 /// An ack, a fail or a requeue.
 pub(in crate::services::api) struct SettleRequest {
@@ -41,10 +51,42 @@ impl From<v1::FailRequest> for SettleRequest {
 
 impl From<v1::RequeueRequest> for SettleRequest {
     fn from(request: v1::RequeueRequest) -> Self {
-        let v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms } = request;
-        let settlement = Ok(delay_ms.map_or(Settlement::Requeued, |delay_ms| Settlement::Delayed { delay_ms }));
+        let v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms, reason, retry } = request;
+        let settlement = requeue_settlement(delay_ms, one_short_line(&reason), retry.map(retry_policy));
         Self { operation: "requeue_task", group, partition_group, queue, task, attempt, settlement }
     }
+}
+
+fn requeue_settlement(delay_ms: Option<u64>, reason: String, retry: Option<RetryPolicy>) -> Result<Settlement> {
+    if reason.is_empty() && retry.is_none() {
+        return Ok(delay_ms.map_or(Settlement::Requeued, |delay_ms| Settlement::Delayed { delay_ms }));
+    }
+    if delay_ms.is_some() && retry.is_some() {
+        return Err(invalid("retry", "excludes delay_ms; send one of them"));
+    }
+
+    validate::times(&TaskTimes { delay_ms: delay_ms.unwrap_or_default(), ..TaskTimes::default() })?;
+    let error = AttemptError { reason, retry: retry.or(delay_ms.map(RetryPolicy::fixed)) };
+    validate::attempt_error(&error)?;
+    Ok(Settlement::Errored(Box::new(error)))
+}
+
+fn retry_policy(requested: v1::RetryPolicy) -> RetryPolicy {
+    let v1::RetryPolicy { first_pause_ms, factor_percent, longest_pause_ms, jitter_percent, max_attempts } = requested;
+    let first_pause_ms = first_pause_ms.unwrap_or(DEFAULT_RETRY.first_pause_ms);
+    RetryPolicy {
+        first_pause_ms,
+        factor_percent: if factor_percent == 0 { DEFAULT_RETRY.factor_percent } else { factor_percent },
+        longest_pause_ms: longest_pause_ms.unwrap_or(DEFAULT_RETRY.longest_pause_ms.max(first_pause_ms)),
+        jitter_percent: jitter_percent.unwrap_or(DEFAULT_RETRY.jitter_percent),
+        attempts_max: max_attempts,
+    }
+}
+
+/// Turns the text of any error, such as a stack trace, into a reason that a partition accepts.
+fn one_short_line(text: &str) -> String {
+    let text = text.trim_start();
+    text[..text.floor_char_boundary(NAME_BYTES_MAX)].replace(char::is_control, " ").trim_end().to_owned()
 }
 
 /// A settlement whose command is being written.
@@ -56,9 +98,17 @@ pub(in crate::services::api) struct PendingSettlement {
 
 impl PendingSettlement {
     /// Validates a request and returns its command.
-    pub(in crate::services::api) fn prepare(address: QueueAddress, request: SettleRequest) -> Result<(Command, Self)> {
-        let (task, attempt) = (held_task(request.task, request.attempt)?, request.attempt);
-        let command = address.command(QueueOp::Settle { task, attempt, settlement: request.settlement? });
+    pub(in crate::services::api) fn prepare(
+        ops: &Ops,
+        address: QueueAddress,
+        request: SettleRequest,
+    ) -> Result<(Command, Self)> {
+        let (task, attempt, settlement) =
+            (held_task(request.task, request.attempt)?, request.attempt, request.settlement?);
+        if matches!(settlement, Settlement::Errored(_)) {
+            ops.require_version("a requeue with a reason or a retry policy", version::V9)?;
+        }
+        let command = address.command(QueueOp::Settle { task, attempt, settlement });
         Ok((command, Self { address, task, attempt }))
     }
 
@@ -81,6 +131,17 @@ impl PendingSettlement {
 }
 
 impl Ops {
+    /// Records that a consumer begins a task.
+    pub async fn start_task(&self, call: ParsedMetadata, request: v1::StartRequest) -> Result<v1::StartResponse> {
+        self.run("start_task", call, OperationClass::Upkeep, async |caller| {
+            let v1::StartRequest { group, partition_group, queue, task, attempt } = request;
+            let address = self.locate_queue(&group, &partition_group, &queue, &caller).await?;
+            self.backend().tasks.start(&address, held_task(task, attempt)?, attempt)?;
+            Ok(v1::StartResponse {})
+        })
+        .await
+    }
+
     /// Acks a task as done.
     pub async fn ack(&self, call: ParsedMetadata, request: v1::AckRequest) -> Result<v1::SettleResponse> {
         self.settle(call, request.into()).await
@@ -104,7 +165,7 @@ impl Ops {
     ) -> Result<v1::SettleResponse> {
         self.run(request.operation, call, OperationClass::Upkeep, async |caller| {
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
-            let (command, pending) = PendingSettlement::prepare(address, request)?;
+            let (command, pending) = PendingSettlement::prepare(self, address, request)?;
             let router = &self.backend().router;
             let written = router.write(caller.request, &pending.address.partition, command, caller.deadline).await;
             pending.finish(self, written)

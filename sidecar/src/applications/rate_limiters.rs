@@ -1,0 +1,271 @@
+//! The waiters of rate limiters. Those of all sidecars wait in one queue, in the memory of the partition's leader.
+//!
+//! ```text
+//!   waiters of any sidecar ──► queue at the leader ──one addition for all that fit──► the limiter's entry
+//! ```
+//! The entry alone enforces the limit, so the queue needs no replication. After a failover each waiter comes to the new
+//! leader with its age, and so keeps its place. A waiter that is cancelled or whose sidecar dies just leaves.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use coterie_core::command::{
+    Command, Condition, EntryChange, Envelope, MapOp, Query, QueryResult, Transaction, number_in,
+};
+use coterie_core::limits::{DEADLINE_MS_DEFAULT, ENTRY_TTL_MS_MAX, ENTRY_TTL_MS_MIN};
+use coterie_core::{ErrorCode, MapName, MemberName, PartitionId, Rejection, validate};
+use coterie_env::Env;
+use coterie_proto::peer;
+use coterie_proto::peer::take_permits_response::Result as PeerResult;
+use coterie_replication::{Partition, ProposeError};
+use tokio::sync::{Notify, Semaphore, oneshot};
+
+use crate::base::limits::{BACKOFF_MS_MAX, PERMIT_WAITERS_MAX};
+use crate::base::partitions::Partitions;
+use crate::routing::router::Router;
+use crate::transport::client::{Peers, rejection_of, to_wire};
+
+mod queue;
+
+pub use queue::Rate;
+use queue::{Grant, Ticket, WaiterQueue};
+
+/// The rate limiters that this sidecar's applications wait for, and those whose partitions it leads. Cheap to clone.
+#[derive(Clone)]
+pub struct RateLimiters(Arc<Inner>);
+
+struct Inner {
+    env: Env,
+    router: Router,
+    peers: Peers,
+    partitions: Partitions,
+    /// Each has a task that serves it, and only that task removes it.
+    queues: Mutex<BTreeMap<LimiterAddress, ServedQueue>>,
+    arrivals: AtomicU64,
+    capacity: Semaphore,
+}
+
+struct ServedQueue {
+    waiters: WaiterQueue<oneshot::Sender<Result<(), ProposeError>>>,
+    changed: Arc<Notify>,
+}
+
+/// The entry that counts the permits of a rate limiter.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LimiterAddress {
+    /// The partition of the map.
+    pub partition: PartitionId,
+    /// The name of the map.
+    pub map: MapName,
+    /// The key of the entry.
+    pub key: Arc<str>,
+}
+
+/// A valid request for permits.
+#[derive(Clone, Copy, Debug)]
+pub struct PermitRequest {
+    permits: i64,
+    rate: Rate,
+}
+
+impl PermitRequest {
+    /// Validates a request.
+    ///
+    /// # Errors
+    /// `invalid_argument`, naming the field.
+    pub fn new(permits: u64, limit: u64, period_ms: u64) -> Result<Self, Rejection> {
+        validate::in_range("limit", limit, 1..=i64::MAX.cast_unsigned(), " permits")?;
+        validate::in_range("permits", permits, 1..=limit, ", which is the limit")?;
+        validate::in_range("period_ms", period_ms, ENTRY_TTL_MS_MIN..=ENTRY_TTL_MS_MAX, " milliseconds")?;
+        Ok(Self { permits: permits.cast_signed(), rate: Rate { limit: limit.cast_signed(), period_ms } })
+    }
+}
+
+/// Takes a waiter out of its queue when it is dropped.
+struct QueuedWaiter<'a> {
+    limiters: &'a RateLimiters,
+    address: &'a LimiterAddress,
+    ticket: Ticket,
+}
+
+impl Drop for QueuedWaiter<'_> {
+    fn drop(&mut self) {
+        if let Some(queue) = self.limiters.queues().get_mut(self.address)
+            && queue.waiters.remove(&self.ticket).is_some()
+        {
+            queue.changed.notify_one();
+        }
+    }
+}
+
+/// The state of a limiter's entry at the leader.
+struct Window {
+    /// 0 once the window is over.
+    taken: i64,
+    /// How long until it is over; `None` if the entry is missing or has no time to live.
+    left_ms: Option<u64>,
+}
+
+impl Window {
+    fn read(local: &Partition, LimiterAddress { partition: _, map, key }: &LimiterAddress) -> Self {
+        let found = local.with_machine(|machine| machine.query(&Query::Entry { map: map.clone(), key: key.clone() }));
+        let (entry, lifetime) = found.ok().and_then(QueryResult::into_entry).unwrap_or_default();
+        // An entry expires in the millisecond after its deadline.
+        let left_ms = (lifetime.ttl_ms > 0).then(|| (lifetime.deadline_ms + 1).saturating_sub(local.time_ms()));
+        // The addition reports an entry that holds no number.
+        let taken = if left_ms == Some(0) { 0 } else { number_in(key, entry.as_ref()).unwrap_or(0) };
+        Self { taken, left_ms }
+    }
+}
+
+impl RateLimiters {
+    /// Creates an instance without waiters.
+    pub fn new(env: &Env, router: Router, peers: Peers, partitions: Partitions) -> Self {
+        let (queues, arrivals, capacity) = (Mutex::default(), AtomicU64::default(), Semaphore::new(PERMIT_WAITERS_MAX));
+        Self(Arc::new(Inner { env: env.clone(), router, peers, partitions, queues, arrivals, capacity }))
+    }
+
+    /// Takes permits, and waits for them without limit. Cancelling the call leaves the queue.
+    ///
+    /// # Errors
+    /// `overloaded`; any rejection of the addition.
+    pub async fn take(&self, address: &LimiterAddress, request: PermitRequest) -> Result<(), Rejection> {
+        let Inner { env, router, .. } = &*self.0;
+        let arrived_ms = env.clock.monotonic_ms();
+        let wait_at = |member: MemberName| async move {
+            let waited_ms = env.clock.monotonic_ms().saturating_sub(arrived_ms);
+            match member == *router.sidecar() {
+                true => self.take_here(address, request, waited_ms).await,
+                false => Box::pin(self.take_at(&member, address, request, waited_ms)).await,
+            }
+        };
+        router.wait_at_leader(&address.partition, wait_at).await
+    }
+
+    async fn take_at(
+        &self,
+        member: &MemberName,
+        address: &LimiterAddress,
+        PermitRequest { permits, rate }: PermitRequest,
+        waited_ms: u64,
+    ) -> Result<(), ProposeError> {
+        let request = peer::TakePermitsRequest {
+            partition: Some(to_wire(&address.partition)),
+            map: address.map.to_string(),
+            key: address.key.to_string(),
+            permits: permits.cast_unsigned(),
+            limit: rate.limit.cast_unsigned(),
+            period_ms: rate.period_ms,
+            waited_ms,
+        };
+        let response = self.0.peers.client(member)?.take_permits(request).await;
+        match response.ok().and_then(|response| response.into_inner().result) {
+            Some(PeerResult::Taken(_)) => Ok(()),
+            Some(PeerResult::Failure(failure)) => Err(rejection_of(failure).into()),
+            Some(PeerResult::NotLeader(peer::NotLeader { leader })) if !leader.is_empty() => {
+                Err(ProposeError::NotLeader(Some(MemberName(leader))))
+            }
+            Some(PeerResult::NotLeader(_)) | None => Err(ProposeError::NotLeader(None)),
+        }
+    }
+
+    /// Waits in the queue of a partition that this member leads.
+    pub(crate) async fn take_here(
+        &self,
+        address: &LimiterAddress,
+        PermitRequest { permits, rate }: PermitRequest,
+        waited_ms: u64,
+    ) -> Result<(), ProposeError> {
+        let local = self.0.partitions.get(&address.partition).ok_or(ProposeError::NotLeader(None))?;
+        if !local.is_leading() {
+            return Err(not_leader(&local));
+        }
+        let _capacity = self.0.capacity.try_acquire().map_err(|_| {
+            let message = format!("{PERMIT_WAITERS_MAX} calls wait for permits, which is the limit; retry later");
+            Rejection::new(ErrorCode::Overloaded, message)
+        })?;
+
+        let arrived_ms = i128::from(self.0.env.clock.monotonic_ms()) - i128::from(waited_ms);
+        let ticket = (arrived_ms, self.0.arrivals.fetch_add(1, Ordering::Relaxed));
+        let (responder, result) = oneshot::channel();
+        {
+            let mut queues = self.queues();
+            let queue = queues.entry(address.clone()).or_insert_with(|| {
+                let changed = Arc::new(Notify::new());
+                let serving = self.clone().serve(address.clone(), local, Arc::clone(&changed));
+                self.0.env.spawn.spawn("rate-limiter", Box::pin(serving));
+                ServedQueue { waiters: WaiterQueue::new(), changed }
+            });
+            queue.waiters.insert(ticket, permits, rate, responder);
+            queue.changed.notify_one();
+        }
+
+        let _queued = QueuedWaiter { limiters: self, address, ticket };
+        result.await.unwrap_or(Err(ProposeError::NotLeader(None)))
+    }
+
+    /// Serves a queue until it is empty or this member stops leading.
+    async fn serve(self, address: LimiterAddress, local: Partition, changed: Arc<Notify>) {
+        loop {
+            let (window, is_leading) = (Window::read(&local, &address), local.is_leading());
+            let grant = {
+                let mut queues = self.queues();
+                let Some(queue) = queues.get(&address).filter(|queue| is_leading && !queue.waiters.is_empty()) else {
+                    let left = queues.remove(&address).into_iter().flat_map(|queue| queue.waiters.into_responders());
+                    return left.for_each(|responder| _ = responder.send(Err(not_leader(&local))));
+                };
+                queue.waiters.next_grant(window.taken)
+            };
+
+            let Some(grant) = grant else {
+                // An application may delete or lower the entry at any time.
+                let pause_ms = window.left_ms.unwrap_or(u64::MAX).clamp(1, BACKOFF_MS_MAX);
+                let _ = tokio::time::timeout(Duration::from_millis(pause_ms), changed.notified()).await;
+                continue;
+            };
+            match add_permits(&local, &address, &grant, window.left_ms == Some(0)).await {
+                // A plain addition came first.
+                Err(ProposeError::Rejected(rejection)) if rejection.code == ErrorCode::OutOfRange => {}
+                added => self.respond(&address, &grant, &added),
+            }
+        }
+    }
+
+    fn respond(&self, address: &LimiterAddress, grant: &Grant, result: &Result<(), ProposeError>) {
+        let mut queues = self.queues();
+        let Some(queue) = queues.get_mut(address) else { return };
+        for responder in grant.tickets.iter().filter_map(|ticket| queue.waiters.remove(ticket)) {
+            // The waiter may be leaving.
+            let _ = responder.send(result.clone());
+        }
+    }
+
+    fn queues(&self) -> MutexGuard<'_, BTreeMap<LimiterAddress, ServedQueue>> {
+        self.0.queues.lock().expect("no panic while the lock is held")
+    }
+}
+
+/// Counts the permits of a grant. It ends a window that `is_over` in the same log entry, because the leader's timers would
+/// leave a gap between two windows.
+async fn add_permits(
+    local: &Partition,
+    address: &LimiterAddress,
+    Grant { tickets: _, permits, rate }: &Grant,
+    is_over: bool,
+) -> Result<(), ProposeError> {
+    let change = EntryChange::Add { by: *permits, min: i64::MIN, max: rate.limit, ttl_ms: rate.period_ms };
+    let op = MapOp::Transact(Box::new(Transaction::single(address.key.clone(), Condition::Always, change)));
+    let commands =
+        is_over.then_some(Command::ExpireEntries).into_iter().chain([Command::Map { name: address.map.clone(), op }]);
+
+    let bodies = commands.map(|command| Envelope { request: None, command }.encode().into()).collect();
+    let mut results = local.propose_all(bodies, Duration::from_millis(DEADLINE_MS_DEFAULT)).await;
+    let (_, outcome) = results.pop().expect("every command has a result")?;
+    Ok(outcome.map(|_| ())?)
+}
+
+fn not_leader(local: &Partition) -> ProposeError {
+    ProposeError::NotLeader(local.leadership().borrow().leader.clone())
+}

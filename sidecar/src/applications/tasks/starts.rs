@@ -1,0 +1,131 @@
+//! Takes the starts and heartbeats of consumers, and reports them to the partition when
+//! [they are due](super::started_attempts).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use coterie_core::command::{QueueOp, Reply};
+use coterie_core::{ConsumerId, ErrorCode, QueueId, Rejection, TaskId};
+use futures_util::future::join_all;
+use uuid::Uuid;
+
+use super::started_attempts::{Attempt, StartedAttempts};
+use super::{QueueAddress, Tasks};
+use crate::base::deadline::Deadline;
+use crate::base::limits::START_REPORT_DELAY_MS;
+use crate::base::rejections::unexpected_reply;
+
+/// What a heartbeat finds.
+#[derive(Debug, Default)]
+pub struct Heartbeat {
+    /// The number of consumers with the tag.
+    pub consumers: usize,
+    /// The started attempts that they have lost.
+    pub lost: Vec<(QueueId, TaskId, u32)>,
+}
+
+impl Tasks {
+    /// Records that a local consumer begins an attempt.
+    ///
+    /// # Errors
+    /// `task_unknown` if no local consumer has it; `not_in_this_version`.
+    pub fn start(&self, address: &QueueAddress, task: TaskId, attempt: u32) -> Result<(), Rejection> {
+        let mut feeds = self.feeds();
+        let mut consumers = feeds.get_mut(address).into_iter().flat_map(|feed| &mut feed.consumers);
+        let holder = consumers.find_map(|(id, local)| Some((*id, local.open_attempt(task, attempt)?, local)));
+        let (consumer, delivered, local) = holder.ok_or_else(|| {
+            let message = format!(
+                "task: no consumer of this sidecar holds attempt {attempt} of {task}: it is settled, it went to another \
+                 consumer, or another sidecar delivered it"
+            );
+            Rejection::new(ErrorCode::TaskUnknown, message)
+        })?;
+        let hold_ms = delivered.hold_ms.ok_or_else(|| {
+            let message = "a start needs a consumer that registered at machine version 9: finish upgrading all members, \
+                           and consume again";
+            Rejection::new(ErrorCode::NotInThisVersion, message)
+        })?;
+
+        local.started.start((task, attempt), hold_ms, self.0.env.clock.monotonic_ms());
+        if !std::mem::replace(&mut local.started.has_reporter, true) {
+            let (tasks, address) = (self.clone(), address.clone());
+            self.spawn("task-starts", async move { tasks.report_starts(&address, consumer).await });
+        }
+        Ok(())
+    }
+
+    /// Reports a consumer's starts as they become due, until none is left or the consumer has ended.
+    async fn report_starts(&self, address: &QueueAddress, consumer: ConsumerId) {
+        while !self.0.stopping.is_cancelled() {
+            tokio::time::sleep(Duration::from_millis(START_REPORT_DELAY_MS)).await;
+            let pending = self.with_started(address, consumer, |started| {
+                let unreported = started.unreported();
+                started.has_reporter = unreported.is_some();
+                Some((unreported?, started.is_start_report_due(self.0.env.clock.monotonic_ms())))
+            });
+            let Some((attempts, is_due)) = pending.flatten() else { return };
+
+            if is_due
+                && let Err(rejection) =
+                    self.report_working(address, consumer, attempts, Deadline::for_request(&self.0.env)).await
+            {
+                tracing::debug!(queue = %address.queue, %consumer, %rejection, "reporting started tasks failed");
+            }
+        }
+    }
+
+    /// Extends the holds of the attempts that the consumers with this tag have started, where that is due.
+    ///
+    /// # Errors
+    /// Any rejection from a partition.
+    pub async fn heartbeat(&self, tag: Uuid, deadline: Deadline) -> Result<Heartbeat, Rejection> {
+        let now_ms = self.0.env.clock.monotonic_ms();
+        let mut tagged = Vec::new();
+        for (address, feed) in self.feeds().iter() {
+            for (consumer, local) in feed.consumers.iter().filter(|(_, local)| local.tag == Some(tag)) {
+                tagged.push((address.clone(), *consumer, local.started.due_at_heartbeat(now_ms)));
+            }
+        }
+
+        let reports = tagged.iter_mut().filter_map(|(address, consumer, due)| {
+            Some(self.report_working(address, *consumer, due.take()?, deadline))
+        });
+        let reports: Vec<_> = reports.collect();
+        join_all(reports).await.into_iter().collect::<Result<(), _>>()?;
+
+        let mut heartbeat = Heartbeat::default();
+        for (address, consumer, _) in &tagged {
+            self.with_started(address, *consumer, |started| {
+                heartbeat.consumers += 1;
+                heartbeat.lost.extend(started.lost().map(|(task, attempt)| (address.queue.clone(), task, attempt)));
+            });
+        }
+        Ok(heartbeat)
+    }
+
+    async fn report_working(
+        &self,
+        address: &QueueAddress,
+        consumer: ConsumerId,
+        attempts: BTreeSet<Attempt>,
+        deadline: Deadline,
+    ) -> Result<(), Rejection> {
+        let sent_ms = self.0.env.clock.monotonic_ms();
+        let command = address.command(QueueOp::Working { consumer, attempts: attempts.clone() });
+        let (_, reply) = self.0.router.write_as(None, &address.partition, command, deadline).await?;
+        let Reply::LostAttempts(lost) = reply else { return Err(unexpected_reply("reporting started tasks")) };
+
+        self.with_started(address, consumer, |started| started.record_reply(&attempts, &lost, sent_ms));
+        Ok(())
+    }
+
+    /// Runs `change` on the started attempts of a consumer, unless it has ended.
+    fn with_started<T>(
+        &self,
+        address: &QueueAddress,
+        consumer: ConsumerId,
+        change: impl FnOnce(&mut StartedAttempts) -> T,
+    ) -> Option<T> {
+        Some(change(&mut self.feeds().get_mut(address)?.consumers.get_mut(&consumer)?.started))
+    }
+}
