@@ -19,6 +19,13 @@ async def test_all_pass_a_barrier_even_if_the_first_leave_at_once(clients: list[
     assert len(set(await asyncio.gather(*map(cross, clients)))) == 3
 
 
+async def test_a_barrier_for_no_members_is_open(clients: list[Client], name: str) -> None:
+    barrier = clients[0].group(name).barrier(0)
+    await barrier.wait()
+    async with barrier.enter() as member:
+        assert await clients[0].group(name).members() == (member.info,)
+
+
 async def test_an_observer_waits_for_a_group_that_does_not_exist_yet(clients: list[Client], name: str) -> None:
     waiting = asyncio.create_task(clients[0].group(name).barrier(2).wait())
     with pytest.raises(Error, match="group_unknown"):
@@ -49,10 +56,11 @@ async def test_a_wait_at_a_barrier_ends_with_its_membership_and_the_reverse(clie
 
 async def test_a_callback_gets_each_leader_in_order_even_after_it_fails(clients: list[Client], name: str) -> None:
     calls: asyncio.Queue[tuple[MemberId | None, Term]] = asyncio.Queue()
+    errors = iter([SystemExit(), asyncio.CancelledError(), RuntimeError("the callback failed")])
 
     async def record(leader: MemberId | None, term: Term) -> None:
         calls.put_nowait((leader, term))
-        raise RuntimeError("the callback failed")
+        raise next(errors)
 
     group = clients[0].group(name)
     async with group.join() as first, group.join() as second:

@@ -61,7 +61,7 @@ async def test_a_join_that_is_cancelled_while_its_response_arrives_leaves_no_mem
             await until(group.members)
             proxy.delivers_responses.set()
             for _ in range(turns):
-                time.sleep(0.002)  # noqa: ASYNC251 - gRPC's thread runs, and the event loop stands still
+                time.sleep(0.002)  # noqa: ASYNC251 - the response arrives while the event loop stands still
                 await asyncio.sleep(0)
             tasks[-1].cancel()
             await until(is_empty)

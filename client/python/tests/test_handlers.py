@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import sys
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
 import pytest
 import pytest_asyncio
 from support import FaultProxy, until
 
-from coterie import RAW, Client, Error, Group, Job, PermanentError, RetryPolicy, Worker, json_codec
+from coterie import RAW, Client, Codec, Error, Group, Job, PermanentError, RetryPolicy, Worker, json_codec, sync
 
 
 @dataclass
@@ -257,3 +258,101 @@ async def test_a_handler_is_cancelled_without_grace_when_its_group_is_deleted(gr
     await group.delete()
     with pytest.raises(Error, match="group_unknown"):
         await asyncio.wait_for(run, 20)
+
+
+class Unprintable(Exception):
+    def __str__(self) -> NoReturn:
+        raise SystemExit
+
+    __repr__ = __str__
+
+
+class UnprintablePermanent(Unprintable, PermanentError):
+    pass
+
+
+class UnprintableBase(BaseException):
+    def __repr__(self) -> NoReturn:
+        raise ValueError
+
+
+RAISED: list[Callable[[], BaseException]] = [
+    *(BaseException, asyncio.CancelledError, SystemExit, StopIteration, StopAsyncIteration, GeneratorExit),
+    *(sync.Cancelled, Unprintable, UnprintablePermanent, UnprintableBase, lambda: OSError("\ud800" * 5_000)),
+]
+
+
+@pytest.mark.parametrize("blocks", [False, True])
+async def test_nothing_that_a_handler_raises_stalls_its_worker(
+    group: Group, clients: list[Client], blocks: bool
+) -> None:
+    def handle(job: Job[int]) -> str:
+        if job.value < len(RAISED):
+            raise RAISED[job.value]()
+        return "works"
+
+    async def handle_async(job: Job[int]) -> str:
+        return handle(job)
+
+    worker, blocking = group.worker(), sync.Client(clients[0].endpoint).group(group.name).worker()
+    worker.handle("mail", handle_async)
+    blocking.handle("mail", handle)
+    run = asyncio.create_task(asyncio.to_thread(blocking.run) if blocks else worker.run())
+    try:
+        for number in range(len(RAISED)):
+            with pytest.raises(Error, match="task_failed"):
+                await group.queue("mail").typed().call(number, max_attempts=1)
+        assert await group.queue("mail").typed().call(len(RAISED)) == "works"
+    finally:
+        worker.stop()
+        blocking.stop()
+        await run
+
+
+async def test_neither_a_handler_that_cancels_itself_nor_a_codec_that_exits_stalls_a_worker(group: Group) -> None:
+    async def cancel(_: Job[None]) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        task.cancel()
+
+    worker = group.worker()
+    worker.handle("cancels", cancel)
+    worker.handle("exits", cancel, codec=Codec(str, lambda _: sys.exit()))
+    async with running(worker):
+        for queue, reason in (("cancels", "CancelledError"), ("exits", "SystemExit")) * 2:
+            with pytest.raises(Error, match=f"task_failed: .*{reason}"):
+                await group.queue(queue).typed().call(None, max_attempts=1)
+
+
+async def test_a_job_counts_its_attempts_and_its_dead_letter_has_the_last_error(group: Group) -> None:
+    async def handle(job: Job[None]) -> None:
+        raise OSError(f"{job.attempts_used} of {job.max_attempts}")
+
+    worker = group.worker()
+    worker.handle("mail", handle)
+    async with running(worker):
+        with pytest.raises(Error, match="task_failed: OSError: 2 of 2"):
+            await group.queue("mail").typed().call(None, max_attempts=2)
+
+
+async def test_an_empty_result_is_a_reply(group: Group) -> None:
+    async def handle(_: Job[None]) -> Any:
+        return None
+
+    worker = group.worker()
+    worker.handle("json", handle)
+    worker.handle("raw", handle, reply_codec=RAW)
+    async with running(worker):
+        for queue, reply in (("json", b"null"), ("raw", b"")):
+            assert await (await group.queue(queue).submit("", complete_when="replied")).end() == reply
+
+
+async def test_a_raw_consumer_starts_a_task_and_requeues_it_with_a_reason(group: Group) -> None:
+    submitted = await group.queue("mail").submit("", max_attempts=1)
+    async with group.queue("mail").consume() as tasks:
+        task = await anext(tasks)
+        await task.start()
+        await task.requeue(reason="no route")
+    assert (task.attempts_used, task.max_attempts) == (1, 1)
+    with pytest.raises(Error, match="task_failed: no route"):
+        await submitted.end()

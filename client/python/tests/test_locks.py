@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from support import FaultProxy, until_waiting
 
-from coterie import Client, Error, Fence, Token
+from coterie import Client, Error, Fence, Token, sync
 from coterie._connection import Connection
 
 
@@ -156,3 +156,41 @@ async def test_a_lock_that_is_released_early_is_not_reported_lost(clients: list[
     async with clients[0].lock(name) as held:
         await held.release()
         assert await first_token(clients[1], name) > held.token
+
+
+async def test_a_broken_connection_frees_a_lock_at_once_and_its_holder_knows(
+    clients: list[Client], proxy: FaultProxy, name: str
+) -> None:
+    async with Client(proxy.endpoint) as client:
+        with pytest.raises(Error, match="token_unknown"):
+            async with client.lock(name).acquire(ttl=3_600) as held:
+                proxy.cut()
+                proxy.restore()
+                await held.lost()
+                assert await first_token(clients[1], name) > held.token
+
+
+async def test_an_acquire_without_a_block_cannot_pass_for_success(name: str) -> None:
+    client, blocking = Client(), sync.Client()
+    for block in (
+        client.lock(name).acquire(wait=0),
+        client.semaphore(name, 1).acquire(wait=0),
+        client.read_write_lock(name).read(wait=0),
+        client.group(name).join(),
+        blocking.lock(name).acquire(wait=0),
+        blocking.read_write_lock(name).write(wait=0),
+    ):
+        with pytest.raises(TypeError, match="does nothing by itself"):
+            bool(block)
+    with pytest.warns(RuntimeWarning, match=r"Lock.acquire\(\) does nothing by itself"):
+        blocking.lock(name).acquire()
+
+
+async def test_an_acquire_decorates_a_function_for_each_of_its_calls(clients: list[Client], name: str) -> None:
+    lock = clients[0].lock(name)
+
+    @lock.acquire()
+    async def holder() -> int:
+        return (await lock.get()).token or 0
+
+    assert 0 < await holder() < await holder()

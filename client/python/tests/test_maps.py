@@ -101,6 +101,25 @@ async def test_many_writes_at_once_are_all_applied(clients: list[Client], name: 
     assert len([entry async for entry in counts.list()]) == 500
 
 
+async def test_large_values_at_once_are_applied_and_a_larger_one_fails_alone(clients: list[Client], name: str) -> None:
+    entries, sizes = clients[0].map(name), [2**20] * 5 + [2**20 + 1, 5 * 2**20]
+    results = await asyncio.gather(*(entries.put(str(size), bytes(size)) for size in sizes), return_exceptions=True)
+    assert [getattr(result, "code", "") for result in results] == [""] * 5 + ["too_large"] * 2
+
+
+async def test_a_watch_that_is_not_read_delays_nobody_and_its_events_stay_in_the_sidecar(
+    clients: list[Client], name: str
+) -> None:
+    entries, value = clients[0].map(name), bytes(100_000)
+    async with entries.watch() as slow, entries.watch() as fast:
+        await asyncio.gather(anext(slow), anext(fast))
+        for _ in range(5):
+            await entries.put("key", value)
+            last = await anext(fast)
+        assert slow._stream is not None and len(slow._stream.call._messages) <= 1
+        assert [await anext(slow) for _ in range(5)][-1] == last
+
+
 async def test_a_fenced_map_rejects_a_former_leader(clients: list[Client], name: str) -> None:
     plans = [client.map(name) for client in clients]
     async with clients[0].group(name).join() as first:

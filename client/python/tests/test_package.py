@@ -8,13 +8,13 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from uuid import RFC_4122
+from uuid import RFC_4122, UUID
 
 import pytest
 from support import ROOT
 
 from coterie import Client, Error
-from coterie._request_id import SPAN_MAX, ClientIdSlots, uuid7
+from coterie._request_id import SPAN_MAX, ClientIdSlots
 
 HERE = ROOT / "client/python"
 EXAMPLES = re.findall(r"```python\n(.*?)```", (HERE / "README.md").read_text(), re.DOTALL)
@@ -41,6 +41,11 @@ def test_the_wire_code_matches_the_proto(tmp_path: Path) -> None:
         assert fresh == (HERE / "src/coterie/v1" / file).read_text(), "run client/python/generate.sh"
 
 
+def test_the_sdk_needs_no_grpc_library() -> None:
+    program = "import sys, coterie.sync; assert 'grpc' not in sys.modules"
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
 def test_the_code_passes_mypy() -> None:
     paths = [HERE / "src", HERE / "tests", ROOT / "examples/python"]
     command = [sys.executable, "-m", "mypy", *map(str, paths)]
@@ -55,20 +60,21 @@ def test_the_code_passes_ruff() -> None:
 
 
 def test_request_ids_are_version_7_and_increase() -> None:
-    minted = [uuid7() for _ in range(10_000)]
+    slots = ClientIdSlots()
+    minted = [UUID(bytes=slots.mint()[1]) for _ in range(10_000)]
     assert minted == sorted(set(minted))
     assert {(id.version, id.variant) for id in minted} == {(7, RFC_4122)}
 
 
 def test_a_delayed_write_stays_within_the_deduplication_window() -> None:
     slots = ClientIdSlots()
-    with slots.mint() as delayed:
-        others = []
-        for _ in range(SPAN_MAX):
-            with slots.mint() as other:
-                others.append(other.client)
-    assert others == [delayed.client] * (SPAN_MAX - 1) + [others[-1]]
-    assert others[-1] != delayed.client
+    delayed, _ = slots.mint()
+    others = []
+    for _ in range(SPAN_MAX):
+        slots.finish(other := slots.mint())
+        others.append(other[0])
+    assert others == [delayed] * (SPAN_MAX - 1) + [others[-1]]
+    assert others[-1] != delayed
 
 
 @pytest.mark.parametrize("endpoint", ["localhost:7300", "https://localhost", ""])
@@ -87,6 +93,11 @@ async def test_the_error_for_a_missing_sidecar_names_its_address(
         assert (rejected.value.code, rejected.value.retry) == ("unreachable", "later")
 
 
+async def test_a_host_name_is_resolved(endpoints: list[str], name: str) -> None:
+    async with Client(endpoints[0].replace("127.0.0.1", "localhost")) as client:
+        assert await client.map(name).get("key") is None
+
+
 async def test_a_client_finds_its_sidecar_by_socket_and_by_endpoint(
     endpoints: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -97,16 +108,18 @@ async def test_a_client_finds_its_sidecar_by_socket_and_by_endpoint(
         await asyncio.gather(*(client.groups() for _ in range(3)))
 
 
-def test_a_forked_child_works_or_fails_at_once_and_leaves_its_parent_alone(endpoints: list[str], name: str) -> None:
+def test_a_forked_child_uses_the_client_and_leaves_its_parent_alone(endpoints: list[str], name: str) -> None:
     command = [sys.executable, str(HERE / "tests/forking.py"), endpoints[0], name]
     ran = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (ran.returncode, ran.stdout.split()) == (0, ["works", "forked", "forked", "works"]), ran.stderr
+    prints = ["works", "works", "works", "False", "forked", "works"]
+    assert (ran.returncode, ran.stdout.split()) == (0, prints), ran.stderr
 
 
 ORPHANING = """
 import asyncio, os, sys, coterie
 async def main():
-    async with coterie.Client(sys.argv[1]).group(sys.argv[2]).join():
+    client = coterie.Client(sys.argv[1])
+    async with client.group(sys.argv[2]).join(), client.lock(sys.argv[2]).acquire(ttl=3_600):
         if os.fork() == 0:
             sys.stdin.read()
         os._exit(0)
@@ -114,12 +127,12 @@ asyncio.run(main())
 """
 
 
-async def test_a_forked_child_does_not_keep_the_membership_of_its_dead_parent(
+async def test_a_forked_child_does_not_keep_the_membership_or_the_lock_of_its_dead_parent(
     clients: list[Client], sockets: list[str], name: str
 ) -> None:
     for endpoint in (clients[0].endpoint, "unix:" + sockets[0].removeprefix("unix:")):
         command = [sys.executable, "-c", ORPHANING, endpoint, name]
         with subprocess.Popen(command, stdin=subprocess.PIPE) as parent:  # noqa: ASYNC220
             assert parent.wait() == 0
-            async with clients[0].group(name).join() as member:
+            async with clients[0].group(name).join() as member, clients[0].lock(name):
                 await member.elected()

@@ -218,3 +218,21 @@ def test_what_could_never_run_or_return_is_rejected(group: sync.Group) -> None:
         group.worker().handle("mail", handle)
     with pytest.raises(RuntimeError, match="would never return"):
         group.queue("mail").typed(sync.Codec(encode, bytes)).submit(b"")
+
+
+def test_a_timeout_holds_while_a_codec_blocks_the_loop_and_its_exit_ends_only_its_call(group: sync.Group) -> None:
+    may_exit = threading.Event()
+
+    def encode(_: Any) -> str:
+        may_exit.wait()
+        sys.exit()
+
+    mail = group.queue("mail").typed(sync.Codec(encode, bytes))
+    try:
+        with pytest.raises(TimeoutError), sync.timeout(0):
+            mail.submit(b"")
+    finally:
+        may_exit.set()
+    with pytest.raises(SystemExit):
+        mail.submit(b"")
+    assert group.queue("mail").get().ready == 0

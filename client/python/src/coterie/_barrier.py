@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
-from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from coterie._counter import check_positive
+from coterie import _released
+from coterie._block import block
+from coterie._connection import WAIT_MS_MAX
 from coterie._error import Error
-from coterie._group_view import GroupView, follow
 from coterie._member import Member
 from coterie._stream import detach
-from coterie._types import MemberId
+from coterie.v1 import coterie_pb2 as v1
 
 if TYPE_CHECKING:
     from coterie._group import Group
@@ -21,15 +21,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Barrier:
-    """A handle that waits until a group has `count` members, returned by `Group.barrier`."""
+    """A handle that waits until a group has `count` members, returned by `Group.barrier`. One for 0 is open."""
 
     _group: Group
     count: int
 
     def __post_init__(self) -> None:
-        check_positive("count", self.count)
+        if self.count < 0:
+            raise Error("invalid_argument", f"count: must be at least 0, not {self.count}")
 
-    @asynccontextmanager
+    @block
     async def enter(
         self, metadata: Mapping[str, str] | None = None, *, zone: str = "", candidate: bool = True
     ) -> AsyncIterator[Member]:
@@ -38,38 +39,43 @@ class Barrier:
         A member that was in the group at that moment passes even if others have left since. Cancelling leaves the
         group. Fails with `member_unknown` if the membership ends first.
         """
-        group = self._group
-        # The watch needs the group. `create` alone would be a write, even if the group exists.
-        try:
-            await group.get()
-        except Error as error:
-            if error.code != "group_unknown":
-                raise
-            await group.create()
-        async with aclosing(follow(group.watch)) as views:
-            # The watch starts before the join. A later snapshot could lack members that have passed and left.
-            await anext(views)
-            async with group.join(metadata, zone=zone, candidate=candidate) as member:
-                filled, ended = detach(self._filled(views, member.id)), detach(member.ended())
-                try:
-                    done, _ = await asyncio.wait((filled, ended), return_when=asyncio.FIRST_COMPLETED)
-                finally:
-                    ended.cancel()
-                    filled.cancel()
-                    # The watch cannot be closed while it is being read.
-                    await asyncio.wait((filled,))
-                if filled not in done:
-                    raise Error("member_unknown", "the membership ended before the barrier opened; enter again")
-                filled.result()
-                await views.aclose()
+        join = self._group.join(metadata, zone=zone, candidate=candidate)
+        if self.count and await _released.lacks_barriers(self._group):
+            async with _released.enter_barrier(self._group, self.count, join) as member:
                 yield member
+            return
+
+        async with join as member:
+            # While the sidecar is unreachable, only the member knows that it has ended.
+            filled, ended = detach(self._filled(member.id)), detach(member.ended())
+            try:
+                done, _ = await asyncio.wait((filled, ended), return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                ended.cancel()
+                filled.cancel()
+            if filled not in done:
+                raise Error("member_unknown", "the membership ended before the barrier opened; enter again")
+            filled.result()
+            yield member
 
     async def wait(self) -> None:
         """Waits until the group has `count` members, without joining. The group need not exist yet."""
-        async with aclosing(follow(self._group.watch)) as views:
-            await self._filled(views, None)
+        try:
+            await self._filled(0)
+        except Error as error:
+            if error.code != "not_in_this_version":
+                raise
+            await _released.wait_for_members(self._group, self.count)
 
-    async def _filled(self, views: AsyncIterator[GroupView], own: MemberId | None) -> None:
-        async for view in views:
-            if len(view.members) >= self.count and (own is None or own in view.members):
-                return
+    async def _filled(self, member: int) -> None:
+        if not self.count:
+            return
+        group = self._group
+        message = v1.WaitForMembersRequest(
+            group=group.name,
+            partition_group=group.partition_group,
+            members=self.count,
+            member=member,
+            wait_ms=WAIT_MS_MAX,
+        )
+        await group.connection.wait("Groups/WaitForMembers", message, v1.WaitForMembersResponse)

@@ -35,8 +35,8 @@ def endpoint_from_env() -> str:
 class Client:
     """A client for the sidecar at `http://host:port` or `unix:/path`. One client is enough for a whole program.
 
-    The client connects on first use, reconnects automatically, and belongs to the event loop that first uses it. If
-    `COTERIE_TOKEN` is set, the client sends it with every request.
+    The client connects on first use, and reconnects automatically. Each event loop and each forked child that uses it
+    gets a connection of its own. If `COTERIE_TOKEN` is set, the client sends it with every request.
 
     Each call completes within `timeout` seconds, at most 60. Until then it is retried if that can help, and the cluster
     applies a write once.
@@ -134,7 +134,7 @@ class Client:
             message.after = page.next_after
 
     async def close(self) -> None:
-        """Closes the connection, which ends the client's streams and memberships."""
+        """Closes the connections, which ends the client's streams, memberships and locks."""
         await self._connection.close()
 
     async def __aenter__(self) -> Self:

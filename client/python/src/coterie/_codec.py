@@ -47,6 +47,13 @@ RAW: Codec[bytes] = Codec(to_bytes, bytes)
 """Bytes as they are."""
 
 
+def encode_reply(codec: Codec[T], result: T) -> bytes:
+    """Encodes a handler's result. `None` is `null` in JSON, and no bytes for other codecs, which need not know it."""
+    if result is None and codec.encode is not _to_json:
+        return b""
+    return to_bytes(codec.encode(result), "reply")
+
+
 def json_codec(kind: type[T]) -> Codec[T]:
     """Returns a JSON codec that reads values of this type, and rejects others.
 

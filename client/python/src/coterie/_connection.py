@@ -1,26 +1,31 @@
-"""The connection to the sidecar: unary calls with retries, and streams."""
+"""A client's way to the sidecar: calls with retries, waits and streams, from any event loop."""
 
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import time
 import weakref
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
-from urllib.parse import urlsplit
+from uuid import UUID
 
-import grpc
 from google.protobuf.message import Message
 
 from coterie import _fork
-from coterie._error import Error, from_status
-from coterie._request_id import ClientIdSlots, RequestId
-from coterie._retry import CALL_BACKOFF, pauses
+from coterie._error import Error, for_request, no_response
+from coterie._http2 import STREAM_WINDOW, WIDE_WINDOW, Channel, Headers
+from coterie._link import Link
+from coterie._methods import METHODS
+from coterie._operations import OPERATION_BYTES_MAX, Operation, timeout_to_wire
+from coterie._request_id import RequestId, WriteId
+from coterie._retry import CALL_BACKOFF, STREAM_BACKOFF, pauses
 from coterie._stream import Stream, detach
 from coterie._traces import UNTRACED, Span, start_span
-from coterie.v1 import coterie_pb2 as v1
+from coterie._transport import parse_endpoint
 
 if TYPE_CHECKING:
     from opentelemetry.trace import TracerProvider
@@ -36,85 +41,59 @@ RETRYABLE_CODES = frozenset(
 TIMEOUT_MAX = 60.0
 """The longest timeout that a sidecar accepts, in seconds."""
 
+WAIT_MS_MAX = 366 * 24 * 3_600 * 1_000
+"""The longest wait that a sidecar accepts."""
+
 CLEANUP_GRACE = 0.25
 """Seconds that a cancelled call waits for its cleanup, which then continues in the background."""
 
-CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
-    # A listing of the largest group stays below this.
-    ("grpc.max_receive_message_length", 64 * 1024 * 1024),
-    # Together, interval and timeout exceed the default session timeout, because closing the connection ends the
-    # memberships that it holds.
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 10_000),
-    ("grpc.keepalive_permit_without_calls", 1),
-    ("grpc.http2.max_pings_without_data", 0),
-    # Reconnect quickly to a restarted sidecar.
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", 1_000),
-    ("grpc.max_reconnect_backoff_ms", 1_000),
-    # The sidecar is on this machine.
-    ("grpc.enable_http_proxy", 0),
-    # This module does the retries, because it knows which calls are safe to retry.
-    ("grpc.enable_retries", 0),
-    # Each client has its own connection.
-    ("grpc.use_local_subchannel_pool", 1),
-]
-
 
 class Connection:
-    """A connection to one sidecar. It connects on first use and reconnects automatically."""
+    """Connects to one sidecar on first use, once for each event loop, and reconnects automatically."""
 
     def __init__(self, endpoint: str, timeout: float, tracer_provider: TracerProvider | None = None) -> None:
         if not 0 < timeout <= TIMEOUT_MAX:
             raise ValueError(f"timeout: must be above 0 and at most {TIMEOUT_MAX:.0f} seconds, not {timeout}")
         self.endpoint = endpoint
         self.timeout = timeout
-        self._target = _target(endpoint)
-        token = os.environ.get("COTERIE_TOKEN", "").strip()
-        # The API token that a sidecar may require.
-        self._auth_metadata = [("authorization", f"Bearer {token}")] if token else []
         self.tracer = None if tracer_provider is None else tracer_provider.get_tracer("coterie")
-        self._slots = ClientIdSlots()
-        self._opened: grpc.aio.Channel | None = None
+
+        # The API token that a sidecar may require.
+        token = os.environ.get("COTERIE_TOKEN", "").strip()
+        headers = [("authorization", f"Bearer {token}")] if token else []
+        self._connect = partial(Channel, endpoint, parse_endpoint(endpoint), headers)
         self._closed = False
         self._cleanups: set[asyncio.Future[Any]] = set()
-        self._calls = 0
-        self._streams: weakref.WeakSet[Stream[Any]] = weakref.WeakSet()
+        self._links: dict[asyncio.AbstractEventLoop, Link] = {}
+        weakref.finalize(self, _close_soon, self._links).atexit = False
+
+    def link(self) -> Link:
+        """Returns the link of the running event loop."""
+        link = self._links.get(asyncio.get_running_loop())
+        if self._closed:
+            raise Error("closed", "this client was closed")
+        if link is not None and link.process is _fork.current():
+            return link
+
+        # A loop that was closed without `asyncio.run` has left its link behind.
+        for other in tuple(self._links.values()):
+            if other.loop.is_closed():
+                other.close_soon()
+        return Link(self._links, self._connect)
 
     async def close(self) -> None:
-        """Ends all calls and streams permanently. Pending cleanups get one timeout to finish."""
-        if _fork.is_broken():
-            return
+        """Ends all calls and streams of this process permanently. Pending cleanups get one timeout to finish."""
+        loop = asyncio.get_running_loop()
         try:
-            await self.finish_cleanups()
+            if cleanups := [cleanup for cleanup in tuple(self._cleanups) if cleanup.get_loop() is loop]:
+                await asyncio.wait(cleanups, timeout=self.timeout)
         finally:
             self._closed = True
-            await self.disconnect()
-
-    async def finish_cleanups(self) -> None:
-        """Waits for the cleanups that continue in the background, for at most one timeout."""
-        if self._cleanups:
-            await asyncio.wait(self._cleanups, timeout=self.timeout)
-
-    async def disconnect(self) -> None:
-        """Closes the channel with its calls and streams. The next call opens another."""
-        channel, self._opened = self._opened, None
-        if channel is not None:
-            await channel.close()
-            _fork.channel_closed()
-
-    def has_calls(self) -> bool:
-        """Returns whether a unary call is in flight."""
-        return self._calls > 0
-
-    def has_streams(self) -> bool:
-        """Returns whether a stream is open."""
-        return self._opened is not None and any(stream.is_open() for stream in self._streams)
-
-    def forget_parent(self) -> None:
-        """Gives a forked child its own client IDs, because the cluster orders the requests of each."""
-        self._slots = ClientIdSlots()
-        self._cleanups = set()
+            for link in tuple(self._links.values()):
+                if link.loop is loop or not link.loop.is_running():
+                    link.close()
+                else:
+                    link.close_soon()
 
     def shield(self, cleanup: Awaitable[T]) -> Awaitable[T]:
         """Runs a cleanup to completion, even if the caller is cancelled."""
@@ -130,17 +109,28 @@ class Connection:
         running.add_done_callback(self._cleanups.discard)
         return running
 
-    def identity(self, request: RequestId | None) -> AbstractContextManager[RequestId]:
-        """Returns a context with the ID of one write: the caller's, or a new one."""
-        return self._slots.mint() if request is None else nullcontext(request)
+    @contextmanager
+    def identity(self, request: RequestId | None) -> Iterator[WriteId]:
+        """Yields the IDs of one write: the caller's, or new ones."""
+        if request is not None:
+            yield request.client.bytes, request.request.bytes
+            return
+        slots = self.link().slots
+        ids = slots.mint()
+        try:
+            yield ids
+        finally:
+            slots.finish(ids)
 
     def span(self, method: str) -> AbstractContextManager[Span]:
         """Returns a context with the span of one request."""
         return start_span(self.tracer, method)
 
-    async def read(self, method: str, message: Message, answer: type[A], *, within: float | None = None) -> A:
+    def read(
+        self, method: str, message: Message, answer: type[A], *, within: float | None = None
+    ) -> Coroutine[Any, Any, A]:
         """Sends a read to `Service/Method`, and retries it for `within` seconds (default: the client's timeout)."""
-        return await self.persist(lambda left: self._call(method, message, answer, None, left), within)
+        return self._call(method, message, answer, None, within)
 
     async def write(
         self,
@@ -152,8 +142,15 @@ class Connection:
         within: float | None = None,
     ) -> A:
         """Sends a write like `read`. All attempts share one request ID, so the cluster applies it once."""
-        with self.identity(request) as identity:
-            return await self.persist(lambda left: self._call(method, message, answer, identity, left), within)
+        if request is not None:
+            return await self._call(method, message, answer, (request.client.bytes, request.request.bytes), within)
+        # This is `identity` without the cost of a context manager.
+        slots = self.link().slots
+        ids = slots.mint()
+        try:
+            return await self._call(method, message, answer, ids, within)
+        finally:
+            slots.finish(ids)
 
     async def once(self, method: str, message: Message, answer: type[A]) -> A:
         """Sends a request that the cluster cannot deduplicate. Retries only if it cannot have reached the sidecar."""
@@ -161,12 +158,23 @@ class Connection:
         backoff = pauses(CALL_BACKOFF)
         while True:
             try:
-                return await self._call(method, message, answer, None, max(deadline - time.monotonic(), 0.001))
+                return await self._attempt(method, message, answer, None, deadline)
             except Error as error:
                 delay = next(backoff)
                 if error.code != "unreachable" or time.monotonic() + delay >= deadline:
                     raise
             await asyncio.sleep(delay)
+
+    async def wait(self, method: str, message: Message, answer: type[A]) -> A:
+        """Sends a wait that has no deadline, and repeats it after every error that may pass."""
+        backoff = pauses(STREAM_BACKOFF)
+        while True:
+            try:
+                return await self._attempt(method, message, answer, None, math.inf)
+            except Error as error:
+                if error.retry == "never":
+                    raise
+            await asyncio.sleep(next(backoff))
 
     def open(
         self, method: str, message: Message, answer: type[A], *, within: float | None = None, span: Span = UNTRACED
@@ -176,24 +184,15 @@ class Connection:
         A join stream carries no request ID. The sidecar assigns one, because a join ends with its stream and is never
         resent.
         """
-        path = f"/coterie.v1.{method}"
-        encode = type(message).SerializeToString
-        call = self._channel().unary_stream(path, request_serializer=encode, response_deserializer=answer.FromString)
-        metadata = self._auth_metadata + span.metadata
-        stream = Stream(call(message, metadata=metadata), self.endpoint, self.timeout if within is None else within)
-        self._streams.add(stream)
-        return stream
+        return self._open(method, message, answer, within or self.timeout, span.headers, STREAM_WINDOW)
 
-    def operations(self) -> Stream[v1.ResultBatch]:
-        """Opens an operations stream, without retries."""
-        call = self._channel().stream_stream(
-            "/coterie.v1.Operations/Stream",
-            request_serializer=v1.OperationBatch.SerializeToString,
-            response_deserializer=v1.ResultBatch.FromString,
-        )
-        stream = Stream(call(metadata=self._auth_metadata), self.endpoint, self.timeout)
-        self._streams.add(stream)
-        return stream
+    def _open(  # noqa: PLR0913
+        self, method: str, message: Message, answer: type[A], within: float, headers: Headers, window: int
+    ) -> Stream[A]:
+        changed = asyncio.Event()
+        call = self.link().channel().call(method, headers, changed.set, window)
+        call.send(message.SerializeToString(), is_last=True)
+        return Stream(call, changed, answer, within)
 
     async def persist(
         self,
@@ -207,8 +206,7 @@ class Connection:
         For attempts that wait in a queue, `after_wait` returns the seconds left after a long attempt has failed.
         """
         deadline = time.monotonic() + (self.timeout if within is None else within)
-        backoff = pauses(CALL_BACKOFF)
-        unknown: Error | None = None
+        retries = _Retries()
         while True:
             started = time.monotonic()
             try:
@@ -217,60 +215,119 @@ class Connection:
                 last = error
             if after_wait is not None and time.monotonic() - started > self.timeout:
                 deadline = time.monotonic() + after_wait()
-            if last.code == "unknown":
-                unknown = last
-            elif unknown is not None and last.code == "expired":
-                raise unknown
-            elif last.code not in RETRYABLE_CODES and not (unknown is not None and last.retry != "never"):
-                raise last
-            delay = next(backoff)
-            if time.monotonic() + delay >= deadline:
-                # An earlier attempt may have been applied, even though the last one was rejected.
-                raise unknown or last
-            await asyncio.sleep(delay)
+            await retries.pause(last, deadline)
 
-    async def _call(self, method: str, message: Message, answer: type[A], request: RequestId | None, left: float) -> A:
-        # The sidecar gets a shorter timeout, so that its error, which names the cause, arrives before the client gives
-        # up.
-        metadata = [*self._auth_metadata, ("coterie-timeout-ms", str(max(int(left * 900), 1)))]
-        if request is not None:
-            metadata.append(("coterie-client-id", str(request.client)))
-            metadata.append(("coterie-request-id", str(request.request)))
-        path = f"/coterie.v1.{method}"
-        encode = type(message).SerializeToString
-        call = self._channel().unary_unary(path, request_serializer=encode, response_deserializer=answer.FromString)
-        with self.span(method) as span:
-            self._calls += 1
+    async def _call(
+        self, method: str, message: Message, answer: type[A], ids: WriteId | None, within: float | None
+    ) -> A:
+        """Works like `persist`, and creates nothing for retries unless the first attempt fails."""
+        deadline = time.monotonic() + (self.timeout if within is None else within)
+        retries = None
+        while True:
             try:
-                response: A = await call(message, timeout=left, metadata=metadata + span.metadata)
-            except grpc.aio.AioRpcError as status:
-                raise from_status(status, self.endpoint, request, method) from None
-            finally:
-                self._calls -= 1
+                return await self._attempt(method, message, answer, ids, deadline)
+            except Error as error:
+                last = error
+            retries = retries or _Retries()
+            await retries.pause(last, deadline)
+
+    def _attempt(
+        self, method: str, message: Message, answer: type[A], ids: WriteId | None, deadline: float
+    ) -> Awaitable[A]:
+        send = self._send if self.tracer is None else self._send_traced
+        return send(method, message, answer, ids, deadline)
+
+    async def _send_traced(
+        self, method: str, message: Message, answer: type[A], ids: WriteId | None, deadline: float
+    ) -> A:
+        with self.span(method) as span:
+            return await self._send(method, message, answer, ids, deadline, span)
+
+    async def _send(  # noqa: PLR0913
+        self,
+        method: str,
+        message: Message,
+        answer: type[A],
+        ids: WriteId | None,
+        deadline: float,
+        span: Span = UNTRACED,
+    ) -> A:
+        """Sends a request as an operation, or as a unary call if it or its result does not fit a stream."""
+        if method not in METHODS:
+            return await self._unary(method, message, answer, ids, deadline, span)
+        operation = Operation(method, message, ids, deadline, self.timeout if deadline == math.inf else 0)
+        if operation.size > OPERATION_BYTES_MAX:
+            return await self._unary(method, message, answer, ids, deadline, span)
+
+        operation.traceparent = span.traceparent
+        stream = self.link().stream(METHODS[method][1])
+        try:
+            response: A = await stream.submit(operation)
+            return response
+        except asyncio.CancelledError:
+            if stream.of_waits:
+                stream.cancel(operation)
+            raise
+        except Error as error:
+            # A message is never sent twice.
+            if error.code != "too_large" or method.startswith("Messages/"):
+                raise
+
+        try:
+            return await self._unary(method, message, answer, ids, deadline, span)
+        except Error as error:
+            if ids is None or error.retry == "never":
+                raise
+            # The operation has been applied if only its result was too large.
+            raise for_request(Error("unknown", error.message, "later"), ids) from None
+
+    async def _unary(  # noqa: PLR0913
+        self, method: str, message: Message, answer: type[A], ids: WriteId | None, deadline: float, span: Span
+    ) -> A:
+        left = min(deadline - time.monotonic(), TIMEOUT_MAX)
+        headers = [("coterie-timeout-ms", str(timeout_to_wire(left))), *span.headers]
+        if ids is not None:
+            headers += [("coterie-client-id", str(UUID(bytes=ids[0]))), ("coterie-request-id", str(UUID(bytes=ids[1])))]
+
+        with closing(self._open(method, message, answer, left, headers, WIDE_WINDOW)) as stream:
+            try:
+                async with asyncio.timeout(left):
+                    response = await stream.next()
+                    # The status follows the response.
+                    await stream.next()
+                if response is None:
+                    raise Error("disconnected", "the sidecar ended the call without a response", "later")
+            except TimeoutError:
+                raise (no_response(ids) if stream.call.is_started else stream.timed_out()) from None
+            except Error as error:
+                raise for_request(error, ids) from None
         return response
 
-    def _channel(self) -> grpc.aio.Channel:
-        _fork.check()
-        if self._closed:
-            raise Error("closed", "this client was closed")
-        # Created on first use, because a channel belongs to the event loop that creates it.
-        if self._opened is None:
-            options = CHANNEL_OPTIONS
-            if self._target.startswith("unix:"):
-                # Otherwise gRPC sends the path as the authority, which the sidecar rejects.
-                options = [*options, ("grpc.default_authority", "localhost")]
-            with _fork.opening_channel(self._target):
-                self._opened = grpc.aio.insecure_channel(self._target, options=options)
-        return self._opened
+
+class _Retries:
+    """The failed attempts of one call."""
+
+    def __init__(self) -> None:
+        self._backoff = pauses(CALL_BACKOFF)
+        self._unknown: Error | None = None
+
+    async def pause(self, error: Error, deadline: float) -> None:
+        """Waits until the next attempt is due. Raises the error of the call if there is none."""
+        unknown = self._unknown
+        if error.code == "unknown":
+            self._unknown = error
+        elif unknown is not None and error.code == "expired":
+            raise unknown
+        elif error.code not in RETRYABLE_CODES and not (unknown is not None and error.retry != "never"):
+            raise error
+
+        delay = next(self._backoff)
+        if time.monotonic() + delay >= deadline:
+            # An earlier attempt may have been applied, even though the last one was rejected.
+            raise self._unknown or error
+        await asyncio.sleep(delay)
 
 
-def _target(endpoint: str) -> str:
-    """Converts an endpoint to a gRPC target."""
-    if endpoint.startswith("unix:"):
-        return "unix:" + endpoint.removeprefix("unix:").removeprefix("//")
-    url = urlsplit(endpoint)
-    if url.scheme == "http" and url.hostname:
-        return f"dns:///{url.netloc}" if url.port else f"dns:///{url.netloc}:80"
-    raise ValueError(
-        f"{endpoint!r} is not a valid endpoint; use http://127.0.0.1:7300 or unix:/run/coterie/coterie.sock"
-    )
+def _close_soon(links: dict[asyncio.AbstractEventLoop, Link]) -> None:
+    for link in tuple(links.values()):
+        link.close_soon()

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import codecs
 import re
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from coterie import _released
+from coterie._connection import WAIT_MS_MAX
 from coterie._error import Error
 from coterie._types import period_to_wire
-from coterie.map_event import Deleted, Dropped, Entry, Put, Resync, Snapshot
+from coterie.map_event import Entry
+from coterie.v1 import coterie_pb2 as v1
 
 if TYPE_CHECKING:
     from coterie._map import Map
@@ -61,20 +63,39 @@ class RateLimiter:
 
     async def try_acquire(self, permits: int = 1) -> bool:
         """Takes the permits if the current window has them, and returns whether it did."""
+        self._check(permits)
+        return await _add_up_to(self._map, self.key, permits, self.limit, self.period) is not None
+
+    async def acquire(self, permits: int = 1) -> None:
+        """Waits for a window that has the permits, and takes them. The waiters of all processes are served in order."""
+        self._check(permits)
+        entries = self._map
+        message = v1.TakePermitsRequest(
+            map=entries.name,
+            partition_group=entries.partition_group,
+            key=self.key,
+            permits=permits,
+            limit=self.limit,
+            period_ms=period_to_wire("period", self.period),
+            wait_ms=WAIT_MS_MAX,
+        )
+        # Only an addition can carry a fence.
+        if entries.fence is None:
+            try:
+                await entries.connection.wait("Maps/TakePermits", message, v1.TakePermitsResponse)
+                return
+            except Error as error:
+                if error.code != "not_in_this_version":
+                    raise
+        # With the ID of a rejected request, the cluster would repeat its rejection.
+        await _released.take_permits(replace(self, _map=replace(entries, request=None)), permits)
+
+    def _check(self, permits: int) -> None:
         if not 1 <= permits <= self.limit:
             raise Error("invalid_argument", f"permits: must be 1 to the limit of {self.limit}, not {permits}")
         # The addition would call it `ttl`, and would take `None` for a window that never ends.
         if not period_to_wire("period", self.period):
             raise TypeError("period: must be a number of seconds, not None")
-        return await _add_up_to(self._map, self.key, permits, self.limit, self.period) is not None
-
-    async def acquire(self, permits: int = 1) -> None:
-        """Waits for a window that has the permits, and takes them. Waiters are served in no particular order."""
-        limiter = self
-        while not await limiter.try_acquire(permits):
-            # With the ID of the rejected request, the cluster would repeat its rejection.
-            limiter = replace(self, _map=replace(self._map, request=None))
-            await _until(self._map, self.key, lambda used: used + permits <= self.limit)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +125,16 @@ class Latch:
 
     async def wait(self) -> None:
         """Waits until the latch is open."""
-        await _until(self._map, self.key, lambda counted: counted >= self.count)
+        entries = self._map
+        message = v1.WaitForNumberRequest(
+            map=entries.name, partition_group=entries.partition_group, key=self.key, min=self.count, wait_ms=WAIT_MS_MAX
+        )
+        try:
+            await entries.connection.wait("Maps/WaitForNumber", message, v1.WaitForNumberResponse)
+        except Error as error:
+            if error.code != "not_in_this_version":
+                raise
+            await _released.wait_for_number(entries.counter(self.key), lambda counted: counted >= self.count)
 
 
 def check_positive(field: str, number: int) -> None:
@@ -120,27 +150,6 @@ async def _add_up_to(map: Map, key: str, by: int, limit: int, ttl: float | None)
         if error.code == "out_of_range":
             return None
         raise
-
-
-async def _until(map: Map, key: str, is_reached: Callable[[int], bool]) -> None:
-    """Watches an entry until its number satisfies `is_reached`."""
-    while True:
-        async with map.watch(key) as watch:
-            async for event in watch:
-                # The watch also reports longer keys. In a snapshot, this key sorts before them.
-                match event.kind:
-                    case Snapshot(part) | Resync(part) if part.first:
-                        found = next((entry for entry in part.entries if entry.key == key), None)
-                    case Put(entry) if entry.key == key:
-                        found = entry
-                    case Deleted(deleted) if deleted == key:
-                        found = None
-                    case Dropped():
-                        found = None
-                    case _:
-                        continue
-                if is_reached(_number(found)):
-                    return
 
 
 def _number(entry: Entry | None) -> int:

@@ -1,14 +1,22 @@
-"""The SDK's exception, and its conversion from gRPC statuses."""
+"""The SDK's exception, and its conversion from the sidecar's statuses and failures."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Literal
+from urllib.parse import unquote
+from uuid import UUID
 
-import grpc
-
-from coterie._request_id import RequestId
+from coterie._request_id import RequestId, WriteId
+from coterie.v1 import coterie_pb2 as v1
 
 Retry = Literal["now", "later", "never"]
+
+TASK_LOST = ("task_unknown", "group_unknown")
+"""The codes which say that a consumer does not hold a task any more."""
+
+GRPC_OK = "0"
+GRPC_UNIMPLEMENTED = "12"
 
 
 class Error(Exception):
@@ -23,7 +31,7 @@ class Error(Exception):
     | `disconnected` | The connection broke during a read. |
     | `deadline_exceeded` | A read got no response in time. |
     | `closed` | The client was closed. |
-    | `forked` | This process was forked while its parent used gRPC. Start it with `spawn` or `forkserver`. |
+    | `forked` | The lock, membership or stream belongs to the process from which this one was forked. |
     | `not_leader` | `Member.fence` was called on a member that does not lead. |
     | `task_failed` | The submitted task became a dead letter. The message is the reason. |
 
@@ -58,26 +66,40 @@ def unsupported(endpoint: str, feature: str) -> Error:
     return Error("not_in_this_version", f"the sidecar at {endpoint} does not support {feature}: upgrade it")
 
 
-def from_status(
-    status: grpc.aio.AioRpcError, endpoint: str, request: RequestId | None = None, method: str = ""
-) -> Error:
-    """Converts the status of a failed call. `request` is set if the call was a write."""
-    trailers = {key: value for key, value in status.trailing_metadata() or () if isinstance(value, str)}
-    message = status.details() or status.code().name
-    code = trailers.get("coterie-code")
-    if status.code() is grpc.StatusCode.UNIMPLEMENTED and code != "not_in_this_version":
+def inherited(what: str) -> Error:
+    return Error("forked", f"this {what} belongs to the parent process: create one in this process")
+
+
+def from_trailers(trailers: Mapping[str, str], endpoint: str, method: str) -> Error | None:
+    """Converts the status with which a call has ended."""
+    status, code = trailers.get("grpc-status"), trailers.get("coterie-code")
+    if status == GRPC_OK:
+        return None
+    if status == GRPC_UNIMPLEMENTED and code != "not_in_this_version":
         return unsupported(endpoint, FEATURES.get(method, "this call"))
-    if code is not None:
-        return Error(
-            code, message, retry_from_wire(trailers.get("coterie-retry")), request if code == "unknown" else None
-        )
-    # gRPC's text for a call that never left this process. If it changes, a write is reported as unknown, which is safe.
-    if message.startswith("failed to connect to all addresses"):
-        return Error("unreachable", f"no connection to the sidecar at {endpoint}: {message}", "later")
-    if request is not None:
-        return Error("unknown", message, "later", request)
-    timed_out = status.code() is grpc.StatusCode.DEADLINE_EXCEEDED
-    return Error("deadline_exceeded" if timed_out else "disconnected", message, "later")
+    message = unquote(trailers.get("grpc-message", f"the response has the status {status or trailers.get(':status')}"))
+    if code is None:
+        return Error("disconnected", message, "later")
+    return Error(code, message, retry_from_wire(trailers.get("coterie-retry")))
+
+
+def from_failure(failure: v1.Failure, endpoint: str, method: str) -> Error:
+    """Converts the failure of an operation. A sidecar finds no request in one that is newer than itself."""
+    if failure.code == "invalid_argument" and "not known to this version" in failure.message:
+        return unsupported(endpoint, FEATURES.get(method, "this call"))
+    return Error(failure.code, failure.message, retry_from_wire(failure.retry))
+
+
+def for_request(error: Error, ids: WriteId | None) -> Error:
+    """Returns a copy of an error for one caller. `ids` is set for a write, which a break leaves without an outcome."""
+    if ids is not None and error.code in ("unknown", "disconnected"):
+        return Error("unknown", error.message, "later", RequestId(UUID(bytes=ids[0]), UUID(bytes=ids[1])))
+    return Error(error.code, error.message, error.retry)
+
+
+def no_response(ids: WriteId | None) -> Error:
+    """Returns the error of a request that was sent, and has reached its deadline."""
+    return for_request(Error("deadline_exceeded" if ids is None else "unknown", "no response in time", "later"), ids)
 
 
 def retry_from_wire(advice: str | None) -> Retry:

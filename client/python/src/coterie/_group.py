@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from coterie._barrier import Barrier
+from coterie._block import block
 from coterie._handle import Handle
 from coterie._member import Member
 from coterie._message import Messages
@@ -99,7 +99,7 @@ class Group(Handle):
         )
         return member_from_wire(await self.connection.write("Groups/SetCandidate", message, v1.Member, self.request))
 
-    @asynccontextmanager
+    @block
     async def join(
         self, metadata: Mapping[str, str] | None = None, *, zone: str = "", candidate: bool = True
     ) -> AsyncIterator[Member]:

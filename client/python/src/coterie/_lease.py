@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from coterie import _fork
 from coterie._clock import now
-from coterie._error import Error
+from coterie._error import Error, inherited
 from coterie._handle import Handle
+from coterie._http2 import Call
 from coterie._map import Fence
 from coterie._types import Token
 from coterie.v1 import coterie_pb2 as v1
@@ -19,16 +19,18 @@ RENEW_TIMEOUT = 1.0
 
 
 class Lease:
-    """What `LockGuard` and `Share` have in common. Either `token` or `share` is 0."""
+    """What `LockGuard` and `Share` have in common. It ends at `until`, or with the stream that has granted it."""
 
-    def __init__(self, lock: Handle, token: int, share: int, until: float) -> None:
+    def __init__(self, lock: Handle, grant: v1.AcquireResponse, until: float, stream: Call) -> None:
         self._lock = lock
-        self._token = token
-        self._share = share
+        self._token = grant.token
+        self._share = grant.share
+        self._stream = stream
         self._until = until
         self._lost = asyncio.Event()
         self._is_releasing = False
         self._is_released = False
+        stream.on_end.add(self._lost.set)
 
     def is_held(self) -> bool:
         """Returns whether the lock is guaranteed to be held at this moment. Check it immediately before you act.
@@ -36,15 +38,16 @@ class Lease:
         While this returns true, what you hold is granted to no other process, provided that clocks run at about the
         same rate. If your process is paused *after* the check, only a fencing token protects the resource.
         """
-        return not self._lost.is_set() and now() < self._until and not _fork.is_broken()
+        return not self._lost.is_set() and now() < self._until and self._stream.is_open()
 
     async def lost(self) -> None:
         """Waits until the lock is lost."""
-        _fork.check()
+        self._check_process()
         await self._lost.wait()
 
     async def renew(self, *, within: float = RENEW_TIMEOUT) -> None:
         """Renews the lease once. Its block does this for you. The new validity counts from before the request."""
+        self._check_process()
         sent_at = now()
         lock = self._lock
         message = v1.RenewLockRequest(
@@ -58,6 +61,8 @@ class Lease:
         """Renews the lease until the lock is lost. Its block runs this for you."""
         while (left := self._until - now()) > 0:
             await asyncio.sleep(min(max(left / 3, RENEW_INTERVAL_MIN), left))
+            if not self._stream.is_open():
+                break
             try:
                 async with asyncio.timeout(self._until - now()):
                     await self.renew()
@@ -70,28 +75,41 @@ class Lease:
 
     async def release(self) -> None:
         """Releases the lock before its block ends. Fails with `token_unknown` if the lock was already lost."""
-        _fork.check()
-        has_run_out = 0 < self._until <= now()
+        self._check_process()
+        was_open = self._stream.is_open()
+        is_lost = 0 < self._until <= now() or not was_open
         self._until, self._is_releasing = 0, True
+        self._stream.on_end.discard(self._lost.set)
+
         lock = self._lock
         message = v1.ReleaseLockRequest(
             lock=lock.name, partition_group=lock.partition_group, token=self._token, share=self._share
         )
+        lost = Error("token_unknown", f"the lock {lock.name!r} was lost before its release")
         try:
+            # An older sidecar keeps a lease beyond its stream, so even a lost lock is released.
             await lock.connection.shield(lock.connection.write("Locks/Release", message, v1.ReleaseLockResponse))
         except Error as error:
-            if not has_run_out or error.code == "token_unknown":
+            if is_lost and error.code not in ("token_unknown", "closed"):
+                raise lost from error
+            # A stream that breaks during the release has released the lock.
+            if is_lost or self._stream.is_open():
                 raise
-            raise Error("token_unknown", f"the lease of lock {lock.name!r} ran out before its release") from error
+        if not was_open and not self._is_released:
+            raise lost
         self._is_released = True
+
+    def _check_process(self) -> None:
+        if self._stream.is_inherited():
+            raise inherited("lock")
 
 
 class LockGuard(Lease):
     """A held lock, returned by `Lock.acquire` and `ReadWriteLock.write`."""
 
-    def __init__(self, lock: Handle, token: Token, until: float) -> None:
-        super().__init__(lock, token, 0, until)
-        self.token = token
+    def __init__(self, lock: Handle, grant: v1.AcquireResponse, until: float, stream: Call) -> None:
+        super().__init__(lock, grant, until, stream)
+        self.token = Token(grant.token)
         """The fencing token. Pass it to the resource that the lock protects."""
 
     def fence(self) -> Fence:
@@ -105,7 +123,7 @@ class Share(Lease):
     Others may hold shares at the same time, so a share has no fencing token.
     """
 
-    def __init__(self, lock: Handle, share: int, permits: int, until: float) -> None:
-        super().__init__(lock, 0, share, until)
+    def __init__(self, lock: Handle, grant: v1.AcquireResponse, until: float, stream: Call, permits: int) -> None:
+        super().__init__(lock, grant, until, stream)
         self.permits = permits
         """The number of permits that this share holds."""

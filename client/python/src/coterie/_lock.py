@@ -6,33 +6,28 @@ import asyncio
 import math
 import time
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing, suppress
+from collections.abc import AsyncIterator, Awaitable
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from functools import partial
 from types import TracebackType
 from typing import Generic, TypeVar
 
-from coterie import _fork
+from coterie._block import block
 from coterie._clock import now
-from coterie._connection import TIMEOUT_MAX
-from coterie._error import Error, retry_from_wire, unsupported
+from coterie._connection import TIMEOUT_MAX, WAIT_MS_MAX
+from coterie._error import Error, for_request, unsupported
 from coterie._handle import Handle
+from coterie._http2 import Call
 from coterie._lease import Lease, LockGuard, Share
-from coterie._request_id import RequestId
+from coterie._operations import Operation
+from coterie._request_id import RequestId, WriteId
 from coterie._retry import CALL_BACKOFF
-from coterie._stream import Stream
 from coterie._traces import create_untraced_task
 from coterie._types import Consistency, Replication, Token, milliseconds, replication_from_wire
 from coterie.v1 import coterie_pb2 as v1
 
 G = TypeVar("G", bound=Lease)
 
-WAIT_MAX = 366 * 24 * 3_600
-"""The longest wait that a sidecar accepts, in seconds.
-
-An older sidecar returns `lock_held` after an hour, and the request is then repeated.
-"""
 TTL_DEFAULT = 5.0
 """The default time to live of a lease, in seconds."""
 
@@ -93,8 +88,10 @@ class Acquirable(LockHandle, ABC, Generic[G]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        current = None
         # A forked child that exits gets here without an event loop.
-        current = None if _fork.is_broken() else asyncio.current_task()
+        with suppress(RuntimeError):
+            current = asyncio.current_task()
         own = (index for index, (task, _) in enumerate(self._entered) if task is current)
         _, context = self._entered.pop(max(own, default=0))
         await context.__aexit__(kind, error, trace)
@@ -111,14 +108,14 @@ class Lock(Acquirable[LockGuard]):
     not reentrant. `async with lock` is short for `async with lock.acquire()`. Tasks may share a handle.
     """
 
-    @asynccontextmanager
+    @block
     async def acquire(self, *, wait: float | None = None, ttl: float = TTL_DEFAULT) -> AsyncIterator[LockGuard]:
         """Holds the lock for the duration of the `async with` block.
 
         - `wait`: how many seconds to wait before failing with `lock_held`. 0: only if the lock is free. `None`: no
           limit.
-        - `ttl`: the lease's time to live, 1 to 3,600 seconds. The SDK renews the lease. If this process dies, waiters
-          get the lock when the lease expires.
+        - `ttl`: the lease's time to live, 1 to 3,600 seconds. The SDK renews the lease. If this process is paused,
+          waiters get the lock when the lease expires. If it dies or its connection breaks, they get it at once.
 
         Cancelling withdraws the request, and releases the lock if it was granted in the meantime. If the lock was lost,
         the block ends with `token_unknown`: your work may have overlapped with the next holder's.
@@ -138,7 +135,7 @@ class Acquisition(ABC, Generic[G]):
     """0: no limit."""
 
     @abstractmethod
-    async def _accept(self, grant: v1.AcquireResponse, until: float) -> G:
+    async def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> G:
         """Returns the guard of a grant."""
 
     @asynccontextmanager
@@ -155,17 +152,18 @@ class Acquisition(ABC, Generic[G]):
                 await guard.release()
             raise
         renewing.cancel()
-        if not guard._is_released:
+        # A forked child that leaves the block must not release what its parent holds.
+        if not guard._is_released and not guard._stream.is_inherited():
             await guard.release()
 
     async def _acquire(self, until: float, ttl: float) -> G:
         own = self.lock.request
         while True:
             try:
-                with self.lock.connection.identity(own) as request:
-                    return await self._request(request, until, ttl)
+                return await self._request(own, until, ttl)
             except Error as error:
-                # After the last three codes, the lock request has ended with the connection or the sidecar's session.
+                # An older sidecar ends a wait after an hour. After the last three codes, the lock request has ended
+                # with the connection or the sidecar's session.
                 is_retryable = error.code in ("lock_held", "token_unknown", "session_unknown", "expired")
                 if not is_retryable or time.monotonic() >= until:
                     raise
@@ -173,20 +171,39 @@ class Acquisition(ABC, Generic[G]):
                     await asyncio.sleep(CALL_BACKOFF.longest_pause)
             own = None
 
-    async def _request(self, request: RequestId, until: float, ttl: float) -> G:
-        """Acquires the lock with one request ID, across broken connections."""
+    async def _request(self, own: RequestId | None, until: float, ttl: float) -> G:
+        """Acquires the lock, across broken connections."""
         connection, sent_at = self.lock.connection, now()
 
         def time_left() -> float:
             return min(until - time.monotonic() + connection.timeout, TIMEOUT_MAX)
 
-        result = await connection.persist(
-            partial(self._attempt, request, until, ttl), time_left(), after_wait=time_left
-        )
-        if not result.HasField("acquire"):
-            raise _rejection(result.failure, request)
-        valid_for = result.acquire.ttl_ms / 1_000
-        guard = await self._accept(result.acquire, sent_at + valid_for)
+        with ExitStack() as identities:
+            ids = identities.enter_context(connection.identity(own))
+
+            async def attempt(within: float) -> tuple[v1.AcquireResponse, Call] | Error:
+                nonlocal ids
+                try:
+                    return await self._attempt(ids, until, ttl, within)
+                except _Withdrawn as withdrawn:
+                    failure = for_request(withdrawn, ids)
+                    # The request has ended, and the cluster would repeat that outcome for its ID.
+                    identities.close()
+                    ids = identities.enter_context(connection.identity(None))
+                    raise failure from None
+                except Error as error:
+                    # This outcome is final, even after an attempt with an unknown one.
+                    if error.code == "lock_held":
+                        return error
+                    raise
+
+            granted = await connection.persist(attempt, time_left(), after_wait=time_left)
+        if isinstance(granted, Error):
+            raise granted
+
+        grant, stream = granted
+        valid_for = grant.ttl_ms / 1_000
+        guard = await self._accept(grant, sent_at + valid_for, stream)
         if now() - sent_at > valid_for / 3:
             # Validity counts from the request, so after a long wait little of it is left.
             try:
@@ -196,13 +213,10 @@ class Acquisition(ABC, Generic[G]):
                 raise
         return guard
 
-    async def _attempt(self, request: RequestId, until: float, ttl: float, within: float) -> v1.Result:
-        """Sends one acquire request, and returns the grant or `lock_held`.
-
-        It uses an operations stream, because a unary call ends within a minute, and cancelling one loses a grant that
-        is already in flight.
-        """
-        wait = min(max(until - time.monotonic(), 0), WAIT_MAX)
+    async def _attempt(self, ids: WriteId, until: float, ttl: float, within: float) -> tuple[v1.AcquireResponse, Call]:
+        """Sends one acquire request, and withdraws it unless it returns the grant with the stream that holds it."""
+        connection = self.lock.connection
+        wait = min(max(until - time.monotonic(), 0), WAIT_MS_MAX / 1_000)
         acquire = v1.AcquireRequest(
             lock=self.lock.name,
             partition_group=self.lock.partition_group,
@@ -210,73 +224,56 @@ class Acquisition(ABC, Generic[G]):
             ttl_ms=milliseconds(ttl),
             permits=self.permits,
             of=self.of,
+            ends_with_stream=True,
         )
-        operation = v1.Operation(
-            timeout_ms=milliseconds(within * 0.9),
-            client_id=request.client.bytes,
-            request_id=request.request.bytes,
-            acquire=acquire,
-        )
-        with self.lock.connection.span("Locks/Acquire") as span:
+        operation = Operation("Locks/Acquire", acquire, ids, math.inf, within)
+        stream = connection.link().stream("waits")
+
+        async def withdraw() -> None:
+            stream.cancel(operation)
+            await connection.undo(self._release_late_grant(operation.result, stream.call))
+
+        with connection.span("Locks/Acquire") as span:
             operation.traceparent = span.traceparent
-            result = await self._send(operation, request, wait + self.lock.connection.timeout)
-            if result.HasField("failure"):
-                span.fail(result.failure.code)
-        return result
-
-    async def _send(self, operation: v1.Operation, request: RequestId, within: float) -> v1.Result:
-        """Sends an acquire on a stream of its own, and withdraws it unless its result arrives."""
-        stream, sent = self.lock.connection.operations(), False
-        try:
-            if sent := await stream.opened():
-                stream.send(v1.OperationBatch(operations=[operation]))
-            async with asyncio.timeout(within):
-                batch = await stream.next()
-            if batch is None:
-                raise Error("disconnected", "the sidecar ended the stream", "later")
-        except BaseException as error:
-            if not sent:
-                stream.close()
+            result = stream.submit(operation)
+            try:
+                # This wait leaves the result alone when it is cancelled, so that a late grant is seen.
+                await asyncio.wait((result,), timeout=wait + connection.timeout)
+            except asyncio.CancelledError:
+                await withdraw()
                 raise
-            await self.lock.connection.undo(self._withdraw(stream))
-            if isinstance(error, Error | TimeoutError):
-                raise Error("unknown", str(error) or "no response in time", "later", request) from None
-            raise
-        stream.close()
-        result = batch.results[0]
-        if result.HasField("failure") and result.failure.code != "lock_held":
-            raise _rejection(result.failure, request)
-        return result
+            if result.done() and stream.call.is_open():
+                return result.result(), stream.call
+            if result.done() and isinstance(error := result.exception(), Error) and error.code != "unknown":
+                raise error
 
-    async def _withdraw(self, stream: Stream[v1.ResultBatch]) -> None:
-        """Cancels an acquire, and releases the lock if the grant came first."""
-        with closing(stream):
-            stream.send(v1.OperationBatch(operations=[v1.Operation(cancel=v1.Cancel())]))
-            async with asyncio.timeout(self.lock.connection.timeout):
-                batch = await stream.next()
-        if batch is not None and batch.results[0].HasField("acquire"):
-            grant = batch.results[0].acquire
-            await Lease(self.lock, grant.token, grant.share, 0).release()
+            reason = "no response in time" if stream.call.is_open() else "the connection broke during the request"
+            await withdraw()
+            if not operation.id:
+                raise stream.call.channel.unreachable("it does not respond")
+            raise _Withdrawn("unknown", reason, "later")
+
+    async def _release_late_grant(self, result: Awaitable[v1.AcquireResponse], stream: Call) -> None:
+        await Lease(self.lock, await result, 0, stream).release()
+
+
+class _Withdrawn(Error):
+    """A request was sent, and has ended without a result."""
 
 
 class LockAcquisition(Acquisition[LockGuard]):
-    async def _accept(self, grant: v1.AcquireResponse, until: float) -> LockGuard:
-        return LockGuard(self.lock, Token(grant.token), until)
+    async def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> LockGuard:
+        return LockGuard(self.lock, grant, until, stream)
 
 
 class ShareAcquisition(Acquisition[Share]):
-    async def _accept(self, grant: v1.AcquireResponse, until: float) -> Share:
+    async def _accept(self, grant: v1.AcquireResponse, until: float, stream: Call) -> Share:
         if not grant.share:
             # An older sidecar ignores the permits, and grants the whole lock.
             connection = self.lock.connection
-            await connection.undo(Lease(self.lock, grant.token, 0, 0).release())
+            await connection.undo(Lease(self.lock, grant, 0, stream).release())
             raise unsupported(connection.endpoint, "shares of a lock, which semaphores and read locks need")
-        return Share(self.lock, grant.share, self.permits, until)
-
-
-def _rejection(failure: v1.Failure, request: RequestId) -> Error:
-    retry = retry_from_wire(failure.retry)
-    return Error(failure.code, failure.message, retry, request if failure.code == "unknown" else None)
+        return Share(self.lock, grant, until, stream, self.permits)
 
 
 def lock_from_wire(lock: v1.Lock) -> LockInfo:

@@ -111,17 +111,14 @@ class Map(Handle):
 
     async def get(self, key: str, consistency: Consistency = Consistency.LINEARIZABLE) -> Entry | None:
         """Reads the entry for `key`. Returns `None` if the key does not exist."""
-        found = await self.get_with_expiry(key, consistency)
-        return None if found is None else found[0]
+        found = await self._get(key, consistency)
+        return _entry(found.entry) if found.HasField("entry") else None
 
     async def get_with_expiry(
         self, key: str, consistency: Consistency = Consistency.LINEARIZABLE
     ) -> tuple[Entry, Expiry] | None:
         """Reads the entry for `key` like `get`, and when it ends."""
-        message = v1.GetEntryRequest(
-            map=self.name, partition_group=self.partition_group, key=key_to_wire(key), consistency=consistency.value
-        )
-        found = await self.connection.read("Maps/Get", message, v1.GetEntryResponse)
+        found = await self._get(key, consistency)
         if not found.HasField("entry"):
             return None
         return _entry(found.entry), Expiry(limit_from_wire(found.expires_ms), found.ephemeral)
@@ -278,6 +275,12 @@ class Map(Handle):
             task=fence.task,
             token=fence.token,
         )
+
+    def _get(self, key: str, consistency: Consistency) -> Awaitable[v1.GetEntryResponse]:
+        message = v1.GetEntryRequest(
+            map=self.name, partition_group=self.partition_group, key=key_to_wire(key), consistency=consistency.value
+        )
+        return self.connection.read("Maps/Get", message, v1.GetEntryResponse)
 
     async def _put(
         self, key: str, value: Value, revision: Revision | None, ttl: float | None, ephemeral: bool

@@ -16,10 +16,9 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from coterie import _fork
 from coterie._clock import now
 from coterie._connection import Connection
-from coterie._error import Error
+from coterie._error import Error, inherited
 from coterie._map import Fence
 from coterie._stream import Stream
 from coterie._traces import create_untraced_task
@@ -87,7 +86,7 @@ class Member:
                         first = await stream.next()
                 except TimeoutError:
                     stream.close()
-                    raise Error("deadline_exceeded", "the join got no response in time", "later") from None
+                    raise stream.timed_out() from None
                 except BaseException:
                     stream.close()
                     raise
@@ -126,7 +125,7 @@ class Member:
         While this returns a term, no other member becomes leader, provided that clocks run at about the same rate. If
         your process is paused *after* the check, only the term protects the resource, so use it as a fencing token.
         """
-        if _fork.is_broken():
+        if not self._stream.call.is_open():
             return None
         current = self._leadership
         return current.term if current.leads and current.term > self._released and now() < current.valid_until else None
@@ -141,7 +140,7 @@ class Member:
 
     async def elected(self) -> Term:
         """Waits until this member leads, and returns the term. Fails with `member_unknown` if the membership ends."""
-        _fork.check()
+        self._check_process()
         while True:
             if self._session is SessionState.LOST:
                 raise Error("member_unknown", "the membership has ended; join again")
@@ -185,6 +184,7 @@ class Member:
 
         The member stays in the group and moves to the end of the election order.
         """
+        self._check_process()
         self._released = max(self._released, term)
         self._set(self._leadership)
         message = v1.ReleaseRequest(group=self._group, partition_group=self._partition_group, term=term)
@@ -192,12 +192,14 @@ class Member:
 
     async def ended(self) -> None:
         """Waits until the membership has ended."""
-        _fork.check()
+        self._check_process()
         while self._session is not SessionState.LOST:
             await self._changed.wait()
 
     async def leave(self) -> None:
         """Leaves the group. The end of the `Group.join` block does this for you."""
+        if self._stream.call.is_inherited():
+            return
         lost = self._session is SessionState.LOST
         self._end()
         while self._tasks:
@@ -207,6 +209,10 @@ class Member:
             if not lost:
                 message = v1.LeaveRequest(group=self._group, partition_group=self._partition_group, member=self.id)
                 await self._connection.write("Groups/Leave", message, v1.LeaveResponse, within=CALL_TIMEOUT)
+
+    def _check_process(self) -> None:
+        if self._stream.call.is_inherited():
+            raise inherited("membership")
 
     async def _leadership_ended(self, term: Term) -> None:
         while self._leadership.leads and self._leadership.term == term and not self._leadership.releasing:

@@ -15,7 +15,7 @@ from coterie._error import Error
 from coterie._handle import Handle
 from coterie._map import Fence
 from coterie._resume import ReconnectingIterator
-from coterie._retry import STREAM_BACKOFF, pauses
+from coterie._retry import STREAM_BACKOFF, RetryPolicy, pauses, policy_to_wire
 from coterie._schedule import Missed, Schedule, schedule_from_wire
 from coterie._stream import Stream
 from coterie._typed_queue import TypedQueue
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     # Without a codec, the values are any JSON. Python has such defaults from 3.13 on.
     T = TypeVar("T", default=Any)
     R = TypeVar("R", default=Any)
+    A = TypeVar("A", bound=Message)
 
 CompleteWhen = Literal["accepted", "acknowledged", "replied"]
 """When a task counts as complete for its producer; see `Queue.submit`."""
@@ -37,6 +38,8 @@ CREDIT_MAX = 256
 """The most tasks that a consumer can hold at once."""
 SETTLE_TIMEOUTS = 4
 """How long a settlement is retried, as a multiple of the client's timeout. It outlasts an election."""
+REASON_LENGTH_MAX = 1_024
+"""The characters of a requeue's reason that are sent. The sidecar keeps fewer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -425,7 +428,7 @@ class Task:
     id: int
     """The task's ID within its queue."""
     attempt: int
-    """The number of this delivery, starting at 1. Above 1, an earlier consumer may have done part of the work."""
+    """The fencing token of this delivery. Above 1, an earlier consumer may have done part of the work."""
     value: bytes
     """The task's payload."""
     _queue: Queue = field(repr=False)
@@ -433,11 +436,24 @@ class Task:
     """The schedule that submitted the task; empty if a producer did."""
     due: float | None = None
     """For the task of a schedule, its due time in Unix seconds."""
+    attempts_used: int = 0
+    """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
+    max_attempts: int = 0
+    """How many attempts are allowed; 0 with an older sidecar or cluster."""
 
     def fence(self) -> Fence:
         """Returns the fence of this attempt, for `Map.fenced`."""
         queue = self._queue
         return Fence(group=queue.group, partition_group=queue.partition_group, task=self.id, token=self.attempt)
+
+    async def start(self) -> None:
+        """Reports that the work begins. Do not begin if this fails with `task_unknown`.
+
+        From a consumer's first report on, only the tasks that it has started use an attempt when it ends. With an
+        older sidecar or cluster, this does nothing.
+        """
+        if self.max_attempts:
+            await self._write("Start", v1.StartRequest, v1.StartResponse)
 
     async def ack(self) -> None:
         """Completes the task, and returns once the cluster has committed that."""
@@ -451,14 +467,19 @@ class Task:
         """Fails the task permanently, so that it becomes a dead letter. The reason has at most 253 bytes."""
         await self._settle("Fail", v1.FailRequest, reason=reason)
 
-    async def requeue(self, delay: float | None = None) -> None:
+    async def requeue(self, delay: float | None = None, *, reason: str = "") -> None:
         """Returns the task to the queue for another attempt after `delay` seconds.
 
         Without `delay`, the backoff starts at 250 ms and doubles with each attempt, up to a minute. After the last
-        attempt, the task becomes a dead letter.
+        attempt, the task becomes a dead letter, which has the start of the last `reason`.
         """
         delay_ms = None if delay is None else limit_to_wire(delay or None)
-        await self._settle("Requeue", v1.RequeueRequest, delay_ms=delay_ms)
+        await self._requeue(reason, delay_ms=delay_ms)
+
+    async def _requeue(self, reason: str, *, delay_ms: int | None = None, policy: RetryPolicy | None = None) -> None:
+        reason = reason[:REASON_LENGTH_MAX].encode(errors="replace").decode()
+        retry = None if policy is None else policy_to_wire(policy)
+        await self._settle("Requeue", v1.RequeueRequest, delay_ms=delay_ms, reason=reason, retry=retry)
 
     async def extend(self, hold: float | None = None) -> Deadline:
         """Extends the time for which this consumer may hold the task to `hold` seconds from now.
@@ -471,9 +492,10 @@ class Task:
         extended = await self._settle("Extend", v1.ExtendRequest, hold_ms=limit_to_wire(hold))
         return Deadline(sent_at + extended.valid_ms / 1_000)
 
-    async def _settle(
-        self, call: str, request: Callable[..., Message], **fields: str | bytes | int | None
-    ) -> v1.SettleResponse:
+    async def _settle(self, call: str, request: Callable[..., Message], **fields: object) -> v1.SettleResponse:
+        return await self._write(call, request, v1.SettleResponse, **fields)
+
+    async def _write(self, call: str, request: Callable[..., Message], answer: type[A], **fields: object) -> A:
         queue = self._queue
         message = request(
             group=queue.group,
@@ -484,7 +506,7 @@ class Task:
             **fields,
         )
         within = SETTLE_TIMEOUTS * queue.connection.timeout
-        return await queue.connection.write(f"Tasks/{call}", message, v1.SettleResponse, within=within)
+        return await queue.connection.write(f"Tasks/{call}", message, answer, within=within)
 
 
 class Consumer(ReconnectingIterator[v1.ConsumeResponse, Task]):
@@ -519,4 +541,13 @@ class Consumer(ReconnectingIterator[v1.ConsumeResponse, Task]):
         # The only other response reports a lost session, and the stream ends after it.
         if response.WhichOneof("kind") == "task":
             task = response.task
-            yield Task(task.task, task.attempt, task.value, self._queue, task.schedule, limit_from_wire(task.due_ms))
+            yield Task(
+                task.task,
+                task.attempt,
+                task.value,
+                self._queue,
+                task.schedule,
+                limit_from_wire(task.due_ms),
+                task.attempts_used,
+                task.max_attempts,
+            )

@@ -4,32 +4,8 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, field
-from uuid import UUID
-
-_last = 0
-
-
-def uuid7() -> UUID:
-    """Returns a UUID of version 7 (RFC 9562, section 5.7) that is greater than all earlier ones of this process."""
-    global _last  # noqa: PLW0603
-    random = int.from_bytes(os.urandom(10))
-    fresh = time.time_ns() // 1_000_000 << 80 | random
-    fresh = fresh & ~(0xF << 76) | 0x7 << 76
-    fresh = fresh & ~(0x3 << 62) | 0x2 << 62
-    _last = max(fresh, _last + 1)
-    return UUID(int=_last)
-
-
-def _forget_last() -> None:
-    """Keeps forked children from all counting on from the same UUID."""
-    global _last  # noqa: PLW0603
-    _last = 0
-
-
-os.register_at_fork(after_in_child=_forget_last)
+from dataclasses import dataclass
+from uuid import UUID, uuid4
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,40 +16,61 @@ class RequestId:
     request: UUID
 
 
+WriteId = tuple[bytes, bytes]
+"""A `RequestId` as it is sent, which is much cheaper to create."""
+
 SPAN_MAX = 120
 """How many request IDs a slot may mint from its oldest in-flight write on.
 
 The cluster remembers the results of the last 128 writes of each client ID, and rejects an older one with `expired`.
 """
 
+VERSION_AND_VARIANT = 0x7 << 76 | 0x2 << 62
+RANDOM_BITS = 0xFFF << 64 | (1 << 61) - 1
+"""The bit above the lower ones stays free, so that counting on from them never reaches the variant."""
 
-@dataclass(slots=True)
+
 class _Slot:
-    client: UUID = field(default_factory=uuid7)
-    minted: int = 0
-    in_flight: set[int] = field(default_factory=set)
+    __slots__ = ("client", "in_flight", "minted")
+
+    def __init__(self) -> None:
+        self.client = uuid4().bytes
+        self.minted = 0
+        self.in_flight: dict[bytes, int] = {}
+        """The number of each request ID, oldest first."""
 
     def has_capacity(self) -> bool:
-        return not self.in_flight or self.minted - min(self.in_flight) < SPAN_MAX
+        return self.minted - next(iter(self.in_flight.values()), self.minted) < SPAN_MAX
 
 
 class ClientIdSlots:
-    """Mints a client's request IDs. It moves to another client ID while a delayed write is being overtaken."""
+    """Mints request IDs for one thread. It moves to another client ID while a delayed write is being overtaken."""
 
     def __init__(self) -> None:
-        self._slots: list[_Slot] = []
+        self._slot = _Slot()
+        self._slots = {self._slot.client: self._slot}
+        self._millisecond = 0
+        self._last = 0
 
-    @contextmanager
-    def mint(self) -> Iterator[RequestId]:
-        """Yields a new request ID. The write counts as in flight until the context ends."""
-        slot = next((slot for slot in self._slots if slot.has_capacity()), None)
-        if slot is None:
-            slot = _Slot()
-            self._slots.append(slot)
-        number = slot.minted
+    def mint(self) -> WriteId:
+        """Returns the IDs of a write, which counts as in flight until `finish`.
+
+        The request ID is a UUID of version 7 (RFC 9562, section 5.7) that is greater than all earlier ones.
+        """
+        slot = self._slot
+        if not slot.has_capacity():
+            slot = self._slot = next((other for other in self._slots.values() if other.has_capacity()), None) or _Slot()
+            self._slots[slot.client] = slot
+
+        if (millisecond := time.time_ns() // 1_000_000) > self._millisecond:
+            self._millisecond = millisecond
+            self._last = millisecond << 80 | VERSION_AND_VARIANT | int.from_bytes(os.urandom(10)) & RANDOM_BITS
+        self._last += 1
+        request = self._last.to_bytes(16)
+
+        slot.in_flight[request] = slot.minted
         slot.minted += 1
-        slot.in_flight.add(number)
-        try:
-            yield RequestId(slot.client, uuid7())
-        finally:
-            slot.in_flight.remove(number)
+        return slot.client, request
+
+    def finish(self, ids: WriteId) -> None:
+        del self._slots[ids[0]].in_flight[ids[1]]

@@ -14,9 +14,8 @@ from typing import Any, Generic, Self, TypeVar
 
 from google.protobuf.message import Message
 
-from coterie import _fork
 from coterie._connection import Connection
-from coterie._error import Error
+from coterie._error import Error, inherited
 from coterie._retry import STREAM_BACKOFF
 from coterie._stream import Stream
 from coterie._types import SessionState
@@ -54,7 +53,11 @@ class ReconnectingIterator(ABC, Generic[A, T]):
         return self
 
     async def __anext__(self) -> T:
-        _fork.check()
+        if self._stream is not None:
+            if self._stream.call.is_inherited():
+                raise inherited(type(self).__name__)
+            if not self._stream.is_on_running_loop():
+                self._close()
         task = asyncio.current_task()
         self._reader = None if task is None else weakref.ref(task)
         try:

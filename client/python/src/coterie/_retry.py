@@ -12,8 +12,12 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from coterie._error import Error
+from coterie._types import PERIOD_MS_MAX, milliseconds
+from coterie.v1 import coterie_pb2 as v1
 
 T = TypeVar("T")
+
+UINT32_MAX = 2**32 - 1
 
 
 class _DefaultPause(float):
@@ -70,6 +74,18 @@ CALL_BACKOFF = RetryPolicy(first_pause=0.01, longest_pause=0.25, jitter=0)
 """The pauses between the attempts of one call."""
 STREAM_BACKOFF = RetryPolicy(first_pause=0.02, longest_pause=1.0, jitter=0)
 """The pauses before a stream or a long wait is opened again."""
+
+
+def policy_to_wire(policy: RetryPolicy) -> v1.RetryPolicy:
+    """Encodes a policy for a requeue. What exceeds the sidecar's limits has the same effect as those."""
+    longest_pause = min(policy.longest_pause, PERIOD_MS_MAX / 1_000)
+    return v1.RetryPolicy(
+        first_pause_ms=milliseconds(min(policy.first_pause, longest_pause)),
+        factor_percent=round(min(policy.factor * 100, UINT32_MAX)),
+        longest_pause_ms=milliseconds(longest_pause),
+        jitter_percent=round(policy.jitter * 100),
+        max_attempts=int(min(policy.attempts or 0, UINT32_MAX)),
+    )
 
 
 def pauses(policy: RetryPolicy) -> Iterator[float]:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
+from coterie._block import block
 from coterie._error import Error
 from coterie._lease import LockGuard, Share
 from coterie._lock import TTL_DEFAULT, Acquirable, LockAcquisition, LockHandle, ShareAcquisition
@@ -27,7 +27,7 @@ class Semaphore(Acquirable[Share]):
         if not 1 <= self.of <= PERMITS_MAX:
             raise Error("invalid_argument", f"of: must be 1 to {PERMITS_MAX:,}, not {self.of}")
 
-    @asynccontextmanager
+    @block
     async def acquire(
         self, permits: int = 1, *, wait: float | None = None, ttl: float = TTL_DEFAULT
     ) -> AsyncIterator[Share]:
@@ -45,13 +45,13 @@ class ReadWriteLock(LockHandle):
     It is not reentrant, and a reader cannot become the writer without releasing.
     """
 
-    @asynccontextmanager
+    @block
     async def read(self, *, wait: float | None = None, ttl: float = TTL_DEFAULT) -> AsyncIterator[Share]:
         """Holds a reader's share for the duration of the `async with` block. All else is as in `Lock.acquire`."""
         async with ShareAcquisition(self, permits=1).hold(wait, ttl) as share:
             yield share
 
-    @asynccontextmanager
+    @block
     async def write(self, *, wait: float | None = None, ttl: float = TTL_DEFAULT) -> AsyncIterator[LockGuard]:
         """Holds the whole lock, like `Lock.acquire`."""
         async with LockAcquisition(self).hold(wait, ttl) as guard:

@@ -1,16 +1,17 @@
-"""A gRPC stream whose waits can be cancelled without closing it."""
+"""The responses of one gRPC call. A wait for them can be cancelled without closing the call."""
 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable
-from typing import Generic, TypeVar, cast
+from contextlib import suppress
+from typing import Generic, TypeVar
 
-import grpc
 from google.protobuf.message import Message
 
-from coterie import _fork
-from coterie._error import Error, from_status
+from coterie._error import Error, for_request, no_response
+from coterie._http2 import Call
 
 A = TypeVar("A", bound=Message)
 T = TypeVar("T")
@@ -26,67 +27,61 @@ def detach(work: Awaitable[T]) -> asyncio.Future[T]:
 class Stream(Generic[A]):
     """One stream from the sidecar. Its owner closes it on every path, because a traceback can delay `__del__`."""
 
-    def __init__(
-        self,
-        call: grpc.aio.UnaryStreamCall[Message, A] | grpc.aio.StreamStreamCall[Message, A],
-        endpoint: str,
-        open_within: float,
-    ) -> None:
-        self._call: grpc.aio.UnaryStreamCall[Message, A] | grpc.aio.StreamStreamCall[Message, A] | None = call
-        self._endpoint = endpoint
-        self._headers = detach(call.initial_metadata())
-        self._open_by = asyncio.get_running_loop().time() + open_within
-        self._reading: asyncio.Future[object] | None = None
-        self._writing: asyncio.Future[None] | None = None
+    def __init__(self, call: Call, changed: asyncio.Event, answer: type[A], open_within: float) -> None:
+        self.call = call
+        self._changed = changed
+        self._answer = answer
+        self._open_by = time.monotonic() + open_within
 
     async def opened(self) -> bool:
         """Waits until the sidecar has accepted or rejected the stream. `next` raises the rejection."""
-        if not self._headers.done():
-            await asyncio.wait((self._headers,), timeout=self._open_by - asyncio.get_running_loop().time())
-        if not self._headers.done():
-            raise Error("deadline_exceeded", "the stream was not opened in time", "later")
-        # An accepted stream has at least a date header. A rejected one has only trailers.
-        return not self._headers.cancelled() and bool(self._headers.result())
-
-    def send(self, message: Message) -> None:
-        """Queues a message on a bidirectional stream. `next` raises if the stream broke."""
-        call, previous = cast("grpc.aio.StreamStreamCall[Message, A]", self._call), self._writing
-
-        async def write() -> None:
-            if previous is not None:
-                await previous
-            await call.write(message)
-
-        self._writing = detach(write())
+        call = self.call
+        if not (call.is_accepted or call.is_ended):
+            try:
+                async with asyncio.timeout(self._open_by - time.monotonic()):
+                    while not (call.is_accepted or call.is_ended):
+                        await self._change()
+            except TimeoutError:
+                raise self.timed_out() from None
+        return call.is_accepted
 
     async def next(self) -> A | None:
         """Returns the next message, or `None` at the end."""
-        if self._call is None:
-            return None
-        # Cancelling the read itself would end the stream.
-        reading = self._reading = self._reading or detach(self._call.read())
-        if not reading.done():
-            await asyncio.wait((reading,))
-        self._reading = None
-        if reading.cancelled():
-            raise Error("disconnected", "the stream was closed", "later")
-        try:
-            message = reading.result()
-        except grpc.aio.AioRpcError as status:
-            raise from_status(status, self._endpoint) from None
-        return None if message is grpc.aio.EOF else cast(A, message)
+        while (message := self.call.take()) is None:
+            if self.call.error is not None:
+                raise for_request(self.call.error, None)
+            if self.call.is_ended:
+                return None
+            await self._change()
+        return self._answer.FromString(message)
 
-    def is_open(self) -> bool:
-        """Returns whether the stream has not been closed yet."""
-        return self._call is not None
+    async def _change(self) -> None:
+        self._changed.clear()
+        await self._changed.wait()
+
+    def timed_out(self) -> Error:
+        """Returns the error for a response that is overdue."""
+        return no_response(None) if self.call.is_started else self.call.channel.unreachable("it does not respond")
+
+    def is_on_running_loop(self) -> bool:
+        try:
+            return self.call.channel.loop is asyncio.get_running_loop()
+        except RuntimeError:
+            return False
 
     def close(self) -> None:
         """Cancels the stream."""
-        if self._call is None or _fork.is_broken():
-            return
-        if not self._call.done():
-            self._call.cancel()
-        self._call = self._reading = self._writing = None
+        if self.is_on_running_loop():
+            self.call.cancel()
+        else:
+            self._close_soon()
+
+    def _close_soon(self) -> None:
+        if self.call.is_open():
+            # The loop may be closed.
+            with suppress(RuntimeError):
+                self.call.channel.loop.call_soon_threadsafe(self.call.cancel)
 
     def __del__(self) -> None:
-        self.close()
+        # The garbage collector may interrupt any thread, also amid a frame of this connection.
+        self._close_soon()

@@ -7,14 +7,16 @@ import inspect
 import logging
 from collections.abc import Callable
 from contextlib import aclosing
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from coterie import _fork
+from coterie._callback import Raised, outcome
 from coterie._error import Error
-from coterie._group_view import follow
+from coterie._follow import follow
 from coterie._traces import create_untraced_task
 from coterie._types import MemberId, Term
+from coterie.group_event import Deleted, Elected, Resync, Snapshot, Vacated
 
 if TYPE_CHECKING:
     from coterie._group import Group
@@ -31,7 +33,6 @@ class Subscription:
     """The registration of a callback, returned by `Group.on_leader`. The end of a `with` block stops it."""
 
     def __init__(self, group: Group, callback: LeaderCallback) -> None:
-        _fork.check()
         self._is_stopped = False
         self._task = create_untraced_task(group.connection.tracer, self._listen(group, callback))
         _running.add(self._task)
@@ -51,22 +52,36 @@ class Subscription:
         self.stop()
 
     async def _listen(self, group: Group, callback: LeaderCallback) -> None:
-        reported = None
+        reported, term = None, Term(0)
         try:
-            async with aclosing(follow(lambda: group.watch(brief=True))) as views:
-                async for view in views:
+            async with aclosing(follow(lambda: group.watch(brief=True))) as changes:
+                async for change in changes:
                     # A cancellation takes effect only at a wait, and events may be buffered.
                     if self._is_stopped:
                         return
-                    current = (view.leader, view.term)
-                    if current == reported:
+                    match change:
+                        case Snapshot(state) | Resync(state):
+                            leader, term = state.leader, state.term
+                        case Elected():
+                            leader, term = change.leader, change.term
+                        case Vacated() | Deleted():
+                            leader = None
+                        case _:
+                            continue
+                    if (leader, term) == reported:
                         continue
-                    reported = current
-                    try:
-                        if inspect.isawaitable(result := callback(view.leader, view.term)):
-                            await result
-                    except Exception:
-                        log.exception("leader callback failed group=%s term=%d", group.name, view.term)
+                    reported = (leader, term)
+
+                    called = await outcome(partial(_call, callback, leader, term))
+                    if self._task.cancelling():
+                        return
+                    if isinstance(called, Raised):
+                        log.error("leader callback failed group=%s term=%d", group.name, term, exc_info=called.error)
         except Error as error:
             if error.code != "closed":
                 log.error("watch failed, leader callback stopped group=%s error=%s", group.name, error)
+
+
+async def _call(callback: LeaderCallback, leader: MemberId | None, term: Term) -> None:
+    if inspect.isawaitable(result := callback(leader, term)):
+        await result

@@ -21,13 +21,7 @@ class Span:
 
     def __init__(self, traceparent: str = "") -> None:
         self.traceparent = traceparent
-        self.metadata = [("traceparent", traceparent)] if traceparent else []
-        self.error_code = ""
-
-    def fail(self, code: str) -> None:
-        """Records an error. Only its code is kept, because the message may quote a key."""
-        if self.traceparent:
-            self.error_code = code
+        self.headers = [("traceparent", traceparent)] if traceparent else []
 
 
 UNTRACED = Span()
@@ -53,14 +47,13 @@ def _record(tracer: Tracer, method: str) -> Iterator[Span]:
         return
     recorded = tracer.start_span(f"coterie.v1.{method}", kind=trace.SpanKind.CLIENT)
     own = recorded.get_span_context()
-    span = Span(f"00-{own.trace_id:032x}-{own.span_id:016x}-{own.trace_flags:02x}")
     try:
-        yield span
+        yield Span(f"00-{own.trace_id:032x}-{own.span_id:016x}-{own.trace_flags:02x}")
     except BaseException as error:
-        span.fail(error.code if isinstance(error, Error) else type(error).__name__)
+        # Only the code is kept, because the message may quote a key.
+        code = error.code if isinstance(error, Error) else type(error).__name__
+        recorded.set_attribute("error.type", code)
+        recorded.set_status(trace.StatusCode.ERROR, code)
         raise
     finally:
-        if span.error_code:
-            recorded.set_attribute("error.type", span.error_code)
-            recorded.set_status(trace.StatusCode.ERROR, span.error_code)
         recorded.end()

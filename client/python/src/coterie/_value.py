@@ -6,6 +6,8 @@ Value = bytes | bytearray | memoryview | str
 
 def to_bytes(value: Value, field: str = "value") -> bytes:
     """Encodes a value. Rejects `None`, which protobuf would turn into an empty value."""
+    if type(value) is bytes:
+        return value
     if isinstance(value, str):
         return value.encode()
     if isinstance(value, bytes | bytearray | memoryview):
@@ -22,6 +24,6 @@ def check_text(field: str, text: object) -> None:
 
 def key_to_wire(key: str) -> str:
     """Rejects by name what protobuf would reject without one. It accepts UTF-8 in `bytes`, and `None` as no key."""
-    if not isinstance(key, bytes | None):
+    if not isinstance(key, str) and not isinstance(key, bytes | None):
         check_text("key", key)
     return key

@@ -20,14 +20,17 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from coterie._codec import JSON, Codec
-from coterie._error import Error
+from coterie import _fork, _released
+from coterie._callback import Raised, describe, outcome, text_of
+from coterie._codec import JSON, Codec, encode_reply
+from coterie._error import TASK_LOST, Error
+from coterie._heartbeat import Heartbeat, Hold
+from coterie._http2 import Call
 from coterie._map import Fence
 from coterie._queue import CREDIT_MAX, Consumer, Queue, Task
 from coterie._retry import CALL_BACKOFF, RetryPolicy
 from coterie._stream import detach
 from coterie._traces import create_untraced_task
-from coterie._value import to_bytes
 from coterie.v1 import coterie_pb2 as v1
 
 if TYPE_CHECKING:
@@ -42,14 +45,8 @@ CANCEL_WAIT = 1.0
 """Seconds that cancelled handlers get to stop, before their tasks go to others regardless."""
 DRAIN_TIMEOUT = 1.0
 """Seconds that a stop waits for the sidecar to confirm the drain. The sidecar completes it in any case."""
-EXTEND_INTERVAL_MIN = 0.25
-"""Seconds until a hold is first extended, and the least between two extensions. The shortest hold is 1 s."""
 REASON_BYTES_MAX = 253
 """The longest reason of a dead letter that a sidecar accepts."""
-DELAY_MAX = 366 * 24 * 3_600
-"""The longest delay of a requeue that a sidecar accepts, in seconds."""
-TASK_LOST = ("task_unknown", "group_unknown")
-"""The codes which say that a consumer does not hold a task any more."""
 
 log = logging.getLogger("coterie")
 
@@ -66,12 +63,16 @@ class Job(Generic[T]):
     id: int
     """The task's ID within its queue."""
     attempt: int
-    """The number of this delivery, starting at 1. Above 1, an earlier attempt may have done part of the work."""
+    """The fencing token of this delivery. Above 1, an earlier attempt may have done part of the work."""
     schedule: str
     """The schedule that submitted the task; empty if a producer did."""
     due: float | None
     """For the task of a schedule, its due time in Unix seconds."""
     _fence: Fence = field(repr=False)
+    attempts_used: int = 0
+    """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
+    max_attempts: int = 0
+    """How many attempts are allowed; 0 with an older sidecar or cluster."""
 
     def fence(self) -> Fence:
         """Returns the fence of this attempt, for `Map.fenced`."""
@@ -104,13 +105,13 @@ class Worker:
 
         | the handler | the task |
         |---|---|
-        | returns | is complete. A result other than `None` is the reply. |
+        | returns | is complete, and the result is the reply. `None` is `null` in JSON, and otherwise no bytes. |
         | raises `PermanentError` | becomes a dead letter. So does one whose value or reply cannot be converted. |
-        | raises another exception | is requeued, with the pause of `retry` or else that of `Task.requeue`. |
+        | raises anything else | is requeued, with the pause of `retry` or else that of `Task.requeue`. |
 
-        A task becomes a dead letter when its own attempts or those of `retry` are used up. The policy's total time does
-        not apply. The worker extends a task's hold while its handler runs, and cancels the handler when it learns that
-        the task has gone to another consumer.
+        A task becomes a dead letter when its own attempts or those of `retry` are used up, and has the last error as
+        its reason. The policy's total time does not apply. The worker keeps a task while its handler runs and the event
+        loop turns, and cancels the handler when it learns that the task has gone to another consumer.
         """
         if not 1 <= concurrency <= CREDIT_MAX:
             raise ValueError(f"concurrency: must be 1 to {CREDIT_MAX}, not {concurrency}")
@@ -124,6 +125,8 @@ class Worker:
         """Runs the handlers until `stop`. Cancelling this cancels the handlers without a grace time.
 
         Fails with `group_unknown` if the group does not exist or is deleted. A broken connection is no error.
+
+        A child that is forked meanwhile has the default action for SIGTERM, so that a pool of processes can end it.
         """
         if not self._runners:
             raise RuntimeError("the worker has no handler: call handle() before run()")
@@ -135,7 +138,8 @@ class Worker:
         try:
             runners = [detach(runner.run(self._stopping, self._grace)) for runner in self._runners.values()]
             try:
-                await asyncio.wait(runners)
+                with _fork.current().running(self):
+                    await asyncio.wait(runners)
             finally:
                 for runner in runners:
                     runner.cancel()
@@ -169,7 +173,8 @@ class _QueueRunner(Generic[T, R]):
         running: set[asyncio.Task[None]] = set()
         tag = str(uuid.uuid4())
         async with Consumer(self.queue, self.concurrency, 0, tag) as consumer:
-            taking, stopped = detach(self._take(consumer, running, stopping)), detach(stopping.wait())
+            heartbeat = Heartbeat(self.queue, tag)
+            taking, stopped = detach(self._take(consumer, heartbeat, running, stopping)), detach(stopping.wait())
             draining = detach(self._drain(tag, stopping))
             try:
                 await asyncio.wait((taking, stopped), return_when=asyncio.FIRST_COMPLETED)
@@ -182,6 +187,7 @@ class _QueueRunner(Generic[T, R]):
                 raise
             finally:
                 stopped.cancel()
+                heartbeat.stop()
                 for pending in (taking, *running):
                     pending.cancel()
                 await asyncio.wait((taking, *running), timeout=CANCEL_WAIT)
@@ -196,7 +202,9 @@ class _QueueRunner(Generic[T, R]):
             message = v1.DrainRequest(tag=tag)
             await self.queue.connection.read("Tasks/Drain", message, v1.DrainResponse, within=DRAIN_TIMEOUT)
 
-    async def _take(self, consumer: Consumer, running: set[asyncio.Task[None]], stopping: asyncio.Event) -> None:
+    async def _take(
+        self, consumer: Consumer, heartbeat: Heartbeat, running: set[asyncio.Task[None]], stopping: asyncio.Event
+    ) -> None:
         while True:
             # The credit alone is no limit: after a reconnect, it does not count the handlers that still run.
             while len(running) >= self.concurrency:
@@ -206,76 +214,76 @@ class _QueueRunner(Generic[T, R]):
                 return
             if task is None:
                 raise Error("group_unknown", f"the group {self.queue.group!r} was deleted")
-            processing = create_untraced_task(self.queue.connection.tracer, self._process(task, consumer))
+            # A task that was buffered when its stream ended has gone to another consumer.
+            if consumer._stream is None or not consumer._stream.call.is_open():
+                continue
+            work = self._process(task, consumer._stream.call, heartbeat)
+            processing = create_untraced_task(self.queue.connection.tracer, work)
             running.add(processing)
             processing.add_done_callback(running.discard)
 
-    async def _process(self, task: Task, consumer: Consumer) -> None:
-        settle = await self._handle(task)
+    async def _process(self, task: Task, stream: Call, heartbeat: Heartbeat) -> None:
+        if (settle := await self._handle(task, stream, heartbeat)) is None:
+            return
         try:
             await _through_outage(settle)
         except Error as error:
             log.warning("settlement failed queue=%s task=%d error=%s", self.queue.name, task.id, error)
             if error.code not in TASK_LOST:
                 # Only the end of the stream frees the task and its credit. The consumer registers again.
-                consumer._close()
+                stream.cancel()
 
-    async def _handle(self, task: Task) -> Callable[[], Awaitable[None]]:
-        """Runs the handler, and returns the call that settles the task."""
-        try:
-            job = Job(self.codec.decode(task.value), task.id, task.attempt, task.schedule, task.due, task.fence())
-        except Exception as error:
-            return partial(self._fail, task, f"cannot decode the value: {error}")
+    async def _handle(self, task: Task, stream: Call, heartbeat: Heartbeat) -> Callable[[], Awaitable[None]] | None:
+        """Runs the handler, and returns the call that settles the task, unless the end of its stream has done so."""
         processing = asyncio.current_task()
         assert processing is not None
-        extending = detach(self._extend(task, processing))
-        try:
-            result = await self._call(job)
-        except PermanentError as error:
-            return partial(self._fail, task, str(error) or type(error).__name__)
-        except (Exception, asyncio.CancelledError) as error:
-            if extending.done() and processing.uncancel() == 0:
-                # A task that was lost takes up credit until it is settled.
-                return task.requeue
-            # Without a request to cancel it, the handler has only awaited something that was cancelled.
-            if processing.cancelling():
-                raise asyncio.CancelledError from None
-            message = "handler failed queue=%s task=%d attempt=%d"
-            log.warning(message, self.queue.name, task.id, task.attempt, exc_info=True)
-            if self.retry and self.retry.attempts and task.attempt >= self.retry.attempts:
-                return partial(self._fail, task, f"{type(error).__name__}: {error}")
-            return partial(task.requeue, None if self.retry is None else min(self.retry.pause(task.attempt), DELAY_MAX))
-        finally:
-            extending.cancel()
-        return partial(self._reply, task, result)
+        # In a task of its own, the handler cannot cancel its settlement.
+        handling = asyncio.create_task(outcome(partial(self._call, task)))
+        with heartbeat.keep(Hold(task, stream, handling)) as hold:
+            try:
+                result = await handling
+            except asyncio.CancelledError as cancelled:
+                result = Raised(cancelled)
 
-    async def _call(self, job: Job[T]) -> R:
-        called = self.handler(job)
+        if not isinstance(result, Raised):
+            # A task that was lost takes up credit until it is settled.
+            return task.requeue if result is None else partial(self._reply, task, result)
+        error = result.error
+        if isinstance(error, PermanentError):
+            return partial(self._fail, task, text_of(error) or type(error).__name__)
+        if processing.cancelling():
+            raise asyncio.CancelledError
+        if hold.is_lost:
+            return task.requeue if stream.is_open() else None
+        message = "handler failed queue=%s task=%d attempt=%d"
+        log.warning(message, self.queue.name, task.id, task.attempt, exc_info=error)
+        return partial(self._requeue, task, describe(error))
+
+    async def _call(self, task: Task) -> bytes | None:
+        """Returns the handler's reply, or `None` if the start was not accepted."""
+        try:
+            await _through_outage(task.start)
+        except Error as error:
+            log.warning("start rejected, skipping the task queue=%s task=%d error=%s", self.queue.name, task.id, error)
+            return None
+
+        try:
+            value = self.codec.decode(task.value)
+        except Exception as error:
+            raise PermanentError(f"cannot decode the value: {text_of(error)}") from error
+        counts = task.attempts_used, task.max_attempts
+        called = self.handler(Job(value, task.id, task.attempt, task.schedule, task.due, task.fence(), *counts))
         if not inspect.isawaitable(called):
             # Another attempt would only repeat what the function has done.
             raise PermanentError("the handler returned no awaitable; make it `async def`, or use coterie.sync")
-        return await called
+        result = await called
 
-    async def _extend(self, task: Task, processing: asyncio.Task[None]) -> None:
-        """Extends the hold until this is cancelled. A task does not say how long its hold is; an extension does."""
-        pause = EXTEND_INTERVAL_MIN
-        while True:
-            await asyncio.sleep(pause)
-            try:
-                pause = max((await task.extend()).remaining() / 3, EXTEND_INTERVAL_MIN)
-            except Error as error:
-                if error.code in TASK_LOST:
-                    log.warning("task lost, cancelling its handler queue=%s task=%d", self.queue.name, task.id)
-                    processing.cancel()
-                    return
-                pause = EXTEND_INTERVAL_MIN
-
-    async def _reply(self, task: Task, result: R) -> None:
         try:
-            reply = None if result is None else to_bytes(self.reply_codec.encode(result), "reply")
+            return encode_reply(self.reply_codec, result)
         except Exception as error:
-            await self._fail(task, f"cannot encode the reply: {error}")
-            return
+            raise PermanentError(f"cannot encode the reply: {text_of(error)}") from error
+
+    async def _reply(self, task: Task, reply: bytes) -> None:
         try:
             await task.reply(reply)
         except Error as error:
@@ -283,13 +291,21 @@ class _QueueRunner(Generic[T, R]):
                 raise
             await self._fail(task, f"the reply was rejected: {error.message}")
 
+    async def _requeue(self, task: Task, reason: str) -> None:
+        if task.max_attempts or self.retry is None:
+            await task._requeue(reason, policy=self.retry)
+        elif (pause := _released.pause_after(task, self.retry)) is not None:
+            await task.requeue(pause)
+        else:
+            await self._fail(task, reason)
+
     async def _fail(self, task: Task, reason: str) -> None:
         log.warning("task failed, making it a dead letter queue=%s task=%d reason=%r", self.queue.name, task.id, reason)
         await task.fail(_dead_letter_reason(reason))
 
 
 async def _through_outage(settle: Callable[[], Awaitable[None]]) -> None:
-    """Repeats a settlement until it has a final result. A second one cannot apply, because each names its attempt."""
+    """Repeats a start or a settlement until it has a final result. Each names its attempt, and so applies once."""
     while True:
         try:
             return await settle()

@@ -5,7 +5,8 @@
         client.map("reports").fenced(held.fence()).put("state", "done")
 
 It has the names of `coterie`, without `await` and `async`. The asyncio SDK does the work, in one background thread. So
-leases and memberships are kept while your threads block, and threads may share all objects.
+leases and memberships are kept while your threads block, and threads may share all objects. Under gevent and eventlet,
+a call blocks only its greenlet.
 
 | in asyncio | here |
 |---|---|
@@ -14,8 +15,8 @@ leases and memberships are kept while your threads block, and threads may share 
 | `CancelledError` in a leader's work or a handler | `Cancelled` from blocking calls and `sleep`; `is_cancelled` |
 | `aclose` | `close` |
 
-A forked child can use its parent's client, unless the parent had a stream open at the fork: a membership, a watch, a
-consumer, a receiver or a wait. Calls then fail with `forked`. What the parent holds stays the parent's.
+A forked child can use its parent's client, and gets a connection of its own. What the parent holds stays the parent's:
+the child's calls on such a guard, member, watch, consumer or receiver fail with `forked`.
 """
 
 from coterie import (

@@ -15,22 +15,22 @@ import asyncio
 import contextvars
 import inspect
 import math
-import queue
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Generic, TypeVar
 
+from coterie import _fork
+from coterie._callback import describe
 from coterie._error import Error
 from coterie.sync import _loop
+from coterie.sync._inbox import Empty, Inbox, new_inbox
 
 T = TypeVar("T")
 
 INTERRUPT_WAIT = 1.0
 """Seconds that an interrupted call waits for its cleanup, which then continues in the background."""
-THREAD_IDLE_MAX = 60.0
-"""Seconds after which a thread without a callback ends."""
 
 
 class Cancelled(BaseException):
@@ -113,22 +113,20 @@ class _Call(Generic[T]):
         self._undo = undo
         self._task: asyncio.Task[T] | None = None
         self._is_abandoned = False
-        self.inbox: queue.SimpleQueue[_Callback[Any] | None] = queue.SimpleQueue()
+        self.inbox: Inbox[_Callback[Any] | None] = new_inbox()
         self.callbacks: set[_Callback[Any]] = set()
         """The callbacks that wait for the caller's thread, or run in it."""
 
     def run(self) -> T:
-        thread = None
+        thread = _loop.current()
         try:
-            thread = _loop.submit(self._start)
-            while (callback := self.inbox.get()) is not None:
+            thread.loop.call_soon_threadsafe(self._start, thread)
+            while (callback := self._next_callback()) is not None:
                 callback.run()
-                if not _loop.is_own(thread):
+                if not thread.is_own():
                     raise Error("forked", "this process was forked inside a callback, whose call is the parent's")
-        except BaseException as error:
-            # After `submit` has refused the call, there is nothing to cancel.
-            if thread is not None or not isinstance(error, Error | RuntimeError):
-                self._interrupt(thread)
+        except BaseException:
+            self._interrupt(thread)
             raise
         task = self._task
         self._forget()
@@ -141,8 +139,16 @@ class _Call(Generic[T]):
             del task
         if self._scope is not None and self._scope.is_cancelled:
             raise Cancelled
-        # gRPC cancels the calls of a channel that closes.
-        raise Error("closed", "this client was closed during the call; a write may have been applied")
+        raise RuntimeError("a callback raised Cancelled, but nothing had cancelled it")
+
+    def _next_callback(self) -> _Callback[Any] | None:
+        if self._deadline == math.inf:
+            return self.inbox.get()
+        try:
+            # The loop enforces the deadline, unless a codec blocks it or a cleanup takes long.
+            return self.inbox.get(timeout=max(self._deadline - time.monotonic(), 0) + INTERRUPT_WAIT)
+        except Empty:
+            raise TimeoutError from None
 
     def _start(self, thread: _loop.LoopThread) -> None:
         task = self._task = thread.spawn(self._limited())
@@ -155,21 +161,24 @@ class _Call(Generic[T]):
 
     async def _limited(self) -> T:
         _caller.set(self)
-        async with asyncio.timeout(None if self._deadline == math.inf else self._deadline - time.monotonic()):
-            assert self._work is not None
+        assert self._work is not None
+        if self._deadline == math.inf:
+            return await self._work()
+        async with asyncio.timeout(self._deadline - time.monotonic()):
             return await self._work()
 
     def _forget(self) -> None:
         """Lets go of the caller's objects. Background tasks that the call has started keep it in their context."""
         self._task = self._work = self._undo = None
 
-    def _interrupt(self, thread: _loop.LoopThread | None) -> None:
-        if thread is not None and not _loop.is_own(thread):
+    def _interrupt(self, thread: _loop.LoopThread) -> None:
+        if not thread.is_own() or not _loop.is_usable():
             return
-        finished = threading.Event()
-        with suppress(Error):
-            _loop.submit(lambda own: own.spawn(self._abandon()).add_done_callback(lambda _: finished.set()))
-            finished.wait(INTERRUPT_WAIT)
+        finished: Inbox[object] = new_inbox()
+        thread.loop.call_soon_threadsafe(lambda: thread.spawn(self._abandon()).add_done_callback(finished.put))
+        if time.monotonic() < self._deadline:
+            with suppress(Empty):
+                finished.get(timeout=INTERRUPT_WAIT)
 
     async def _abandon(self) -> None:
         if (task := self._task) is None:
@@ -178,7 +187,9 @@ class _Call(Generic[T]):
         self._is_abandoned = True
         for callback in self.callbacks:
             callback.give_up()
-        await asyncio.wait((task,))
+        # An item that is put back must precede the caller's next call.
+        if not task.done():
+            await asyncio.wait((task,))
         if not task.cancelled() and task.exception() is None and self._undo is not None:
             with suppress(Error):
                 await self._undo(task.result())
@@ -196,6 +207,7 @@ class _Callback(Generic[T]):
         # The timeout of the call around a callback reaches it as a cancellation.
         self._context.run(_deadline.set, math.inf)
         self._loop = asyncio.get_running_loop()
+        self._process = _fork.current()
         self._ended = asyncio.Event()
         self._result: list[T] = []
         self._error: Exception | None = None
@@ -212,9 +224,11 @@ class _Callback(Generic[T]):
         except BaseException as error:
             if not in_pool:
                 raise
-            # As an exception of a task, this would end the loop.
-            self._error = RuntimeError(f"the callback raised {error!r}")
-        self._loop.call_soon_threadsafe(self._ended.set)
+            # As an exception of a task, this could end the loop or pass for a cancellation.
+            self._error = RuntimeError(f"the callback raised {describe(error)}")
+            self._error.__cause__ = error
+        if self._process is _fork.current():
+            self._loop.call_soon_threadsafe(self._ended.set)
 
     def give_up(self) -> None:
         """Ends the wait for a function that was interrupted or will never run."""
@@ -248,37 +262,50 @@ async def in_caller(function: Callable[[], T]) -> T:
 
 
 class ThreadPool:
-    """Threads for callbacks, as many as run at once. They are reused, because a framework keeps connections per thread.
+    """Threads for callbacks, or greenlets where those replace threads. So the application starts them, not the loop.
 
-    They are daemons: the exit of the process waits for those of `ThreadPoolExecutor`, however long they block.
+    The thread that was idle last runs the next callback, because a framework keeps connections per thread. They are
+    daemons: the exit of the process waits for those of `ThreadPoolExecutor`, however long they block.
     """
 
-    def __init__(self, name: str) -> None:
-        self._name = name
-        self._callbacks: queue.SimpleQueue[_Callback[Any]] = queue.SimpleQueue()
-        self._lock = threading.Lock()
-        self._threads = 0
-        self._busy = 0
+    def __init__(self, name: str, size: int) -> None:
+        self._thread = _loop.current()
+        self._idle: asyncio.LifoQueue[Inbox[_Callback[Any] | None]] = asyncio.LifoQueue()
+        self._is_closed = False
+        try:
+            for _ in range(size):
+                threading.Thread(target=self._serve, name=name, daemon=True).start()
+        except BaseException:
+            self.close()
+            raise
 
     async def run(self, function: Callable[[], T]) -> T:
         callback = _Callback(function)
-        with self._lock:
-            if self._busy == self._threads:
-                threading.Thread(target=self._serve, name=self._name, daemon=True).start()
-                self._threads += 1
-            self._busy += 1
-        self._callbacks.put(callback)
-        try:
-            return await callback.outcome()
-        finally:
-            self._busy -= 1
+        (await self._idle.get()).put(callback)
+        return await callback.outcome()
+
+    def close(self) -> None:
+        """Ends each thread once it is idle."""
+        if self._thread.is_own():
+            self._thread.loop.call_soon_threadsafe(self._close)
+
+    def _close(self) -> None:
+        self._is_closed = True
+        while not self._idle.empty():
+            self._idle.get_nowait().put(None)
+
+    def _on_idle(self, inbox: Inbox[_Callback[Any] | None]) -> None:
+        if self._is_closed:
+            inbox.put(None)
+        else:
+            self._idle.put_nowait(inbox)
 
     def _serve(self) -> None:
-        while True:
-            try:
-                self._callbacks.get(timeout=THREAD_IDLE_MAX).run(in_pool=True)
-            except queue.Empty:
-                with self._lock:
-                    if self._threads > self._busy:
-                        self._threads -= 1
-                        return
+        inbox: Inbox[_Callback[Any] | None] = new_inbox()
+        # A child that a callback has forked gets no further one.
+        while self._thread.is_own():
+            self._thread.loop.call_soon_threadsafe(self._on_idle, inbox)
+            if (callback := inbox.get()) is None:
+                return
+            callback.run(in_pool=True)
+            del callback

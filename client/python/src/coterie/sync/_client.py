@@ -28,7 +28,6 @@ class Client(Wrapper[aio.Client]):
         self, endpoint: str = DEFAULT_ENDPOINT, *, timeout: float = 5.0, tracer_provider: TracerProvider | None = None
     ) -> None:
         super().__init__(aio.Client(endpoint, timeout=timeout, tracer_provider=tracer_provider))
-        _loop.register(self._inner._connection)
 
     @classmethod
     def from_env(cls, *, timeout: float = 5.0, tracer_provider: TracerProvider | None = None) -> Self:
@@ -47,7 +46,7 @@ class Client(Wrapper[aio.Client]):
     queues = blocking(aio.Client.queues)
 
     def close(self) -> None:
-        """Closes the connection, which ends the client's streams and memberships, and the calls of other threads."""
+        """Closes the connection. That ends the client's streams, memberships and locks, and other threads' calls."""
         if _loop.is_usable():
             run_cleanup(self._inner.close)
 

@@ -100,9 +100,15 @@ class Group(Handle[aio.Group]):
     def on_leader(self, callback: Callable[[aio.MemberId | None, aio.Term], object]) -> Subscription:
         """Calls `callback(leader, term)` in another thread at each change; see `coterie.Group.on_leader`."""
         check_plain("callback", callback)
-        pool = ThreadPool(f"coterie-{self.name}")
+        pool = ThreadPool(f"coterie-{self.name}", 1)
 
         async def subscribe() -> aio.Subscription:
-            return self._inner.on_leader(lambda leader, term: pool.run(lambda: callback(leader, term)))
+            subscription = self._inner.on_leader(lambda leader, term: pool.run(lambda: callback(leader, term)))
+            subscription._task.add_done_callback(lambda _: pool.close())
+            return subscription
 
-        return Subscription(run(subscribe, undo=_stop))
+        try:
+            return Subscription(run(subscribe, undo=_stop))
+        except BaseException:
+            pool.close()
+            raise

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import ExitStack, closing
 from typing import TypeVar
 
 import coterie as aio
 from coterie.sync import _loop
-from coterie.sync._call import ThreadPool, check_plain
-from coterie.sync._wrap import Wrapper, blocking
+from coterie.sync._call import ThreadPool, check_plain, run
+from coterie.sync._wrap import Wrapper
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -17,7 +18,25 @@ R = TypeVar("R")
 class Worker(Wrapper[aio.Worker]):
     """Runs handlers in threads for the queues of one group; see `coterie.Worker`."""
 
-    run = blocking(aio.Worker.run)
+    def __init__(self, inner: aio.Worker) -> None:
+        super().__init__(inner)
+        self._pools: dict[str, ThreadPool] = {}
+
+    def run(self) -> None:
+        """Runs the handlers until `stop`; see `coterie.Worker.run`. Ctrl-C cancels them without a grace time."""
+        with ExitStack() as open_pools:
+            pools = {
+                queue: open_pools.enter_context(closing(ThreadPool(f"coterie-{queue}", runner.concurrency)))
+                for queue, runner in self._inner._runners.items()
+            }
+
+            async def run_in_pools() -> None:
+                # A second call fails, and leaves the first its threads.
+                if not self._inner._is_running:
+                    self._pools = pools
+                await self._inner.run()
+
+            run(run_in_pools)
 
     def handle(  # noqa: PLR0913
         self,
@@ -35,10 +54,9 @@ class Worker(Wrapper[aio.Worker]):
         notices neither runs on after its task has gone to another consumer, and its result is discarded.
         """
         check_plain("handler", handler)
-        pool = ThreadPool(f"coterie-{queue}")
 
         async def in_thread(job: aio.Job[T]) -> R:
-            return await pool.run(lambda: handler(job))
+            return await self._pools[queue].run(lambda: handler(job))
 
         self._inner.handle(queue, in_thread, concurrency=concurrency, codec=codec, reply_codec=reply_codec, retry=retry)
 

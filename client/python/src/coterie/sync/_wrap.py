@@ -6,12 +6,14 @@ import functools
 import inspect
 import os
 import sys
+import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, ContextDecorator, contextmanager, suppress
 from types import TracebackType
-from typing import Any, Concatenate, Generic, Never, ParamSpec, Self, TypeVar, cast, overload
+from typing import Any, Concatenate, Generic, Never, NoReturn, ParamSpec, Self, TypeVar, cast, overload
 
-from coterie._error import Error
+from coterie._block import not_entered
+from coterie._error import Error, inherited
 from coterie._handle import Handle as AsyncHandle
 from coterie._request_id import RequestId
 from coterie._resume import ReconnectingIterator
@@ -20,6 +22,7 @@ from coterie.sync._call import run, run_cleanup
 
 A = TypeVar("A")
 A_co = TypeVar("A_co", covariant=True)
+F = TypeVar("F", bound=Callable[..., Any])
 H = TypeVar("H", bound=AsyncHandle)
 S_co = TypeVar("S_co", bound=ReconnectingIterator[Any, Any], covariant=True)
 T = TypeVar("T")
@@ -58,9 +61,7 @@ class Owned(Wrapper[A_co]):
 
     def _unwrap(self) -> A_co:
         if not self._is_own():
-            raise Error(
-                "forked", f"this {type(self).__name__} belongs to the parent process: create one in this process"
-            )
+            raise inherited(type(self).__name__)
         return self._inner
 
 
@@ -130,12 +131,48 @@ def block(
     method: Callable[Concatenate[A, P], AbstractAsyncContextManager[T]], wrap: Callable[[T], W]
 ) -> Callable[Concatenate[Wrapper[A], P], AbstractContextManager[W, None]]:
     """For a method that holds something for the duration of a block."""
-    return _derive(method, lambda bound: _hold(bound, wrap))  # type: ignore[no-any-return]
+    name = method.__qualname__
+    return _derive(method, lambda bound: _Block(name, lambda: _hold(bound, wrap)))  # type: ignore[no-any-return]
 
 
 def _iterate(items: AsyncIterator[T]) -> Iterator[T]:
     while (item := run(lambda: anext(items, None))) is not None:
         yield item
+
+
+class _Block(AbstractContextManager[T, None], ContextDecorator):
+    """Does nothing until it is entered, unlike `threading.Lock.acquire`. So any other use fails or warns."""
+
+    def __init__(self, name: str, create: Callable[[], AbstractContextManager[T]]) -> None:
+        self._name = name
+        self._create = create
+        self._context = create()
+        self._is_used = False
+
+    def __enter__(self) -> T:
+        self._is_used = True
+        return self._context.__enter__()
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._context.__exit__(kind, error, trace)
+
+    def __call__(self, function: F) -> F:
+        self._is_used = True
+        return super().__call__(function)
+
+    def _recreate_cm(self) -> _Block[T]:
+        """As a decorator, gives each call a block of its own."""
+        return _Block(self._name, self._create)
+
+    def __bool__(self) -> NoReturn:
+        self._is_used = True
+        raise TypeError(not_entered(self._name, "with"))
+
+    def __del__(self) -> None:
+        if not self._is_used:
+            warnings.warn(not_entered(self._name, "with"), RuntimeWarning, stacklevel=2)
 
 
 @contextmanager
@@ -211,6 +248,5 @@ class StreamIterator(Owned[S_co], Generic[S_co, T]):
         self.close()
 
     def __del__(self) -> None:
-        # gRPC's objects may be touched only on the loop.
         if not sys.is_finalizing() and self._is_own():
             _loop.post(self._inner._close)

@@ -531,6 +531,24 @@ class SelfState(_message.Message):
     releasing: bool
     def __init__(self, member: _Optional[int] = ..., leads: bool = ..., term: _Optional[int] = ..., valid_ms: _Optional[int] = ..., session: _Optional[_Union[SessionState, str]] = ..., releasing: bool = ...) -> None: ...
 
+class WaitForMembersRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "members", "member", "wait_ms")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    members: int
+    member: int
+    wait_ms: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., members: _Optional[int] = ..., member: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+
+class WaitForMembersResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class StatusRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
@@ -819,6 +837,50 @@ class AddResponse(_message.Message):
     ttl_ms: int
     def __init__(self, value: _Optional[int] = ..., revision: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
 
+class TakePermitsRequest(_message.Message):
+    __slots__ = ("map", "partition_group", "key", "permits", "limit", "period_ms", "wait_ms")
+    MAP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    PERMITS_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    map: str
+    partition_group: str
+    key: str
+    permits: int
+    limit: int
+    period_ms: int
+    wait_ms: int
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., permits: _Optional[int] = ..., limit: _Optional[int] = ..., period_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+
+class TakePermitsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class WaitForNumberRequest(_message.Message):
+    __slots__ = ("map", "partition_group", "key", "min", "max", "wait_ms")
+    MAP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    MIN_FIELD_NUMBER: _ClassVar[int]
+    MAX_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    map: str
+    partition_group: str
+    key: str
+    min: int
+    max: int
+    wait_ms: int
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., min: _Optional[int] = ..., max: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+
+class WaitForNumberResponse(_message.Message):
+    __slots__ = ("value",)
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    value: int
+    def __init__(self, value: _Optional[int] = ...) -> None: ...
+
 class TransactRequest(_message.Message):
     __slots__ = ("map", "partition_group", "conditions", "changes", "fence")
     MAP_FIELD_NUMBER: _ClassVar[int]
@@ -1026,20 +1088,22 @@ class CreateLockResponse(_message.Message):
     def __init__(self, partition_group: _Optional[str] = ..., replication: _Optional[_Union[Replication, _Mapping]] = ...) -> None: ...
 
 class AcquireRequest(_message.Message):
-    __slots__ = ("lock", "partition_group", "wait_ms", "ttl_ms", "permits", "of")
+    __slots__ = ("lock", "partition_group", "wait_ms", "ttl_ms", "permits", "of", "ends_with_stream")
     LOCK_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     PERMITS_FIELD_NUMBER: _ClassVar[int]
     OF_FIELD_NUMBER: _ClassVar[int]
+    ENDS_WITH_STREAM_FIELD_NUMBER: _ClassVar[int]
     lock: str
     partition_group: str
     wait_ms: int
     ttl_ms: int
     permits: int
     of: int
-    def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., wait_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., permits: _Optional[int] = ..., of: _Optional[int] = ...) -> None: ...
+    ends_with_stream: bool
+    def __init__(self, lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., wait_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., permits: _Optional[int] = ..., of: _Optional[int] = ..., ends_with_stream: bool = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
     __slots__ = ("token", "ttl_ms", "revision", "share")
@@ -1250,18 +1314,68 @@ class ConsumeResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., session: _Optional[_Union[SessionState, str]] = ...) -> None: ...
 
 class Task(_message.Message):
-    __slots__ = ("task", "attempt", "value", "schedule", "due_ms")
+    __slots__ = ("task", "attempt", "value", "schedule", "due_ms", "attempts_used", "max_attempts", "hold_ms")
     TASK_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     DUE_MS_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_USED_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    HOLD_MS_FIELD_NUMBER: _ClassVar[int]
     task: int
     attempt: int
     value: bytes
     schedule: str
     due_ms: int
-    def __init__(self, task: _Optional[int] = ..., attempt: _Optional[int] = ..., value: _Optional[bytes] = ..., schedule: _Optional[str] = ..., due_ms: _Optional[int] = ...) -> None: ...
+    attempts_used: int
+    max_attempts: int
+    hold_ms: int
+    def __init__(self, task: _Optional[int] = ..., attempt: _Optional[int] = ..., value: _Optional[bytes] = ..., schedule: _Optional[str] = ..., due_ms: _Optional[int] = ..., attempts_used: _Optional[int] = ..., max_attempts: _Optional[int] = ..., hold_ms: _Optional[int] = ...) -> None: ...
+
+class StartRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "queue", "task", "attempt")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    queue: str
+    task: int
+    attempt: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ..., attempt: _Optional[int] = ...) -> None: ...
+
+class StartResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class HeartbeatRequest(_message.Message):
+    __slots__ = ("tag",)
+    TAG_FIELD_NUMBER: _ClassVar[int]
+    tag: str
+    def __init__(self, tag: _Optional[str] = ...) -> None: ...
+
+class HeartbeatResponse(_message.Message):
+    __slots__ = ("lost", "consumers")
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    CONSUMERS_FIELD_NUMBER: _ClassVar[int]
+    lost: _containers.RepeatedCompositeFieldContainer[LostTask]
+    consumers: int
+    def __init__(self, lost: _Optional[_Iterable[_Union[LostTask, _Mapping]]] = ..., consumers: _Optional[int] = ...) -> None: ...
+
+class LostTask(_message.Message):
+    __slots__ = ("group", "queue", "task", "attempt")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    queue: str
+    task: int
+    attempt: int
+    def __init__(self, group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class AckRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task", "attempt", "reply")
@@ -1296,20 +1410,38 @@ class FailRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class RequeueRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "queue", "task", "attempt", "delay_ms")
+    __slots__ = ("group", "partition_group", "queue", "task", "attempt", "delay_ms", "reason", "retry")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    RETRY_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     queue: str
     task: int
     attempt: int
     delay_ms: int
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ..., attempt: _Optional[int] = ..., delay_ms: _Optional[int] = ...) -> None: ...
+    reason: str
+    retry: RetryPolicy
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ..., attempt: _Optional[int] = ..., delay_ms: _Optional[int] = ..., reason: _Optional[str] = ..., retry: _Optional[_Union[RetryPolicy, _Mapping]] = ...) -> None: ...
+
+class RetryPolicy(_message.Message):
+    __slots__ = ("first_pause_ms", "factor_percent", "longest_pause_ms", "jitter_percent", "max_attempts")
+    FIRST_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    FACTOR_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    LONGEST_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    JITTER_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    first_pause_ms: int
+    factor_percent: int
+    longest_pause_ms: int
+    jitter_percent: int
+    max_attempts: int
+    def __init__(self, first_pause_ms: _Optional[int] = ..., factor_percent: _Optional[int] = ..., longest_pause_ms: _Optional[int] = ..., jitter_percent: _Optional[int] = ..., max_attempts: _Optional[int] = ...) -> None: ...
 
 class ExtendRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task", "attempt", "hold_ms")
@@ -1630,7 +1762,7 @@ class OperationBatch(_message.Message):
     def __init__(self, operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ...) -> None: ...
 
 class Operation(_message.Message):
-    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "traceparent", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain")
+    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "traceparent", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -1691,6 +1823,11 @@ class Operation(_message.Message):
     DELETE_SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     LIST_SCHEDULES_FIELD_NUMBER: _ClassVar[int]
     DRAIN_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    TAKE_PERMITS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FOR_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FOR_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     id: int
     timeout_ms: int
     client_id: bytes
@@ -1751,7 +1888,12 @@ class Operation(_message.Message):
     delete_schedule: DeleteScheduleRequest
     list_schedules: ListSchedulesRequest
     drain: DrainRequest
-    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., traceparent: _Optional[str] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ..., add: _Optional[_Union[AddRequest, _Mapping]] = ..., transact: _Optional[_Union[TransactRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleRequest, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesRequest, _Mapping]] = ..., drain: _Optional[_Union[DrainRequest, _Mapping]] = ...) -> None: ...
+    start: StartRequest
+    heartbeat: HeartbeatRequest
+    take_permits: TakePermitsRequest
+    wait_for_number: WaitForNumberRequest
+    wait_for_members: WaitForMembersRequest
+    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., traceparent: _Optional[str] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ..., add: _Optional[_Union[AddRequest, _Mapping]] = ..., transact: _Optional[_Union[TransactRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleRequest, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesRequest, _Mapping]] = ..., drain: _Optional[_Union[DrainRequest, _Mapping]] = ..., start: _Optional[_Union[StartRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatRequest, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsRequest, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberRequest, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersRequest, _Mapping]] = ...) -> None: ...
 
 class Cancel(_message.Message):
     __slots__ = ()
@@ -1764,7 +1906,7 @@ class ResultBatch(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain")
+    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members")
     ID_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     PUT_FIELD_NUMBER: _ClassVar[int]
@@ -1823,6 +1965,11 @@ class Result(_message.Message):
     DELETE_SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     LIST_SCHEDULES_FIELD_NUMBER: _ClassVar[int]
     DRAIN_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    TAKE_PERMITS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FOR_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FOR_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     id: int
     failure: Failure
     put: PutResponse
@@ -1881,7 +2028,12 @@ class Result(_message.Message):
     delete_schedule: DeleteScheduleResponse
     list_schedules: ListSchedulesResponse
     drain: DrainResponse
-    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ..., touch: _Optional[_Union[TouchResponse, _Mapping]] = ..., add: _Optional[_Union[AddResponse, _Mapping]] = ..., transact: _Optional[_Union[TransactResponse, _Mapping]] = ..., set_schedule: _Optional[_Union[Schedule, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleResponse, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesResponse, _Mapping]] = ..., drain: _Optional[_Union[DrainResponse, _Mapping]] = ...) -> None: ...
+    start: StartResponse
+    heartbeat: HeartbeatResponse
+    take_permits: TakePermitsResponse
+    wait_for_number: WaitForNumberResponse
+    wait_for_members: WaitForMembersResponse
+    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ..., touch: _Optional[_Union[TouchResponse, _Mapping]] = ..., add: _Optional[_Union[AddResponse, _Mapping]] = ..., transact: _Optional[_Union[TransactResponse, _Mapping]] = ..., set_schedule: _Optional[_Union[Schedule, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleResponse, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesResponse, _Mapping]] = ..., drain: _Optional[_Union[DrainResponse, _Mapping]] = ..., start: _Optional[_Union[StartResponse, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatResponse, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsResponse, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberResponse, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersResponse, _Mapping]] = ...) -> None: ...
 
 class Begun(_message.Message):
     __slots__ = ()

@@ -1,0 +1,130 @@
+"""Does for a released sidecar what a current one does itself: it extends holds, counts attempts, and waits.
+
+Such a sidecar delivers tasks with `max_attempts` 0, and rejects a wait with `not_in_this_version`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from typing import TYPE_CHECKING
+
+from coterie import group_event
+from coterie._error import TASK_LOST, Error
+from coterie._follow import follow
+from coterie._stream import detach
+from coterie.v1 import coterie_pb2 as v1
+
+if TYPE_CHECKING:
+    from coterie._counter import Counter, RateLimiter
+    from coterie._group import Group
+    from coterie._member import Member
+    from coterie._queue import Task
+    from coterie._retry import RetryPolicy
+
+ATTEMPTS_JUMP = 2**20
+"""The step by which a restore raises the attempt numbers of all tasks."""
+EXTEND_INTERVAL_MIN = 0.25
+"""Seconds until a hold is first extended, and the least between two extensions. The shortest hold is 1 s."""
+DELAY_MAX = 366 * 24 * 3_600
+"""The longest delay of a requeue that a sidecar accepts, in seconds."""
+POLL_INTERVAL = 0.05
+"""Seconds between two reads of a number."""
+
+
+async def extend(task: Task, on_lost: Callable[[], None]) -> None:
+    """Extends the hold until this is cancelled. A task does not say how long its hold is; an extension does."""
+    pause = EXTEND_INTERVAL_MIN
+    while True:
+        await asyncio.sleep(pause)
+        try:
+            pause = max((await task.extend()).remaining() / 3, EXTEND_INTERVAL_MIN)
+        except Error as error:
+            if error.code in TASK_LOST:
+                on_lost()
+                return
+            pause = EXTEND_INTERVAL_MIN
+
+
+def pause_after(task: Task, policy: RetryPolicy) -> float | None:
+    """Returns the pause before the next attempt, or `None` if the policy allows none."""
+    used = task.attempt % ATTEMPTS_JUMP
+    return None if policy.attempts and used >= policy.attempts else min(policy.pause(used), DELAY_MAX)
+
+
+async def wait_for_number(counter: Counter, is_reached: Callable[[int], bool]) -> None:
+    while True:
+        try:
+            if is_reached(await counter.get()):
+                return
+        except Error as error:
+            if error.retry == "never":
+                raise
+        await asyncio.sleep(POLL_INTERVAL)
+
+
+async def take_permits(limiter: RateLimiter, permits: int) -> None:
+    while not await limiter.try_acquire(permits):
+        await wait_for_number(limiter._map.counter(limiter.key), lambda used: used + permits <= limiter.limit)
+
+
+async def lacks_barriers(group: Group) -> bool:
+    """An entrant must know this before it joins: a later watch could miss members that have passed and left."""
+    probe = v1.WaitForMembersRequest(group=group.name, partition_group=group.partition_group, members=1, wait_ms=1)
+    try:
+        await group.connection.read("Groups/WaitForMembers", probe, v1.WaitForMembersResponse)
+    except Error as error:
+        if error.code not in ("deadline_exceeded", "not_in_this_version"):
+            raise
+        return error.code == "not_in_this_version"
+    return False
+
+
+async def wait_for_members(group: Group, count: int) -> None:
+    async with aclosing(_members(group)) as changes:
+        await _filled(changes, count, None)
+
+
+@asynccontextmanager
+async def enter_barrier(group: Group, count: int, join: AbstractAsyncContextManager[Member]) -> AsyncIterator[Member]:
+    # The watch needs the group.
+    await group.create()
+    async with aclosing(_members(group)) as changes:
+        await anext(changes)
+        async with join as member:
+            filled, ended = detach(_filled(changes, count, member.id)), detach(member.ended())
+            try:
+                done, _ = await asyncio.wait((filled, ended), return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                ended.cancel()
+                filled.cancel()
+                # The watch cannot be closed while it is being read.
+                await asyncio.wait((filled,))
+            if filled not in done:
+                raise Error("member_unknown", "the membership ended before the barrier opened; enter again")
+            filled.result()
+            await changes.aclose()
+            yield member
+
+
+async def _filled(changes: AsyncIterator[set[int]], count: int, own: int | None) -> None:
+    async for members in changes:
+        if len(members) >= count and (own is None or own in members):
+            return
+
+
+async def _members(group: Group) -> AsyncGenerator[set[int]]:
+    members: set[int] = set()
+    async with aclosing(follow(group.watch)) as changes:
+        async for change in changes:
+            match change:
+                case group_event.Snapshot(state) | group_event.Resync(state):
+                    members = {member.id for member in state.members}
+                case group_event.Joined(member):
+                    members.add(member.id)
+                case group_event.Left(left):
+                    members.discard(left)
+                case _:
+                    continue
+            yield members

@@ -1,0 +1,83 @@
+"""A queue from the SDK's thread to one thread or greenlet. A greenlet that waits for it lets the others run."""
+
+from __future__ import annotations
+
+import _queue
+import _socket
+import sys
+from collections import deque
+from importlib import import_module
+from typing import Generic, Protocol, TypeVar
+
+from coterie._unpatched import has_eventlet_patches, has_gevent_patches
+
+T = TypeVar("T")
+
+Empty = _queue.Empty
+
+HUB_KEEP_ALIVE = 3_600.0
+"""Seconds of the timer that keeps gevent from taking a wait for another thread as a deadlock."""
+
+
+class Inbox(Protocol[T]):
+    def put(self, item: T, /) -> None: ...
+
+    def get(self, *, timeout: float | None = None) -> T:
+        """Raises `Empty` after the timeout."""
+
+
+def new_inbox() -> Inbox[T]:
+    """Returns an inbox that only the calling thread or greenlet may read."""
+    if has_gevent_patches() or _is_in_gevent_greenlet():
+        return _GeventInbox()
+    if has_eventlet_patches():
+        return _EventletInbox()
+    return _queue.SimpleQueue()
+
+
+def _is_in_gevent_greenlet() -> bool:
+    greenlets = sys.modules.get("gevent.greenlet")
+    return greenlets is not None and isinstance(sys.modules["greenlet"].getcurrent(), greenlets.Greenlet)
+
+
+class _GeventInbox(Generic[T]):
+    def __init__(self) -> None:
+        self._hub = import_module("gevent").get_hub()
+        self._items = import_module("gevent.queue").Queue()
+
+    def put(self, item: T, /) -> None:
+        # The hub of a thread that has ended has no loop.
+        if (loop := self._hub.loop) is not None:
+            loop.run_callback_threadsafe(self._items.put, item)
+
+    def get(self, *, timeout: float | None = None) -> T:
+        while True:
+            try:
+                item: T = self._items.get(timeout=HUB_KEEP_ALIVE if timeout is None else timeout)
+                return item
+            except Empty:
+                if timeout is not None:
+                    raise
+
+
+class _EventletInbox(Generic[T]):
+    """Another thread can wake eventlet's hub only through a descriptor."""
+
+    def __init__(self) -> None:
+        self._items: deque[T] = deque()
+        self._sockets: tuple[_socket.socket, ...] = ()
+        self._sockets = _socket.socketpair()
+
+    def put(self, item: T, /) -> None:
+        self._items.append(item)
+        self._sockets[1].send(b"\0")
+
+    def get(self, *, timeout: float | None = None) -> T:
+        wait = import_module("eventlet.hubs").trampoline
+        wait(self._sockets[0].fileno(), read=True, timeout=timeout, timeout_exc=Empty)
+        self._sockets[0].recv(1)
+        return self._items.popleft()
+
+    def __del__(self) -> None:
+        for socket in self._sockets:
+            socket.close()

@@ -1,0 +1,48 @@
+"""Uses the synchronous client under gevent or eventlet. Run by `test_runtimes.py`."""
+
+import sys
+
+LIBRARY, ENDPOINT, NAME = sys.argv[1:]
+if LIBRARY == "gevent":
+    from gevent import monkey
+
+    monkey.patch_all()
+else:
+    import eventlet
+
+    eventlet.monkey_patch()
+
+import asyncio  # noqa: E402
+import threading  # noqa: E402
+import time  # noqa: E402
+
+from coterie import sync  # noqa: E402
+
+client = sync.Client(ENDPOINT.replace("127.0.0.1", "localhost"))
+latch, group = client.map(NAME).latch("open", 1), client.group(NAME)
+
+try:
+    with sync.timeout(0.05):
+        latch.wait()
+except TimeoutError:
+    print("timeout")
+
+opening = threading.Thread(target=latch.count_down)
+threading.Timer(0, opening.start).start()
+latch.wait()
+print("yields" if asyncio._get_running_loop() is None else "has a loop")
+
+with client.lock(NAME).acquire(ttl=1) as held:
+    busy_until = time.monotonic() + 1.2
+    while time.monotonic() < busy_until:
+        pass
+    print("renewed" if held.is_held() else "lost")
+
+group.create()
+worker = group.worker()
+worker.handle("threads", lambda _: threading.get_native_id())
+running = threading.Thread(target=worker.run)
+running.start()
+print("greenlet" if group.queue("threads").typed().call(None) == threading.get_native_id() else "thread")
+worker.stop()
+running.join()
