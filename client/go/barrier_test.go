@@ -51,7 +51,9 @@ func TestAWaitAtABarrierEndsWithItsContextOrItsMembership(t *testing.T) {
 	entered = enter(within(t))
 	must(t, errorOf(group.Evict(within(t), awaitMembers(t, group, 1).Members[0].ID, "")))
 	mustFail(t, awaitItem(t, entered), ErrMemberUnknown)
-	mustFail(t, errorOf(group.Barrier(0).Enter(within(t), JoinOptions{})), ErrInvalidArgument)
+	mustFail(t, errorOf(group.Barrier(-1).Enter(within(t), JoinOptions{})), ErrInvalidArgument)
+	must(t, group.Barrier(0).Wait(within(t)))
+	must(t, errorOf(group.Barrier(0).Enter(within(t), JoinOptions{})))
 }
 
 func TestAnObserverOfABarrierWaitsForTheGroupAndItsMembers(t *testing.T) {

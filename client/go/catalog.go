@@ -45,7 +45,7 @@ type QueueSummary struct {
 // Groups lists groups.
 func (c *Client) Groups(ctx context.Context, options ListOptions) iter.Seq2[GroupInfo, error] {
 	return paged(groupInfo, func(after string) ([]*wire.Group, string, error) {
-		page, err := read(ctx, c, c.groups.List, &wire.ListGroupsRequest{
+		page, err := c.groups.List(ctx, &wire.ListGroupsRequest{
 			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage,
 		})
 		// An older sidecar ignores the prefix.
@@ -60,7 +60,7 @@ func (c *Client) Maps(ctx context.Context, options ListOptions) iter.Seq2[MapSum
 		return MapSummary{Name: found.Name, PartitionGroup: found.PartitionGroup, Entries: found.Entries}
 	}
 	return paged(summary, func(after string) ([]*wire.MapSummary, string, error) {
-		page, err := read(ctx, c, c.maps.ListMaps, &wire.ListMapsRequest{
+		page, err := c.maps.ListMaps(ctx, &wire.ListMapsRequest{
 			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage,
 		})
 		return page.GetMaps(), page.GetNextAfter(), err
@@ -73,7 +73,7 @@ func (c *Client) Locks(ctx context.Context, options ListOptions) iter.Seq2[LockS
 		return LockSummary{Name: found.Name, PartitionGroup: found.PartitionGroup, LockInfo: lockInfo(found)}
 	}
 	return paged(summary, func(after string) ([]*wire.Lock, string, error) {
-		page, err := read(ctx, c, c.locks.ListLocks, &wire.ListLocksRequest{
+		page, err := c.locks.ListLocks(ctx, &wire.ListLocksRequest{
 			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage,
 		})
 		return page.GetLocks(), page.GetNextAfter(), err
@@ -86,7 +86,7 @@ func (c *Client) Queues(ctx context.Context, group string, options ListOptions) 
 		return QueueSummary{Name: found.Name, Group: found.Group, PartitionGroup: found.PartitionGroup, QueueInfo: queueInfo(found)}
 	}
 	return paged(summary, func(after string) ([]*wire.Queue, string, error) {
-		page, err := read(ctx, c, c.tasks.ListQueues, &wire.ListQueuesRequest{
+		page, err := c.tasks.ListQueues(ctx, &wire.ListQueuesRequest{
 			PartitionGroup: options.PartitionGroup, Prefix: options.Prefix, After: after, Limit: catalogPage, Group: group,
 		})
 		return page.GetQueues(), page.GetNextAfter(), err

@@ -43,8 +43,12 @@ type Client struct {
 	messages   wire.MessagesClient
 	maps       wire.MapsClient
 	locks      wire.LocksClient
-	operations wire.OperationsClient
 	tracing    atomic.Pointer[Tracer]
+
+	ordinaryStream  streamPool // for the calls that count against the in-flight limit
+	priorityStreams streamPool // for the others
+	operations      operationPool
+	timers          timerPool
 }
 
 // FromEnv returns a client for this pod's sidecar, like [Dial]. The address is the socket path in COTERIE_SOCKET, else
@@ -74,14 +78,12 @@ func Dial(endpoint string) (*Client, error) {
 	} else {
 		return nil, invalid("must start with http:// or unix:")
 	}
-	client := new(Client)
 	options := []grpc.DialOption{
-		grpc.WithUnaryInterceptor(client.traceUnary),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
-		grpc.WithStaticStreamWindowSize(streamWindowBytes),
-		grpc.WithStaticConnWindowSize(connectionWindowBytes),
+		grpc.WithInitialWindowSize(streamWindowBytes),
+		grpc.WithInitialConnWindowSize(connectionWindowBytes),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: backoffMin, Multiplier: 2, Jitter: 0.2, MaxDelay: backoffMax},
 			MinConnectTimeout: connectTimeout,
@@ -95,16 +97,19 @@ func Dial(endpoint string) (*Client, error) {
 	if err != nil {
 		return nil, invalid("is not a valid endpoint: " + err.Error())
 	}
-	*client = Client{
-		endpoint:   endpoint,
-		connection: connection,
-		groups:     wire.NewGroupsClient(connection),
-		tasks:      wire.NewTasksClient(connection),
-		messages:   wire.NewMessagesClient(connection),
-		maps:       wire.NewMapsClient(connection),
-		locks:      wire.NewLocksClient(connection),
-		operations: wire.NewOperationsClient(connection),
+
+	client := &Client{
+		endpoint:        endpoint,
+		connection:      connection,
+		ordinaryStream:  streamPool{connection: connection},
+		priorityStreams: streamPool{connection: connection, grows: true},
 	}
+	routed := router{ClientConn: connection, client: client}
+	client.groups = wire.NewGroupsClient(routed)
+	client.tasks = wire.NewTasksClient(routed)
+	client.messages = wire.NewMessagesClient(routed)
+	client.maps = wire.NewMapsClient(routed)
+	client.locks = wire.NewLocksClient(routed)
 	return client, nil
 }
 
@@ -119,9 +124,12 @@ func (t bearerToken) GetRequestMetadata(context.Context, ...string) (map[string]
 // RequireTransportSecurity returns false, because the sidecar runs in the same pod.
 func (bearerToken) RequireTransportSecurity() bool { return false }
 
-// Close closes the connection, which ends the client's memberships. Lock waiters, consumers, receivers and watches end
-// with [ErrUnreachable].
-func (c *Client) Close() error { return c.connection.Close() }
+// Close closes the connection, which ends the client's memberships and locks. Waiters, consumers, receivers and watches
+// end with [ErrUnreachable].
+func (c *Client) Close() error {
+	c.priorityStreams.close() // guards report their loss before the sidecar can grant their locks to others
+	return c.connection.Close()
+}
 
 // Endpoint returns the address of this client's sidecar.
 func (c *Client) Endpoint() string { return c.endpoint }

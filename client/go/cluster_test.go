@@ -112,7 +112,7 @@ func dial(t *testing.T, sidecar int) *Client {
 	return dialTo(t, cluster.endpoints[sidecar])
 }
 
-func dialTo(t *testing.T, endpoint string) *Client {
+func dialTo(t testing.TB, endpoint string) *Client {
 	t.Helper()
 	client, err := Dial(endpoint)
 	must(t, err)
@@ -139,7 +139,7 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -315,3 +315,5 @@ func briefly(t *testing.T) context.Context {
 
 // errorOf drops the result of a call.
 func errorOf[T any](_ T, err error) error { return err }
+
+func pointerTo[T any](value T) *T { return &value }

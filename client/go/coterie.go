@@ -30,8 +30,10 @@
 //
 // # Goroutines and environment
 //
-// The only long-lived goroutines belong to a [Member], a [LockGuard], a [Share] or [Group.OnLeader], and end when you
-// leave, release or stop. The package reads COTERIE_TOKEN and, in [FromEnv], COTERIE_SOCKET and COTERIE_ENDPOINT. It
-// reads no other configuration. It measures leases with a clock that keeps running while the machine is suspended; see
-// [Deadline].
+// Concurrent calls of one [Client] share a stream and travel in batches, so use one client from many goroutines.
+//
+// The only long-lived goroutines belong to a [Client], a [Member], a [LockGuard], a [Share] or [Group.OnLeader], and
+// end when you close, leave, release or stop. The package reads COTERIE_TOKEN and, in [FromEnv], COTERIE_SOCKET and
+// COTERIE_ENDPOINT. It reads no other configuration. It measures leases with a clock that keeps running while the
+// machine is suspended; see [Deadline].
 package coterie

@@ -12,7 +12,7 @@ import (
 
 // AddOptions holds the bounds and the lifetime of an addition.
 type AddOptions struct {
-	// Min and Max are the smallest and the largest sum that is allowed, such as new(int64(100)). Nil means that of int64.
+	// Min and Max are the smallest and the largest sum that is allowed. Nil means that of int64.
 	Min, Max *int64
 	// TTL is the time to live for an entry that has none, 100 ms to 366 days. One that is running is not extended.
 	TTL time.Duration
@@ -31,7 +31,7 @@ type AddResult struct {
 // Add adds to the number in key, which is stored as decimal text. A missing or empty entry counts as 0. If the sum is
 // beyond its bounds, Add changes nothing and fails with [ErrOutOfRange].
 func (m *Map) Add(ctx context.Context, key string, by int64, options AddOptions) (AddResult, error) {
-	added, err := write(ctx, m.client, m.client.maps.Add, &wire.AddRequest{
+	added, err := m.client.maps.Add(ctx, &wire.AddRequest{
 		Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Fence: m.fence.wire(),
 		By: &by, Min: options.Min, Max: options.Max, TtlMs: wireMilliseconds(options.TTL),
 	})
@@ -97,51 +97,4 @@ func (c *Counter) parse(value []byte) (int64, error) {
 		return 0, invalidArgument("key: the entry %q of the map %q is not a decimal number; use another key", c.key, c.entries.name)
 	}
 	return number, nil
-}
-
-// await watches the counter until its number is accepted.
-func (c *Counter) await(ctx context.Context, accepts func(int64) bool) error {
-	for { // a watch ends when its map is dropped
-		var value []byte
-		for event, err := range c.entries.Watch(ctx, c.key) {
-			if err != nil {
-				return err
-			}
-			var isCurrent bool
-			if value, isCurrent = c.valueAfter(value, event.Change); !isCurrent {
-				continue
-			}
-			if number, err := c.parse(value); err != nil || accepts(number) {
-				return err
-			}
-		}
-	}
-}
-
-// valueAfter returns the entry's value after a change, and whether the change settles it. The watch also reports the
-// longer keys that start with the counter's.
-func (c *Counter) valueAfter(value []byte, change MapChange) ([]byte, bool) {
-	switch change := change.(type) {
-	case Entries:
-		if change.First {
-			value = nil
-		}
-		for _, found := range change.Entries {
-			if found.Key == c.key {
-				value = found.Value
-			}
-		}
-		return value, change.Last
-	case Put:
-		if change.Entry.Key == c.key {
-			return change.Entry.Value, true
-		}
-	case Removed:
-		if change.Key == c.key {
-			return nil, true
-		}
-	case Deleted:
-		return nil, true
-	}
-	return value, false
 }

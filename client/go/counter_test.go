@@ -28,7 +28,7 @@ func TestACounterAddsReservesAndResets(t *testing.T) {
 	}
 	_, _, err := counter.Reserve(ctx, 0)
 	mustFail(t, err, ErrInvalidArgument)
-	bounded := counter.WithOptions(AddOptions{Min: new(int64(0)), Max: new(int64(13))})
+	bounded := counter.WithOptions(AddOptions{Min: pointerTo[int64](0), Max: pointerTo[int64](13)})
 	mustFail(t, errorOf(bounded.Add(ctx, 1)), ErrOutOfRange)
 	mustFail(t, errorOf(bounded.Add(ctx, -14)), ErrOutOfRange)
 	if added, err := entries.Add(ctx, "key", 1, AddOptions{TTL: time.Hour}); added.TTL.Round(time.Minute) != time.Hour || added.Revision == 0 {
@@ -76,6 +76,20 @@ func TestARateLimiterRejectsWhatItsWindowLacks(t *testing.T) {
 	mustFail(t, limiter.Acquire(ctx, 4), ErrInvalidArgument)
 	mustFail(t, limiter.Acquire(ctx, 0), ErrInvalidArgument)
 	mustFail(t, entries.RateLimiter("key", 3, 0).Acquire(ctx, 1), ErrInvalidArgument)
+}
+
+func TestAFencedRateLimiterRejectsAStaleFence(t *testing.T) {
+	client, ctx := dial(t, 0), within(t)
+	var limiters []*RateLimiter
+	for range 2 {
+		guard, err := client.Lock(name(t)).Acquire(ctx)
+		must(t, err)
+		limiter := client.Map(name(t)).Fenced(guard.Fence()).RateLimiter("key", 3, time.Hour)
+		must(t, limiter.Acquire(ctx, 1))
+		must(t, guard.Release(ctx))
+		limiters = append(limiters, limiter)
+	}
+	mustFail(t, limiters[0].Acquire(ctx, 1), ErrStaleTerm)
 }
 
 func TestARateLimiterWaitsForTheNextWindowWithoutPolling(t *testing.T) {

@@ -31,7 +31,7 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 			request := &wire.ListDeadRequest{
 				Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
 			}
-			page, err := read(ctx, q.group.client, q.group.client.tasks.ListDead, request)
+			page, err := q.group.client.tasks.ListDead(ctx, request)
 			if err != nil {
 				yield(DeadLetter{}, err)
 				return
@@ -56,14 +56,14 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 // Redrive returns a dead letter to the queue, with its full number of attempts. Task 0 redrives all dead letters, at
 // most 10,000 per call. Redrive returns how many were redriven. Their producers are not notified again.
 func (q *Queue) Redrive(ctx context.Context, task uint64) (uint64, error) {
-	changed, err := write(ctx, q.group.client, q.group.client.tasks.Redrive, q.dead(task))
+	changed, err := q.group.client.tasks.Redrive(ctx, q.dead(task))
 	return changed.GetCount(), err
 }
 
 // Purge deletes a dead letter. Task 0 deletes all dead letters, at most 10,000 per call. Purge returns how many were
 // deleted.
 func (q *Queue) Purge(ctx context.Context, task uint64) (uint64, error) {
-	changed, err := write(ctx, q.group.client, q.group.client.tasks.Purge, q.dead(task))
+	changed, err := q.group.client.tasks.Purge(ctx, q.dead(task))
 	return changed.GetCount(), err
 }
 

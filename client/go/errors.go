@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"coterie.dev/client/go/internal/wire"
 )
 
 // Code is a stable error code. docs/reference/errors.md in the repository explains each code and what to do about it. A
@@ -160,6 +162,14 @@ func fromStatus(err error, trailer metadata.MD) *Error {
 	return &Error{Code: ErrDisconnected, Message: grpcStatus.Message(), Retry: RetryLater}
 }
 
+// fromFailure converts the error of an operation.
+func fromFailure(failure *wire.Failure) *Error {
+	if isUnknownOperation(failure) {
+		return unsupported(unnamedFeature)
+	}
+	return &Error{Code: Code(failure.Code), Message: failure.Message, Retry: Retry(failure.Retry)}
+}
+
 // fromOpening converts the error of a stream that could not be opened.
 func fromOpening(err error) *Error {
 	if errors.Is(err, grpc.ErrClientConnClosing) { // its status code is the same as for a cancelled context
@@ -179,7 +189,7 @@ func unsupported(feature string) *Error {
 
 // nameFeature names the feature in the error for an unknown method. It returns any other error unchanged.
 func nameFeature(feature string, err error) error {
-	if sdkError, ok := errors.AsType[*Error](err); ok && *sdkError == *unsupported(unnamedFeature) {
+	if sdkError, ok := err.(*Error); ok && *sdkError == *unsupported(unnamedFeature) {
 		return unsupported(feature)
 	}
 	return err

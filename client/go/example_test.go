@@ -241,10 +241,11 @@ func ExampleMap_Transact() {
 
 	seats := client.Map("seats")
 	defer seats.Transact(ctx, new(coterie.Transaction).Delete("12A").Delete("sold"))
+	capacity := int64(180)
 	result, err := seats.Transact(ctx, new(coterie.Transaction).
 		IfAbsent("12A").
 		Put("12A", []byte("Ada")).
-		Add("sold", 1, coterie.AddOptions{Max: new(int64(180))}))
+		Add("sold", 1, coterie.AddOptions{Max: &capacity}))
 	if err != nil {
 		log.Fatal(err)
 	}

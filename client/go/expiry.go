@@ -71,7 +71,7 @@ func (m *Map) TouchIf(ctx context.Context, key string, ttl time.Duration, revisi
 }
 
 func (m *Map) touch(ctx context.Context, key string, ttl time.Duration, revision Revision) (time.Duration, error) {
-	touched, err := write(ctx, m.client, m.client.maps.Touch, &wire.TouchRequest{
+	touched, err := m.client.maps.Touch(ctx, &wire.TouchRequest{
 		Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Fence: m.fence.wire(),
 		TtlMs: wireMilliseconds(ttl), IfRevision: uint64(revision),
 	})

@@ -3,12 +3,14 @@ package coterie
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"runtime/debug"
 )
 
 // OnLeader calls callback with the group's current leader and term, and again at each change. The leader is 0 while the
 // group has none. The calls come in order from one goroutine. OnLeader waits for a group that does not exist yet, and
 // outlasts its deletion. If more than 32 sidecars subscribe to a group, elections in quick succession may arrive as one
-// change.
+// change. A panic in callback is logged with [slog.Default], and the calls continue.
 //
 // The calls only inform: to act as leader, use [Member.Lead]. They end with the context, with stop, or with a permanent
 // failure, which stop returns. stop waits for a running call, so inside callback cancel the context instead.
@@ -23,7 +25,7 @@ func (g *Group) OnLeader(ctx context.Context, callback func(leader MemberID, ter
 		err := g.follow(ctx, electionOnly, func(change Change) bool {
 			if next, ok := leaderAfter(last, change); ok && (isFirst || next != last) && ctx.Err() == nil {
 				last, isFirst = next, false
-				callback(next.Leader, next.Term)
+				g.notify(ctx, callback, next)
 			}
 			return true
 		})
@@ -36,6 +38,17 @@ func (g *Group) OnLeader(ctx context.Context, callback func(leader MemberID, ter
 		<-stopped
 		return failure
 	}
+}
+
+// notify calls a callback of [Group.OnLeader], and logs its panic.
+func (g *Group) notify(ctx context.Context, callback func(MemberID, Term), elected Elected) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			slog.ErrorContext(ctx, "coterie: leader callback panicked",
+				"group", g.name, "term", elected.Term, "panic", cause, "stack", string(debug.Stack()))
+		}
+	}()
+	callback(elected.Leader, elected.Term)
 }
 
 // leaderAfter returns the leader and the term after a change, and whether the change tells them.

@@ -14,6 +14,9 @@ func TestOnLeaderReportsEachLeaderInOrderAndOutlastsTheGroup(t *testing.T) {
 	term := leads(t, first)
 	stop := dial(t, 1).Group(name(t)).OnLeader(within(t), func(leader MemberID, term Term) {
 		calls <- Elected{Leader: leader, Term: term}
+		if leader == first.ID() {
+			panic("the calls must continue")
+		}
 	})
 	expect(first.ID(), term)
 	must(t, first.Leave(within(t)))
@@ -31,7 +34,7 @@ func TestStoppingOnLeaderReturnsAPermanentFailure(t *testing.T) {
 	group := dial(t, 0).Group("not/a/name")
 	eventually(t, "the failure is returned", func() bool {
 		stop := group.OnLeader(within(t), func(MemberID, Term) { t.Error("the callback was called") })
-		mustFail(t, group.Barrier(1).Wait(within(t)), ErrInvalidArgument) // the same watch fails
+		mustFail(t, group.Barrier(1).Wait(within(t)), ErrInvalidArgument) // meanwhile, the watch fails
 		return errorCode(stop()) == ErrInvalidArgument
 	})
 }

@@ -6,7 +6,8 @@
 set -eu
 
 GRPCIO_TOOLS=1.86.0
-PROTOC_GEN_GO=v1.36.12
+# The code that these two generate must work with the versions of protobuf and gRPC in go.mod.
+PROTOC_GEN_GO=v1.33.0
 PROTOC_GEN_GO_GRPC=v1.6.2
 
 here=$(cd "$(dirname "$0")" && pwd)

@@ -46,7 +46,7 @@ func (g *Group) CreateReplicated(ctx context.Context, config *GroupConfig, as Re
 	if config != nil {
 		request.Config = config.wire()
 	}
-	return g.info(write(ctx, g.client, g.client.groups.Create, request))
+	return g.info(g.client.groups.Create(ctx, request))
 }
 
 // Get reads the group's members, leader and term. The read is linearizable.
@@ -55,27 +55,27 @@ func (g *Group) Get(ctx context.Context) (GroupInfo, error) { return g.Read(ctx,
 // Read reads the group's members, leader and term with the given consistency.
 func (g *Group) Read(ctx context.Context, consistency Consistency) (GroupInfo, error) {
 	request := &wire.GetGroupRequest{Group: g.name, PartitionGroup: g.partitionGroup, Consistency: consistency.wire()}
-	return g.info(read(ctx, g.client, g.client.groups.Get, request))
+	return g.info(g.client.groups.Get(ctx, request))
 }
 
 // StepDown asks the leader to release leadership. The next member is elected once the leader has released or the
 // group's release timeout has passed. Watchers see the reason in [Releasing]; an empty reason becomes "requested".
 func (g *Group) StepDown(ctx context.Context, reason string) (GroupInfo, error) {
 	request := &wire.StepDownRequest{Group: g.name, PartitionGroup: g.partitionGroup, Reason: reason}
-	return g.info(write(ctx, g.client, g.client.groups.StepDown, request))
+	return g.info(g.client.groups.StepDown(ctx, request))
 }
 
 // Promote makes a member the next leader, ahead of candidates that have waited longer. It has no effect if the member
 // already leads.
 func (g *Group) Promote(ctx context.Context, member MemberID, reason string) (GroupInfo, error) {
 	request := &wire.PromoteRequest{Group: g.name, PartitionGroup: g.partitionGroup, Member: uint64(member), Reason: reason}
-	return g.info(write(ctx, g.client, g.client.groups.Promote, request))
+	return g.info(g.client.groups.Promote(ctx, request))
 }
 
 // Evict removes a member. A leader is first asked to release, as with [Group.StepDown], and is removed once it has.
 func (g *Group) Evict(ctx context.Context, member MemberID, reason string) (GroupInfo, error) {
 	request := &wire.EvictRequest{Group: g.name, PartitionGroup: g.partitionGroup, Member: uint64(member), Reason: reason}
-	return g.info(write(ctx, g.client, g.client.groups.Evict, request))
+	return g.info(g.client.groups.Evict(ctx, request))
 }
 
 // SetCandidate sets whether a member can be elected. A leader that stops being a candidate is asked to release.
@@ -83,7 +83,7 @@ func (g *Group) SetCandidate(ctx context.Context, member MemberID, candidate boo
 	request := &wire.SetCandidateRequest{
 		Group: g.name, PartitionGroup: g.partitionGroup, Member: uint64(member), Candidate: candidate,
 	}
-	changed, err := write(ctx, g.client, g.client.groups.SetCandidate, request)
+	changed, err := g.client.groups.SetCandidate(ctx, request)
 	if err != nil {
 		return MemberInfo{}, err
 	}
@@ -93,7 +93,7 @@ func (g *Group) SetCandidate(ctx context.Context, member MemberID, candidate boo
 // Delete deletes the group and ends all its memberships. If the group is created again, its terms continue to increase.
 func (g *Group) Delete(ctx context.Context) error {
 	request := &wire.DeleteGroupRequest{Group: g.name, PartitionGroup: g.partitionGroup}
-	_, err := write(ctx, g.client, g.client.groups.Delete, request)
+	_, err := g.client.groups.Delete(ctx, request)
 	return err
 }
 

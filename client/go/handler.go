@@ -8,18 +8,13 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"strings"
-	"sync"
-	"time"
 	"unicode"
+
+	"coterie.dev/client/go/internal/wire"
 )
 
-const (
-	// extendIntervalMin is the time until a running task is first extended, and the shortest between two extensions. It
-	// is a quarter of the shortest hold time. A faster handler costs no extension.
-	extendIntervalMin = 250 * time.Millisecond
-	// reasonBytesMax is the longest reason that a dead letter can have.
-	reasonBytesMax = 253
-)
+// reasonBytesMax is the longest reason that a dead letter can have.
+const reasonBytesMax = 253
 
 // HandlerOptions holds the options of [Handle].
 type HandlerOptions struct {
@@ -36,13 +31,14 @@ type HandlerOptions struct {
 // the handler returns:
 //
 //   - A result becomes the task's reply.
-//   - An error or a panic requeues the task with a growing pause.
+//   - An error or a panic requeues the task with a growing pause. After the last attempt, its text is the dead
+//     letter's reason.
 //   - A [Permanent] error makes the task a dead letter, with the error's text as the reason. So does a value that cannot
 //     be decoded, and a result that cannot be encoded or is too large.
 //
-// The worker extends the task's hold while the handler runs. The handler's context is cancelled when the worker learns
-// that it has lost the task, and at the end of the grace time. The handler must then return. A task can start more than
-// once, so make the work safe to repeat, or write with [Task.Fence].
+// The task stays held while the handler runs, unless this process is paused. The handler's context is cancelled when the
+// worker learns that it has lost the task, and at the end of the grace time. The handler must then return. A task can
+// start more than once, so make the work safe to repeat, or write with [Task.Fence].
 func Handle[T, R any](
 	worker *Worker, queue string, options HandlerOptions, handler func(ctx context.Context, task *Task, value T) (R, error),
 ) {
@@ -92,41 +88,49 @@ type queueHandler struct {
 	handle      func(context.Context, *Task) ([]byte, error)
 }
 
-// process runs a task and settles it. Once the context ends, the end of the stream returns the task to the queue.
-func (h *queueHandler) process(ctx context.Context, task *Task) {
-	reply, err := h.run(ctx, task)
+// process starts, runs and settles a task. Once the context ends, the end of the stream returns the task to the queue.
+func (h *queueHandler) process(ctx context.Context, task *Task, beats *heartbeat) {
+	// held ends with the consumer's stream, which takes the task away and frees its credit.
+	held, drop := context.WithCancelCause(ctx)
+	defer drop(nil)
+	defer context.AfterFunc(task.stream, func() { drop(taskLost("the consumer's stream has ended")) })()
+	running, cancel := context.WithCancelCause(held)
+	defer cancel(nil)
+
+	if err := repeatUntilDecided(held, task.Start); err != nil {
+		if held.Err() == nil { // the task takes up the consumer's credit until it is settled
+			h.settleFailure(held, task, fmt.Errorf("the start was rejected: %w", err))
+		}
+		return
+	}
+	if ctx.Err() != nil || task.stream.Err() != nil {
+		return
+	}
+
+	if task.isFromOlderSidecar() {
+		beats.goroutines.Go(func() { keepExtended(running, task, cancel) })
+	} else {
+		defer beats.keepHeld(task, cancel)()
+	}
+	reply, err := h.run(running, task)
+	cancel(nil)
 	if ctx.Err() != nil {
 		return
 	}
-	// A task that is lost is settled too, because it takes up the consumer's credit until then.
+
+	// A task that is lost is settled too, for its credit.
 	if err == nil {
-		rejection := h.settle(ctx, task, func() error { return task.Reply(ctx, reply) })
+		rejection := h.settle(held, task, func(ctx context.Context) error { return task.Reply(ctx, reply) })
 		if rejection == nil {
 			return
 		}
 		err = Permanent(fmt.Errorf("the reply was rejected: %w", rejection))
 	}
-	settlement := func() error { return task.Requeue(ctx) }
-	message := "task failed, requeueing it"
-	if _, ok := errors.AsType[permanentError](err); ok || h.retry != nil && h.retry.isLast(task.Attempt()) {
-		settlement = func() error { return task.Fail(ctx, deadLetterReason(err)) }
-		message = "task failed, making it a dead letter"
-	} else if h.retry != nil {
-		settlement = func() error { return task.RequeueAfter(ctx, h.retry.pause(task.Attempt())) }
-	}
-	h.warn(ctx, message, task, err)
-	if rejection := h.settle(ctx, task, settlement); rejection != nil {
-		h.warn(ctx, "task settlement rejected", task, rejection)
-	}
+	h.settleFailure(held, task, err)
 }
 
-// run calls the handler, and keeps the task held meanwhile.
+// run calls the handler, and turns its panic into an error.
 func (h *queueHandler) run(ctx context.Context, task *Task) (reply []byte, err error) {
-	var extender sync.WaitGroup
-	defer extender.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	extender.Go(func() { cancel(keepHeld(ctx, task)) })
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
@@ -135,18 +139,21 @@ func (h *queueHandler) run(ctx context.Context, task *Task) (reply []byte, err e
 	return h.handle(ctx, task)
 }
 
-// keepHeld extends a task until the context ends, or returns why the task is lost. It extends a task without a hold time
-// too, because a delivery does not tell the hold time, and because that is how it learns of a loss.
-func keepHeld(ctx context.Context, task *Task) error {
-	var valid Deadline
-	for {
-		if sleep(ctx, max(valid.Remaining()/3, extendIntervalMin)); ctx.Err() != nil {
-			return nil
+// settleFailure logs why a task failed, and requeues or fails it.
+func (h *queueHandler) settleFailure(ctx context.Context, task *Task, failure error) {
+	h.warn(ctx, "task failed", task, failure)
+	rejection := h.settle(ctx, task, func(ctx context.Context) error {
+		switch {
+		case errors.As(failure, new(permanentError)):
+			return task.Fail(ctx, deadLetterReason(failure))
+		case task.isFromOlderSidecar() && h.retry != nil:
+			return applyRetryPolicy(ctx, task, *h.retry, failure)
+		default:
+			return task.requeue(ctx, &wire.RequeueRequest{Reason: failure.Error(), Retry: h.retry.wire()})
 		}
-		var err error
-		if valid, err = task.Extend(ctx, 0); isTaskLost(err) {
-			return err
-		}
+	})
+	if rejection != nil {
+		h.warn(ctx, "task settlement rejected", task, rejection)
 	}
 }
 
@@ -154,21 +161,26 @@ func isTaskLost(err error) bool {
 	return errors.Is(err, ErrTaskUnknown) || errors.Is(err, ErrGroupUnknown)
 }
 
-// settle repeats a settlement until the task is settled or lost, or the context ends. It returns any other permanent
-// rejection. A repetition is safe, because an attempt is settled once.
-func (h *queueHandler) settle(ctx context.Context, task *Task, settlement func() error) error {
+// settle repeats a settlement until the task is settled or lost. It returns any other permanent rejection.
+func (h *queueHandler) settle(ctx context.Context, task *Task, settlement func(context.Context) error) error {
+	err := repeatUntilDecided(ctx, settlement)
+	if err != nil && (isTaskLost(err) || ctx.Err() != nil) {
+		h.warn(ctx, "task not held any more, discarding its outcome", task, err)
+		return nil
+	}
+	return err
+}
+
+// repeatUntilDecided repeats a start or a settlement until it is accepted or permanently rejected, or the context ends. A
+// repetition is safe, because an attempt is started and settled once.
+func repeatUntilDecided(ctx context.Context, request func(context.Context) error) error {
 	for backoff := newBackoff(); ctx.Err() == nil; backoff.wait(ctx) {
-		switch err := settlement(); {
-		case err == nil:
-			return nil
-		case isTaskLost(err):
-			h.warn(ctx, "task not held any more, discarding its outcome", task, err)
-			return nil
-		case isPermanent(err) && !errors.Is(err, ErrUnknown) && !errors.Is(err, Code("expired")):
+		err := request(ctx)
+		if err == nil || isPermanent(err) && !errors.Is(err, ErrUnknown) && !errors.Is(err, Code("expired")) {
 			return err
 		}
 	}
-	return nil
+	return context.Cause(ctx)
 }
 
 func (h *queueHandler) warn(ctx context.Context, message string, task *Task, err error) {
@@ -184,5 +196,5 @@ func deadLetterReason(err error) string {
 		}
 		return r
 	}, err.Error())
-	return strings.ToValidUTF8(reason[:min(len(reason), reasonBytesMax)], "")
+	return cutText(reason, reasonBytesMax)
 }

@@ -3,6 +3,8 @@ package coterie
 import (
 	"context"
 	"errors"
+
+	"coterie.dev/client/go/internal/wire"
 )
 
 // Latch is a handle to a latch that opens after a number of calls to [Latch.CountDown]. Its entry counts up from 0, so
@@ -42,5 +44,16 @@ func (l *Latch) Remaining(ctx context.Context) (int64, error) {
 
 // Wait waits until the latch is open, or the context ends.
 func (l *Latch) Wait(ctx context.Context) error {
-	return l.done.await(ctx, func(done int64) bool { return done >= l.count })
+	entries := l.done.entries
+	request := &wire.WaitForNumberRequest{
+		Map: entries.name, PartitionGroup: entries.partitionGroup, Key: l.done.key, Min: &l.count, WaitMs: waitMaxMs,
+	}
+	err := repeatWait(ctx, "the latch is not open yet", func() error {
+		_, err := entries.client.maps.WaitForNumber(ctx, request)
+		return err
+	})
+	if errors.Is(err, ErrNotInThisVersion) {
+		return l.done.watchUntil(ctx, func(done int64) bool { return done >= l.count })
+	}
+	return err
 }

@@ -1,6 +1,7 @@
 package coterie
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -10,7 +11,7 @@ import (
 )
 
 const (
-	// lockTTL is the time to live of a lock's lease: how long the lock stays held after its process has died.
+	// lockTTL is the time to live of a lock's lease: how long the lock stays held while its process is paused.
 	lockTTL = 5 * time.Second
 	// renewMin is the shortest interval between two renewals.
 	renewMin = 20 * time.Millisecond
@@ -19,12 +20,13 @@ const (
 // lockLease holds a whole lock for a [LockGuard], or a part of one for a [Share].
 type lockLease struct {
 	lock     *Lock
-	token    Token           // 0 for a share
-	share    uint64          // 0 for a whole lock
-	lifetime context.Context // ends when the lock is released
+	stream   *operationStream // the lock ends with it
+	token    Token            // 0 for a share
+	share    uint64           // 0 for a whole lock
+	lifetime context.Context  // ends when the lock is released
 	end      context.CancelFunc
 	lost     chan struct{}
-	tasks    sync.WaitGroup
+	tasks    waitGroup
 
 	mu     sync.Mutex
 	until  instant // the lock is guaranteed to be held until then
@@ -32,8 +34,8 @@ type lockLease struct {
 }
 
 // newLockLease returns the lease of a grant. It is not valid before [lockLease.start].
-func newLockLease(lock *Lock, granted *wire.AcquireResponse) *lockLease {
-	lease := &lockLease{lock: lock, token: Token(granted.Token), share: granted.Share, lost: make(chan struct{})}
+func newLockLease(lock *Lock, granted *wire.AcquireResponse, stream *operationStream) *lockLease {
+	lease := &lockLease{lock: lock, stream: stream, token: Token(granted.Token), share: granted.Share, lost: make(chan struct{})}
 	lease.lifetime, lease.end = context.WithCancel(context.Background())
 	return lease
 }
@@ -41,17 +43,26 @@ func newLockLease(lock *Lock, granted *wire.AcquireResponse) *lockLease {
 // start renews the lease in the background from here on. If it fails, it releases the lock.
 func (l *lockLease) start(ctx context.Context, validUntil instant) error {
 	l.until = validUntil
+	l.stream.attach(l)
+	starting, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+
 	// Validity counts from the request, so little of it is left after a long wait. Renew first.
-	if l.until.remaining() < lockTTL/2 {
-		renewing, cancel := context.WithTimeout(ctx, defaultTimeout)
-		defer cancel()
-		if err := l.renew(renewing); err != nil {
-			_ = l.Release(renewing) // if this fails too, the lease expires
-			return err
-		}
+	var err error
+	if validUntil.remaining() < lockTTL/2 {
+		err = l.renew(starting)
 	}
+	if err = cmp.Or(l.Err(), err); err != nil {
+		_ = l.Release(starting) // if this fails too, the lease expires
+		return err
+	}
+
 	l.tasks.Go(l.renewLoop)
 	return nil
+}
+
+func (l *lockLease) streamBroke(cause *Error) {
+	l.markLost(&Error{Code: ErrTokenUnknown, Message: "the lock ended with its connection: " + cause.Message, Retry: RetryNever})
 }
 
 // IsHeld reports whether the lock is guaranteed to be held at this moment. Check it immediately before you act.
@@ -89,7 +100,17 @@ func (l *lockLease) Release(ctx context.Context) error {
 	l.markEnded(&Error{Code: ErrTokenUnknown, Message: "the lock was released", Retry: RetryNever})
 	l.end()
 	l.tasks.Wait()
-	return cleanUp(ctx, l.sendRelease)
+	l.stream.detach(l)
+
+	err := cleanUp(ctx, l.sendRelease)
+	return cmp.Or(l.Err(), err)
+}
+
+// markLost tells the holder that the lock is lost, unless it has ended before.
+func (l *lockLease) markLost(reason error) {
+	if l.markEnded(reason) {
+		close(l.lost)
+	}
 }
 
 // markEnded records why the lock is not held any more, and reports whether this is the first such call.
@@ -108,7 +129,7 @@ func (l *lockLease) sendRelease(ctx context.Context) error {
 	request := &wire.ReleaseLockRequest{
 		Lock: l.lock.name, PartitionGroup: l.lock.partitionGroup, Token: uint64(l.token), Share: l.share,
 	}
-	_, err := write(ctx, client, client.locks.Release, request)
+	_, err := client.locks.Release(ctx, request)
 	return err
 }
 
@@ -119,7 +140,7 @@ func (l *lockLease) renew(ctx context.Context) error {
 	request := &wire.RenewLockRequest{
 		Lock: l.lock.name, PartitionGroup: l.lock.partitionGroup, Token: uint64(l.token), Share: l.share,
 	}
-	renewed, err := read(ctx, client, client.locks.Renew, request)
+	renewed, err := client.locks.Renew(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -131,33 +152,32 @@ func (l *lockLease) renew(ctx context.Context) error {
 
 // renewLoop renews the lease until the lock is released or lost.
 func (l *lockLease) renewLoop() {
-	for {
-		left := l.validFor()
-		if left == 0 {
-			expired := "the lock was not renewed in time: another process may hold it"
-			if l.markEnded(&Error{Code: ErrTokenUnknown, Message: expired, Retry: RetryNever}) {
-				close(l.lost)
-				// This process has stopped using the lock, so pass it on. If this fails, the lease expires.
-				_ = l.sendRelease(l.lifetime)
-			}
-			return
-		}
+	defer l.stream.detach(l)
+	for left := l.validFor(); left > 0; left = l.validFor() {
 		select {
 		case <-time.After(min(max(left/3, renewMin), left)):
+		case <-l.lost:
+			// An older sidecar keeps the lease of a broken stream. If this fails, the lease expires.
+			_ = l.sendRelease(l.lifetime)
+			return
 		case <-l.lifetime.Done():
 			return
 		}
+
 		renewing, cancel := context.WithTimeout(l.lifetime, min(confirmTimeout, l.validFor()))
 		err := l.renew(renewing)
 		cancel()
 		// After any other error, retry until the validity ends.
 		if errors.Is(err, ErrTokenUnknown) {
-			if l.markEnded(err) {
-				close(l.lost)
-			}
+			l.markLost(err)
 			return
 		}
 	}
+
+	expired := "the lock was not renewed in time: another process may hold it"
+	l.markLost(&Error{Code: ErrTokenUnknown, Message: expired, Retry: RetryNever})
+	// This process has stopped using the lock, so pass it on. If this fails, the lease expires.
+	_ = l.sendRelease(l.lifetime)
 }
 
 // validFor returns how long the lock is guaranteed to stay held without another renewal.

@@ -25,7 +25,7 @@ func (l *Lock) Name() string { return l.name }
 // settings of the partition group. It fails with [ErrExistsDifferently] if the lock exists with other settings.
 func (l *Lock) Create(ctx context.Context, as Replication) (Replication, error) {
 	request := &wire.CreateLockRequest{Lock: l.name, PartitionGroup: l.partitionGroup, Replication: as.wire()}
-	created, err := write(ctx, l.client, l.client.locks.Create, request)
+	created, err := l.client.locks.Create(ctx, request)
 	return replication(created.GetReplication()), err
 }
 
@@ -58,7 +58,7 @@ type LockInfo struct {
 
 // Get reads the lock's holder and its number of waiters.
 func (l *Lock) Get(ctx context.Context) (LockInfo, error) {
-	found, err := read(ctx, l.client, l.client.locks.Get, &wire.GetLockRequest{Lock: l.name, PartitionGroup: l.partitionGroup})
+	found, err := l.client.locks.Get(ctx, &wire.GetLockRequest{Lock: l.name, PartitionGroup: l.partitionGroup})
 	if err != nil {
 		return LockInfo{}, err
 	}
@@ -72,8 +72,9 @@ func lockInfo(found *wire.Lock) LockInfo {
 	}
 }
 
-// LockGuard is a held lock. Its lease is renewed in the background until [LockGuard.Release]. If this process dies, the
-// lease expires after 5 s.
+// LockGuard is a held lock. Its lease is renewed in the background until [LockGuard.Release]. The lock is lost when the
+// connection to the sidecar breaks, so it is free at once if this process dies. If this process is paused, the lease
+// expires after 5 s.
 type LockGuard struct{ *lockLease }
 
 func lockGuard(lease *lockLease, err error) (*LockGuard, error) {

@@ -73,7 +73,7 @@ func (m *Map) Name() string { return m.name }
 // settings of the partition group. It fails with [ErrExistsDifferently] if the map exists with other settings.
 func (m *Map) Create(ctx context.Context, as Replication) (Replication, error) {
 	request := &wire.CreateMapRequest{Map: m.name, PartitionGroup: m.partitionGroup, Replication: as.wire()}
-	created, err := write(ctx, m.client, m.client.maps.Create, request)
+	created, err := m.client.maps.Create(ctx, request)
 	return replication(created.GetReplication()), err
 }
 
@@ -91,7 +91,7 @@ func (m *Map) Read(ctx context.Context, key string, consistency Consistency) (En
 // get returns a response that has an entry, or an error.
 func (m *Map) get(ctx context.Context, key string, consistency Consistency) (*wire.GetEntryResponse, error) {
 	request := &wire.GetEntryRequest{Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Consistency: consistency.wire()}
-	found, err := read(ctx, m.client, m.client.maps.Get, request)
+	found, err := m.client.maps.Get(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (m *Map) PutIf(ctx context.Context, key string, value []byte, revision Revi
 
 func (m *Map) put(ctx context.Context, request *wire.PutRequest) (Revision, error) {
 	request.Map, request.PartitionGroup, request.Fence = m.name, m.partitionGroup, m.fence.wire()
-	written, err := write(ctx, m.client, m.client.maps.Put, request)
+	written, err := m.client.maps.Put(ctx, request)
 	return Revision(written.GetRevision()), err
 }
 
@@ -136,7 +136,7 @@ func (m *Map) delete(ctx context.Context, key string, revision Revision) error {
 	request := &wire.DeleteEntryRequest{
 		Map: m.name, PartitionGroup: m.partitionGroup, Key: key, IfRevision: uint64(revision), Fence: m.fence.wire(),
 	}
-	_, err := write(ctx, m.client, m.client.maps.Delete, request)
+	_, err := m.client.maps.Delete(ctx, request)
 	return err
 }
 
@@ -149,7 +149,7 @@ func (m *Map) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
 		after := ""
 		for {
 			request := &wire.ListEntriesRequest{Map: m.name, PartitionGroup: m.partitionGroup, Prefix: prefix, After: after}
-			page, err := read(ctx, m.client, m.client.maps.List, request)
+			page, err := m.client.maps.List(ctx, request)
 			if err != nil {
 				yield(Entry{}, err)
 				return

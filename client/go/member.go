@@ -44,7 +44,7 @@ type Member struct {
 	info     MemberInfo
 	lifetime context.Context // ends with the membership
 	end      context.CancelFunc
-	tasks    sync.WaitGroup
+	tasks    waitGroup
 
 	mu         sync.Mutex
 	current    Leadership
@@ -64,23 +64,23 @@ func (g *Group) Join(ctx context.Context, options JoinOptions) (*Member, error) 
 		if err == nil {
 			return member, nil
 		}
-		// A join ends with its stream, so retrying after a broken stream cannot leave a second member.
-		if err.Code != ErrDisconnected && err.Code != "waiting_for_management_group" {
+		// A join ends with its stream, so retrying after a failed stream cannot leave a second member.
+		if !isPassing(err) && err.Code != ErrUnknown {
 			return nil, err
 		}
 		if ctx.Err() == nil { // otherwise the error only reports the timeout
 			last = err
 		}
 	}
-	return nil, timeoutError(ctx, g.client, nil, nil, last)
+	return nil, timeoutError(ctx, g.client, idempotent, nil, last)
 }
 
 // join makes one attempt.
 func (g *Group) join(ctx context.Context, options JoinOptions) (_ *Member, failed *Error) {
 	span := g.client.startSpan(ctx, wire.Groups_JoinStream_FullMethodName)
 	defer func() { span.finish(failed) }()
-	id, done := g.client.ids.mint()
-	defer done()
+	id := g.client.ids.mint()
+	defer g.client.ids.finish(id)
 	lifetime, end := context.WithCancel(context.Background())
 	inTime := context.AfterFunc(ctx, end)
 	request := &wire.JoinRequest{
@@ -185,7 +185,7 @@ func (m *Member) Release(ctx context.Context, term Term) error {
 	m.markReleased(term)
 	group := m.group
 	request := &wire.ReleaseRequest{Group: group.name, PartitionGroup: group.partitionGroup, Term: uint64(term)}
-	_, err := write(ctx, group.client, group.client.groups.Release, request)
+	_, err := group.client.groups.Release(ctx, request)
 	return err
 }
 
@@ -199,7 +199,7 @@ func (m *Member) Leave(ctx context.Context) error {
 	}
 	group := m.group
 	request := &wire.LeaveRequest{Group: group.name, PartitionGroup: group.partitionGroup, Member: uint64(m.info.ID)}
-	_, err := write(ctx, group.client, group.client.groups.Leave, request)
+	_, err := group.client.groups.Leave(ctx, request)
 	return err
 }
 

@@ -95,7 +95,7 @@ func (m *Member) querySelf() selfQuery {
 	m.tasks.Go(func() {
 		at := now()
 		request := &wire.SelfRequest{Group: group.name, PartitionGroup: group.partitionGroup, Member: uint64(m.info.ID)}
-		response, err := read(ctx, group.client, group.client.groups.Self, request)
+		response, err := group.client.groups.Self(ctx, request)
 		report := selfReport{at: at, err: err}
 		for _, state := range response.GetMembers() {
 			if state.Member == uint64(m.info.ID) {

@@ -3,16 +3,11 @@ package coterie
 import (
 	"context"
 	"iter"
-	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 
 	"coterie.dev/client/go/internal/wire"
 )
-
-// messageTimeout is the longest timeout that a sidecar accepts, so the context's deadline is what limits a message.
-const messageTimeout = time.Minute
 
 // Messages is a handle for direct messages to the members of a group. Any application can send them.
 //
@@ -58,7 +53,7 @@ func (m *Messages) SendToAll(ctx context.Context, value []byte) ([]Answer, error
 		return nil, err
 	}
 	answers := make([]Answer, len(group.Members))
-	var sends sync.WaitGroup
+	var sends waitGroup
 	permits := make(chan struct{}, 256) // half of a sidecar's limit
 	for index, member := range group.Members {
 		permits <- struct{}{}
@@ -73,7 +68,7 @@ func (m *Messages) SendToAll(ctx context.Context, value []byte) ([]Answer, error
 }
 
 func (m *Messages) send(ctx context.Context, member MemberID, value []byte) ([]byte, error) {
-	response, err := sendAtMostOnce(ctx, m.group.client.messages.Send, &wire.SendRequest{
+	response, err := m.group.client.messages.Send(ctx, &wire.SendRequest{
 		Group: m.group.name, PartitionGroup: m.group.partitionGroup, Member: uint64(member), Connection: m.connection, Value: value,
 	})
 	if err != nil {
@@ -94,7 +89,7 @@ func (m *Messages) Receive(ctx context.Context, member MemberID) iter.Seq2[*Mess
 				Group: m.group.name, PartitionGroup: m.group.partitionGroup, Member: uint64(member), Connection: m.connection,
 			})
 		},
-		func(response *wire.ReceiveResponse) (*Message, error) {
+		func(_ context.Context, response *wire.ReceiveResponse) (*Message, error) {
 			if message := response.GetMessage(); message != nil {
 				return &Message{client: m.group.client, message: message}, nil
 			}
@@ -125,24 +120,6 @@ func (m *Message) Reply(ctx context.Context, value []byte) error {
 func (m *Message) Ack(ctx context.Context) error { return m.respond(ctx, nil) }
 
 func (m *Message) respond(ctx context.Context, value []byte) error {
-	_, err := sendAtMostOnce(ctx, m.client.messages.Reply, &wire.ReplyRequest{Message: m.message.Message, Value: value})
+	_, err := m.client.messages.Reply(ctx, &wire.ReplyRequest{Message: m.message.Message, Value: value})
 	return err
-}
-
-// sendAtMostOnce sends a request that the cluster cannot deduplicate. It retries only if the request cannot have
-// reached the sidecar.
-func sendAtMostOnce[Q, A any](ctx context.Context, method method[Q, A], request *Q) (*A, error) {
-	ctx, cancel := withTimeout(ctx)
-	defer cancel()
-	for backoff := newBackoff(); ; backoff.wait(ctx) {
-		response, sent, err := callOnce(ctx, method, request, nil, messageTimeout)
-		switch {
-		case err == nil:
-			return response, nil
-		case sent || err.Code != ErrDisconnected:
-			return nil, err
-		case ctx.Err() != nil:
-			return nil, &Error{Code: ErrUnreachable, Message: err.Message, Retry: RetryLater, cause: ctx.Err()}
-		}
-	}
 }

@@ -2,6 +2,7 @@ package coterie
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -18,7 +19,7 @@ import (
 )
 
 // dialMock returns a client for a server on loopback that has only the registered services.
-func dialMock(t *testing.T, register func(*grpc.Server)) *Client {
+func dialMock(t testing.TB, register func(*grpc.Server)) *Client {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -33,34 +34,49 @@ func dialMock(t *testing.T, register func(*grpc.Server)) *Client {
 	return dialTo(t, "http://"+listener.Addr().String())
 }
 
-// olderMaps accepts every put, and would ignore its lifetime.
-type olderMaps struct {
-	wire.UnimplementedMapsServer
-	puts atomic.Int64
-}
-
-func (m *olderMaps) Put(context.Context, *wire.PutRequest) (*wire.PutResponse, error) {
-	return &wire.PutResponse{Revision: uint64(m.puts.Add(1))}, nil
-}
-
-// olderLocks grants the whole lock to every request.
-type olderLocks struct {
-	wire.UnimplementedLocksServer
+// mockOperations serves the stream of operations with a function that gets each batch.
+type mockOperations struct {
 	wire.UnimplementedOperationsServer
-	released chan uint64
+	serve func(wire.Operations_StreamServer, []*wire.Operation) error
 }
 
-func (*olderLocks) Stream(stream wire.Operations_StreamServer) error {
-	if _, err := stream.Recv(); err != nil {
-		return err
+func (m *mockOperations) Stream(stream wire.Operations_StreamServer) error {
+	for {
+		batch, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if err := m.serve(stream, batch.Operations); err != nil {
+			return err
+		}
 	}
-	granted := &wire.Result_Acquire{Acquire: &wire.AcquireResponse{Token: 7, TtlMs: 5000}}
-	return stream.Send(&wire.ResultBatch{Results: []*wire.Result{{Response: granted}}})
 }
 
-func (l *olderLocks) Release(_ context.Context, request *wire.ReleaseLockRequest) (*wire.ReleaseLockResponse, error) {
-	l.released <- request.Token
-	return &wire.ReleaseLockResponse{}, nil
+// respondWith registers a stream of operations that responds to each at once. Where respond returns nil, it responds like
+// a sidecar that is too old for the operation.
+func respondWith(server *grpc.Server, respond func(*wire.Operation) *wire.Result) {
+	wire.RegisterOperationsServer(server, &mockOperations{serve: func(stream wire.Operations_StreamServer, batch []*wire.Operation) error {
+		var results wire.ResultBatch
+		for _, operation := range batch {
+			result := respond(operation)
+			if result == nil {
+				result = rejection(ErrInvalidArgument, RetryNever)
+				result.GetFailure().Message = "request: is missing, or not known to this version"
+			}
+			result.Id = operation.Id
+			results.Results = append(results.Results, result)
+		}
+		return stream.Send(&results)
+	}})
+}
+
+// dialResponder returns a client for a server that has only the stream of [respondWith].
+func dialResponder(t testing.TB, respond func(*wire.Operation) *wire.Result) *Client {
+	return dialMock(t, func(server *grpc.Server) { respondWith(server, respond) })
+}
+
+func rejection(code Code, retry Retry) *wire.Result {
+	return &wire.Result{Response: &wire.Result_Failure{Failure: &wire.Failure{Code: string(code), Retry: string(retry)}}}
 }
 
 func mustNameFeature(t *testing.T, feature string, err error) {
@@ -72,8 +88,14 @@ func mustNameFeature(t *testing.T, feature string, err error) {
 }
 
 func TestAnOlderSidecarRejectsEachFeatureByName(t *testing.T) {
-	maps := new(olderMaps)
-	client, ctx := dialMock(t, func(server *grpc.Server) { wire.RegisterMapsServer(server, maps) }), within(t)
+	var puts atomic.Uint64
+	client, ctx := dialResponder(t, func(operation *wire.Operation) *wire.Result {
+		if operation.GetPut() == nil {
+			return nil
+		}
+		// It would ignore the put's lifetime.
+		return &wire.Result{Response: &wire.Result_Put{Put: &wire.PutResponse{Revision: puts.Add(1)}}}
+	}), within(t)
 	entries, queue := client.Map("map"), client.Group("group").Queue("queue")
 	mustNameFeature(t, "expire", errorOf(entries.PutWith(ctx, "key", nil, PutOptions{TTL: time.Second})))
 	mustNameFeature(t, "expire", errorOf(entries.PutWith(ctx, "key", nil, PutOptions{Ephemeral: true})))
@@ -88,24 +110,27 @@ func TestAnOlderSidecarRejectsEachFeatureByName(t *testing.T) {
 	for _, listed = range queue.Schedules(ctx) {
 	}
 	mustNameFeature(t, "schedules", listed)
-	if maps.puts.Load() != 0 {
+	if puts.Load() != 0 {
 		t.Error("an entry was stored without its lifetime")
 	}
 	must(t, errorOf(entries.PutWith(ctx, "key", nil, PutOptions{IfAbsent: true}))) // needs nothing new
 }
 
 func TestAWholeLockFromAnOlderSidecarIsNotTakenForAShare(t *testing.T) {
-	locks := &olderLocks{released: make(chan uint64, 1)}
-	client := dialMock(t, func(server *grpc.Server) {
-		wire.RegisterLocksServer(server, locks)
-		wire.RegisterOperationsServer(server, locks)
+	released := make(chan uint64, 1)
+	client := dialResponder(t, func(operation *wire.Operation) *wire.Result {
+		if release := operation.GetReleaseLock(); release != nil {
+			released <- release.Token
+			return &wire.Result{Response: &wire.Result_ReleaseLock{}}
+		}
+		return &wire.Result{Response: &wire.Result_Acquire{Acquire: &wire.AcquireResponse{Token: 7, TtlMs: 5000}}}
 	})
 	for _, acquire := range []func() (*Share, error){
 		func() (*Share, error) { return client.Semaphore("lock", 3).Acquire(within(t), 1) },
 		func() (*Share, error) { return client.ReadWriteLock("lock").TryRead(within(t)) },
 	} {
 		mustNameFeature(t, "semaphores", errorOf(acquire()))
-		if token := awaitItem(t, locks.released); token != 7 {
+		if token := awaitItem(t, released); token != 7 {
 			t.Errorf("token %d was released", token)
 		}
 	}
@@ -144,15 +169,12 @@ func TestAWatchNeverYieldsAPartOfATransaction(t *testing.T) {
 	}
 }
 
-// pagedSchedules lists two schedules, one a page.
-type pagedSchedules struct{ wire.UnimplementedTasksServer }
-
-func (pagedSchedules) ListSchedules(_ context.Context, request *wire.ListSchedulesRequest) (*wire.ListSchedulesResponse, error) {
-	return &wire.ListSchedulesResponse{Schedules: []*wire.Schedule{{Name: request.After + "a"}}, More: request.After == ""}, nil
-}
-
 func TestAListingOfSchedulesReadsAllPages(t *testing.T) {
-	client := dialMock(t, func(server *grpc.Server) { wire.RegisterTasksServer(server, pagedSchedules{}) })
+	client := dialResponder(t, func(operation *wire.Operation) *wire.Result {
+		after := operation.GetListSchedules().After
+		page := &wire.ListSchedulesResponse{Schedules: []*wire.Schedule{{Name: after + "a"}}, More: after == ""}
+		return &wire.Result{Response: &wire.Result_ListSchedules{ListSchedules: page}}
+	})
 	var names []string
 	for found, err := range client.Group("group").Queue("queue").Schedules(within(t)) {
 		must(t, err)
@@ -182,23 +204,103 @@ func (f *forgetfulTasks) Consume(_ *wire.ConsumeRequest, stream wire.Tasks_Consu
 	return nil
 }
 
-func (f *forgetfulTasks) Drain(context.Context, *wire.DrainRequest) (*wire.DrainResponse, error) {
+func (f *forgetfulTasks) respond(operation *wire.Operation) *wire.Result {
+	if operation.GetDrain() == nil {
+		return nil
+	}
 	if f.drains.Add(1) == 1 {
 		close(f.drained)
 	} else {
 		f.again <- struct{}{}
 	}
-	return &wire.DrainResponse{}, nil
+	return &wire.Result{Response: &wire.Result_Drain{}}
 }
 
 func TestAStoppingWorkerThatStillGetsATaskDrainsAgain(t *testing.T) {
 	tasks := &forgetfulTasks{drained: make(chan struct{}), again: make(chan struct{}, 1)}
-	client := dialMock(t, func(server *grpc.Server) { wire.RegisterTasksServer(server, tasks) })
-	worker, finish := client.Group("group").Worker(WorkerOptions{Grace: time.Hour}), make(chan struct{})
+	client := dialMock(t, func(server *grpc.Server) {
+		wire.RegisterTasksServer(server, tasks)
+		respondWith(server, tasks.respond)
+	})
+	worker, finish := client.Group("group").Worker(WorkerOptions{Grace: time.Hour, Logger: silent}), make(chan struct{})
 	started := handleUntil(worker, 2, finish)
 	stop, _ := runWorker(t, worker)
 	defer close(finish)
 	awaitItem(t, started)
 	stop()
 	awaitItem(t, tasks.again)
+}
+
+// fixedTasks delivers its tasks to each consumer.
+type fixedTasks struct {
+	wire.UnimplementedTasksServer
+	tasks []*wire.Task
+}
+
+func (f *fixedTasks) Consume(_ *wire.ConsumeRequest, stream wire.Tasks_ConsumeServer) error {
+	for _, task := range f.tasks {
+		if err := stream.Send(&wire.ConsumeResponse{Kind: &wire.ConsumeResponse_Task{Task: task}}); err != nil {
+			return err
+		}
+	}
+	<-stream.Context().Done()
+	return nil
+}
+
+// mockWorker returns a worker that gets these tasks, and whose operations respond serves.
+func mockWorker(t *testing.T, respond func(*wire.Operation) *wire.Result, tasks ...*wire.Task) *Worker {
+	client := dialMock(t, func(server *grpc.Server) {
+		wire.RegisterTasksServer(server, &fixedTasks{tasks: tasks})
+		respondWith(server, respond)
+	})
+	return client.Group("group").Worker(WorkerOptions{Grace: -1, Logger: silent})
+}
+
+func TestWithAnOlderSidecarAPolicyDoesNotCountTheJumpsOfAttempts(t *testing.T) {
+	for attempt, isLast := range map[uint32]bool{attemptsJump + 1: false, 4*attemptsJump + 1: false, attemptsJump + 2: true} {
+		settled := make(chan *wire.Operation, 1)
+		worker := mockWorker(t, func(operation *wire.Operation) *wire.Result {
+			if operation.GetRequeue() == nil && operation.GetFail() == nil {
+				return nil
+			}
+			settled <- operation
+			return rejection(ErrTaskUnknown, RetryNever)
+		}, &wire.Task{Task: 1, Attempt: attempt})
+		options := HandlerOptions{Retry: &RetryPolicy{Attempts: 2, FirstPause: time.Second, Jitter: -1}}
+		Handle(worker, "tasks", options, func(context.Context, *Task, int) (int, error) { return 0, errors.New("no") })
+		runWorker(t, worker)
+
+		got := awaitItem(t, settled)
+		if isLast && got.GetFail().GetReason() != "no" || !isLast && got.GetRequeue().GetDelayMs() != 1000 {
+			t.Errorf("attempt %d was settled with %v", attempt, got)
+		}
+	}
+}
+
+func TestAWorkerSkipsARejectedStartAndCancelsALostTaskAndSettlesBoth(t *testing.T) {
+	const rejected, lost = 1, 2
+	settled := make(chan uint64, 2)
+	worker := mockWorker(t, func(operation *wire.Operation) *wire.Result {
+		switch request := operation.Request.(type) {
+		case *wire.Operation_Start:
+			if request.Start.Task == lost {
+				return &wire.Result{Response: &wire.Result_Start{}}
+			}
+		case *wire.Operation_Heartbeat:
+			response := &wire.HeartbeatResponse{Lost: []*wire.LostTask{{Task: lost, Attempt: 1}}, Consumers: 1}
+			return &wire.Result{Response: &wire.Result_Heartbeat{Heartbeat: response}}
+		case *wire.Operation_Requeue:
+			settled <- request.Requeue.Task
+		case *wire.Operation_Fail:
+			settled <- request.Fail.Task
+		}
+		return rejection(ErrTaskUnknown, RetryNever)
+	}, &wire.Task{Task: rejected, Attempt: 1, MaxAttempts: 5}, &wire.Task{Task: lost, Attempt: 1, MaxAttempts: 5})
+	started := handleUntil(worker, 2, nil)
+	runWorker(t, worker)
+
+	if first, second := awaitItem(t, settled), awaitItem(t, settled); first == second || len(started) != 1 {
+		t.Fatalf("tasks %d and %d were settled, and %d handlers ran", first, second, len(started))
+	}
+	mustFail(t, context.Cause(<-started), ErrTaskUnknown)
 }

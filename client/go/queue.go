@@ -3,6 +3,7 @@ package coterie
 import (
 	"context"
 	"iter"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -10,8 +11,8 @@ import (
 	"coterie.dev/client/go/internal/wire"
 )
 
-// settleTimeout is how long a settlement is retried if its context has no deadline. It outlasts an election.
-const settleTimeout = 4 * defaultTimeout
+// requeueReasonBytesMax keeps the request of a requeue small. The sidecar cuts the reason further.
+const requeueReasonBytesMax = 2 << 10
 
 // creditMax is the most tasks that a consumer can hold at once.
 const creditMax = 256
@@ -93,7 +94,7 @@ func (q *Queue) Submit(ctx context.Context, value []byte) (*Submitted, error) {
 //
 // A key has at most 253 bytes. A queue remembers its last 10,000 keys, up to 1 MiB in total.
 func (q *Queue) SubmitOnce(ctx context.Context, key string, value []byte) (*Submitted, error) {
-	state, err := write(ctx, q.group.client, q.group.client.tasks.Submit, &wire.SubmitRequest{
+	state, err := q.group.client.tasks.Submit(ctx, &wire.SubmitRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name,
 		Value:        value,
 		CompleteWhen: q.options.CompleteWhen.wire(),
@@ -134,7 +135,7 @@ type QueueInfo struct {
 // Get reads the queue's task and consumer counts.
 func (q *Queue) Get(ctx context.Context) (QueueInfo, error) {
 	request := &wire.GetQueueRequest{Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name}
-	found, err := read(ctx, q.group.client, q.group.client.tasks.Get, request)
+	found, err := q.group.client.tasks.Get(ctx, request)
 	if err != nil {
 		return QueueInfo{}, err
 	}
@@ -212,26 +213,19 @@ func (s *Submitted) settled(ctx context.Context) (*wire.TaskState, error) {
 	if s.end != nil {
 		return s.end, nil
 	}
-	group, backoff := s.queue.group, newBackoff()
+	group := s.queue.group
 	request := &wire.WaitTaskRequest{
 		Group: group.name, PartitionGroup: group.partitionGroup, Queue: s.queue.name, Task: s.id,
 	}
-	for ctx.Err() == nil {
-		state, err := retryCall(ctx, group.client, nil, func() (*wire.TaskState, bool, *Error) {
-			return callOnce(ctx, group.client.tasks.Wait, request, nil, defaultTimeout)
-		})
-		switch {
-		case err != nil && isPermanent(err):
-			return nil, err
-		case err != nil:
-			backoff.wait(ctx)
-		case hasEnded(state):
-			return state, nil
-		default:
-			backoff = newBackoff()
+	var state *wire.TaskState
+	err := repeatWait(ctx, "no consumer has settled the task yet", func() (err error) {
+		for {
+			if state, err = group.client.tasks.Wait(ctx, request); err != nil || hasEnded(state) {
+				return err
+			}
 		}
-	}
-	return nil, contextError(ctx, "no consumer has settled the task yet")
+	})
+	return state, err
 }
 
 // Consume yields tasks. The consumer holds at most credit unsettled tasks, 1 to 256.
@@ -252,7 +246,7 @@ func (q *Queue) ConsumeAs(ctx context.Context, member MemberID, credit int) iter
 	return q.consumeTagged(ctx, member, credit, "")
 }
 
-// consumeTagged consumes with the tag by which a worker drains the consumer.
+// consumeTagged consumes with the tag by which a worker sends heartbeats and drains the consumer.
 func (q *Queue) consumeTagged(ctx context.Context, member MemberID, credit int, tag string) iter.Seq2[*Task, error] {
 	if credit < 1 || credit > creditMax {
 		err := invalidArgument("credit: is %d; choose 1 to %d", credit, creditMax)
@@ -265,9 +259,9 @@ func (q *Queue) consumeTagged(ctx context.Context, member MemberID, credit int, 
 				Member: uint64(member), Tag: tag,
 			})
 		},
-		func(response *wire.ConsumeResponse) (*Task, error) {
+		func(stream context.Context, response *wire.ConsumeResponse) (*Task, error) {
 			if task := response.GetTask(); task != nil {
-				return &Task{queue: q, task: task}, nil
+				return &Task{queue: q, task: task, stream: stream}, nil
 			}
 			return nil, nil // the session was lost; the stream ends after it
 		},
@@ -282,8 +276,9 @@ func (q *Queue) consumeTagged(ctx context.Context, member MemberID, credit int, 
 // These calls fail with [ErrTaskUnknown] if the consumer does not hold the task any more. If the context has no
 // deadline, they are retried for 20 s. If one still fails, leave the loop, so that the task is redelivered.
 type Task struct {
-	queue *Queue
-	task  *wire.Task
+	queue  *Queue
+	task   *wire.Task
+	stream context.Context // ends with the consumer's stream
 }
 
 // Value returns the task's payload.
@@ -293,8 +288,15 @@ func (t *Task) Value() []byte { return t.task.Value }
 func (t *Task) ID() uint64 { return t.task.Task }
 
 // Attempt returns the number of this delivery, starting at 1. Above 1, an earlier consumer may have done part of the
-// work.
+// work. The number is a fencing token and may jump, so count with [Task.AttemptsUsed].
 func (t *Task) Attempt() int { return int(t.task.Attempt) }
+
+// AttemptsUsed returns how many attempts are used, including this one. It is 0 if the sidecar or the cluster is too old
+// to tell.
+func (t *Task) AttemptsUsed() int { return int(t.task.AttemptsUsed) }
+
+// MaxAttempts returns how many attempts the task may use. It is 0 if the sidecar or the cluster is too old to tell.
+func (t *Task) MaxAttempts() int { return int(t.task.MaxAttempts) }
 
 // Schedule returns the name of the schedule that submitted the task, or "" if a producer did.
 func (t *Task) Schedule() string { return t.task.Schedule }
@@ -306,6 +308,20 @@ func (t *Task) Due() time.Time { return optionalTime(t.task.DueMs) }
 func (t *Task) Fence() Fence {
 	group := t.queue.group
 	return Fence{Group: group.name, PartitionGroup: group.partitionGroup, Task: t.task.Task, Token: uint64(t.task.Attempt)}
+}
+
+// Start reports that you begin the task. From a consumer's first Start on, only the tasks that it starts use an attempt,
+// so a crash costs the others none. Begin only after Start has succeeded. A [Worker] calls it for you. With a sidecar or
+// a cluster that is too old, it does nothing.
+func (t *Task) Start(ctx context.Context) error {
+	if t.isFromOlderSidecar() {
+		return nil
+	}
+	group := t.queue.group
+	_, err := group.client.tasks.Start(ctx, &wire.StartRequest{
+		Group: group.name, PartitionGroup: group.partitionGroup, Queue: t.queue.name, Task: t.task.Task, Attempt: t.task.Attempt,
+	})
+	return err
 }
 
 // Ack completes the task, and returns once the cluster has committed that.
@@ -321,37 +337,51 @@ func (t *Task) Reply(ctx context.Context, reply []byte) error {
 
 func (t *Task) done(ctx context.Context, reply []byte) error {
 	group := t.queue.group
-	return settle(ctx, group.client, group.client.tasks.Ack, &wire.AckRequest{
+	_, err := group.client.tasks.Ack(ctx, &wire.AckRequest{
 		Group: group.name, PartitionGroup: group.partitionGroup, Queue: t.queue.name, Task: t.task.Task, Attempt: t.task.Attempt,
 		Reply: reply,
 	})
+	return err
 }
 
 // Fail fails the task permanently, so that it becomes a dead letter. The reason has at most 253 bytes.
 func (t *Task) Fail(ctx context.Context, reason string) error {
 	group := t.queue.group
-	return settle(ctx, group.client, group.client.tasks.Fail, &wire.FailRequest{
+	_, err := group.client.tasks.Fail(ctx, &wire.FailRequest{
 		Group: group.name, PartitionGroup: group.partitionGroup, Queue: t.queue.name, Task: t.task.Task, Attempt: t.task.Attempt,
 		Reason: reason,
 	})
+	return err
 }
 
 // Requeue returns the task to the queue for another attempt. After the last attempt, it becomes a dead letter. The
 // backoff starts at 250 ms and doubles with each attempt, up to a minute.
-func (t *Task) Requeue(ctx context.Context) error { return t.requeue(ctx, nil) }
+func (t *Task) Requeue(ctx context.Context) error { return t.requeue(ctx, &wire.RequeueRequest{}) }
+
+// RequeueBecause is like [Task.Requeue], and says why the attempt failed. A dead letter has the last reason, cut to 253
+// bytes on one line.
+func (t *Task) RequeueBecause(ctx context.Context, reason string) error {
+	return t.requeue(ctx, &wire.RequeueRequest{Reason: reason})
+}
 
 // RequeueAfter is like [Task.Requeue], with this delay instead of the backoff. At most 366 days.
 func (t *Task) RequeueAfter(ctx context.Context, delay time.Duration) error {
 	delayMs := wireMilliseconds(delay)
-	return t.requeue(ctx, &delayMs)
+	return t.requeue(ctx, &wire.RequeueRequest{DelayMs: &delayMs})
 }
 
-func (t *Task) requeue(ctx context.Context, delayMs *uint64) error {
+func (t *Task) requeue(ctx context.Context, request *wire.RequeueRequest) error {
 	group := t.queue.group
-	return settle(ctx, group.client, group.client.tasks.Requeue, &wire.RequeueRequest{
-		Group: group.name, PartitionGroup: group.partitionGroup, Queue: t.queue.name, Task: t.task.Task, Attempt: t.task.Attempt,
-		DelayMs: delayMs,
-	})
+	request.Group, request.PartitionGroup, request.Queue = group.name, group.partitionGroup, t.queue.name
+	request.Task, request.Attempt = t.task.Task, t.task.Attempt
+	request.Reason = cutText(request.Reason, requeueReasonBytesMax)
+	_, err := group.client.tasks.Requeue(ctx, request)
+	return err
+}
+
+// cutText returns valid UTF-8 of at most so many bytes.
+func cutText(text string, bytes int) string {
+	return strings.ToValidUTF8(text[:min(len(text), bytes)], "")
 }
 
 // Extend extends the time for which this consumer may hold the task to hold from now. Zero uses the task's original
@@ -362,7 +392,7 @@ func (t *Task) requeue(ctx context.Context, delayMs *uint64) error {
 // deadline.
 func (t *Task) Extend(ctx context.Context, hold time.Duration) (Deadline, error) {
 	at, group := now(), t.queue.group
-	extended, err := settleWithResponse(ctx, group.client, group.client.tasks.Extend, &wire.ExtendRequest{
+	extended, err := group.client.tasks.Extend(ctx, &wire.ExtendRequest{
 		Group: group.name, PartitionGroup: group.partitionGroup, Queue: t.queue.name, Task: t.task.Task, Attempt: t.task.Attempt,
 		HoldMs: wireMilliseconds(hold),
 	})
@@ -379,23 +409,4 @@ func wireMilliseconds(d time.Duration) uint64 {
 		return 0
 	}
 	return uint64(max((d+time.Millisecond-1)/time.Millisecond, 1))
-}
-
-// settle sends a settlement with retries. A lost settlement would leave the task with a consumer that considers it
-// settled.
-func settle[Q any](ctx context.Context, client *Client, method method[Q, wire.SettleResponse], request *Q) error {
-	_, err := settleWithResponse(ctx, client, method, request)
-	return err
-}
-
-// settleWithResponse is like settle, and returns the response.
-func settleWithResponse[Q any](
-	ctx context.Context, client *Client, method method[Q, wire.SettleResponse], request *Q,
-) (*wire.SettleResponse, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, settleTimeout)
-		defer cancel()
-	}
-	return write(ctx, client, method, request)
 }

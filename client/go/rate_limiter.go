@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"coterie.dev/client/go/internal/wire"
 )
 
 // RateLimiter is a handle to a limit on the permits that all its users take in a period.
@@ -24,11 +26,8 @@ func (m *Map) RateLimiter(key string, limit int64, period time.Duration) *RateLi
 
 // TryAcquire takes n permits if the current window has them, and reports whether it did.
 func (r *RateLimiter) TryAcquire(ctx context.Context, n int64) (bool, error) {
-	switch {
-	case r.period <= 0: // the sidecar would read 0 as a window that never ends
-		return false, invalidArgument("period: is %v; choose 100 ms to 366 days", r.period)
-	case n < 1 || n > r.limit:
-		return false, invalidArgument("n: is %d; choose 1 to the limit, which is %d", n, r.limit)
+	if err := r.validate(n); err != nil {
+		return false, err
 	}
 	_, err := r.taken.Add(ctx, n)
 	if errors.Is(err, ErrOutOfRange) {
@@ -37,14 +36,37 @@ func (r *RateLimiter) TryAcquire(ctx context.Context, n int64) (bool, error) {
 	return err == nil, err
 }
 
-// Acquire takes n permits, and waits for a window that has them until the context ends. Waiters are not served in order.
+// Acquire takes n permits, and waits for a window that has them until the context ends. Waiters are served in order,
+// except those of a [Map.Fenced] handle.
 func (r *RateLimiter) Acquire(ctx context.Context, n int64) error {
-	for {
-		if acquired, err := r.TryAcquire(ctx, n); acquired || err != nil {
-			return err
-		}
-		if err := r.taken.await(ctx, func(taken int64) bool { return taken <= r.limit-n }); err != nil {
-			return err
-		}
+	if err := r.validate(n); err != nil {
+		return err
 	}
+	entries := r.taken.entries
+	if entries.fence != nil { // only an addition carries a fence
+		return r.acquireByWatching(ctx, n)
+	}
+
+	request := &wire.TakePermitsRequest{
+		Map: entries.name, PartitionGroup: entries.partitionGroup, Key: r.taken.key,
+		Permits: uint64(n), Limit: uint64(r.limit), PeriodMs: wireMilliseconds(r.period), WaitMs: waitMaxMs,
+	}
+	err := repeatWait(ctx, "the permits were not granted yet", func() error {
+		_, err := entries.client.maps.TakePermits(ctx, request)
+		return err
+	})
+	if errors.Is(err, ErrNotInThisVersion) {
+		return r.acquireByWatching(ctx, n)
+	}
+	return err
+}
+
+func (r *RateLimiter) validate(n int64) error {
+	switch {
+	case r.period <= 0: // the sidecar would read 0 as a window that never ends
+		return invalidArgument("period: is %v; choose 100 ms to 366 days", r.period)
+	case n < 1 || n > r.limit:
+		return invalidArgument("n: is %d; choose 1 to the limit, which is %d", n, r.limit)
+	}
+	return nil
 }

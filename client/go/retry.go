@@ -7,6 +7,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"coterie.dev/client/go/internal/wire"
 )
 
 const (
@@ -15,6 +17,8 @@ const (
 	backoffMax = 250 * time.Millisecond
 	// pauseMax limits every pause. It is the longest delay that a queue accepts.
 	pauseMax = 366 * 24 * time.Hour
+	// defaultAttempts is the attempts of a policy that sets none.
+	defaultAttempts = 10
 )
 
 // RetryPolicy describes growing pauses between attempts, and when to give up. With the zero value, the pauses
@@ -35,8 +39,8 @@ type RetryPolicy struct {
 	Total time.Duration
 }
 
-// Do runs operation, and runs it again after a pause while it fails with an [Error] whose advice is [RetryLater]. It
-// returns the last attempt's error when the policy or the context allows no further attempt.
+// Do runs operation, and runs it again after a pause while it fails with an [Error] whose advice is [RetryLater] or
+// [RetryNow]. It returns the last attempt's error when the policy or the context allows no further attempt.
 //
 // Do never retries [ErrUnknown], because the write may have been applied, and another attempt would be a new request.
 // Each attempt starts operation from its beginning, so the writes before the failed call must be safe to repeat.
@@ -47,8 +51,9 @@ func (p RetryPolicy) Do(ctx context.Context, operation func(context.Context) err
 	started := time.Now()
 	for attempt := 1; ; attempt++ {
 		err := operation(ctx)
-		failure, ok := errors.AsType[*Error](err)
-		if !ok || failure.Retry != RetryLater || errors.Is(err, ErrUnknown) || p.isLast(attempt) {
+		var failure *Error
+		isWorthRetrying := errors.As(err, &failure) && (failure.Retry == RetryLater || failure.Retry == RetryNow)
+		if !isWorthRetrying || errors.Is(err, ErrUnknown) || p.isLast(attempt) {
 			return err
 		}
 		pause := p.pause(attempt)
@@ -73,18 +78,37 @@ func (p RetryPolicy) validate() error {
 	return nil
 }
 
+// pauses returns what shapes the pauses, with the defaults filled in.
+func (p RetryPolicy) pauses() (first, longest time.Duration, factor, jitter float64) {
+	first = cmp.Or(p.FirstPause, 100*time.Millisecond)
+	longest = min(cmp.Or(p.LongestPause, max(first, 10*time.Second)), pauseMax)
+	return min(first, longest), longest, cmp.Or(p.Factor, 2), max(cmp.Or(p.Jitter, 0.2), 0)
+}
+
 // pause returns the pause after the attempt with this number, which starts at 1.
 func (p RetryPolicy) pause(attempt int) time.Duration {
-	first := cmp.Or(p.FirstPause, 100*time.Millisecond)
-	longest := min(cmp.Or(p.LongestPause, max(first, 10*time.Second)), pauseMax)
-	pause := min(float64(first)*math.Pow(cmp.Or(p.Factor, 2), float64(attempt-1)), float64(longest))
-	jitter := max(cmp.Or(p.Jitter, 0.2), 0)
+	first, longest, factor, jitter := p.pauses()
+	pause := min(float64(first)*math.Pow(factor, float64(attempt-1)), float64(longest))
 	return time.Duration(pause * (1 - jitter*rand.Float64()))
+}
+
+// wire returns the policy for a sidecar to apply to a task, or nil for no policy.
+func (p *RetryPolicy) wire() *wire.RetryPolicy {
+	if p == nil {
+		return nil
+	}
+	percent := func(fraction float64) uint32 { return uint32(min(math.Round(100*fraction), math.MaxUint32)) }
+	first, longest, factor, jitter := p.pauses()
+	firstMs, longestMs, jitterPercent := wireMilliseconds(first), wireMilliseconds(longest), percent(jitter)
+	return &wire.RetryPolicy{
+		FirstPauseMs: &firstMs, LongestPauseMs: &longestMs, FactorPercent: percent(factor), JitterPercent: &jitterPercent,
+		MaxAttempts: uint32(min(max(cmp.Or(p.Attempts, defaultAttempts), 0), math.MaxInt32)),
+	}
 }
 
 // isLast reports whether no attempt may follow the one with this number.
 func (p RetryPolicy) isLast(attempt int) bool {
-	return p.Attempts >= 0 && attempt >= cmp.Or(p.Attempts, 10)
+	return p.Attempts >= 0 && attempt >= cmp.Or(p.Attempts, defaultAttempts)
 }
 
 // ownRetries is the policy of this package's own retry loops, which only their context ends.

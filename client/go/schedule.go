@@ -86,7 +86,7 @@ func schedule(found *wire.Schedule) Schedule {
 // same times neither repeats nor skips a due time, so every process may set it when it starts. The options of
 // [Queue.WithOptions] do not apply.
 func (q *Queue) SetSchedule(ctx context.Context, name string, value []byte, options ScheduleOptions) (Schedule, error) {
-	set, err := write(ctx, q.group.client, q.group.client.tasks.SetSchedule, &wire.SetScheduleRequest{
+	set, err := q.group.client.tasks.SetSchedule(ctx, &wire.SetScheduleRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, Schedule: name,
 		Cron:        options.Cron,
 		TimeZone:    options.TimeZone,
@@ -107,7 +107,7 @@ func (q *Queue) SetSchedule(ctx context.Context, name string, value []byte, opti
 
 // DeleteSchedule deletes a schedule, and reports whether it existed. The tasks that it has submitted stay.
 func (q *Queue) DeleteSchedule(ctx context.Context, name string) (bool, error) {
-	deleted, err := write(ctx, q.group.client, q.group.client.tasks.DeleteSchedule, &wire.DeleteScheduleRequest{
+	deleted, err := q.group.client.tasks.DeleteSchedule(ctx, &wire.DeleteScheduleRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, Schedule: name,
 	})
 	return deleted.GetDeleted(), nameFeature(schedulesFeature, err)
@@ -117,7 +117,7 @@ func (q *Queue) DeleteSchedule(ctx context.Context, name string) (bool, error) {
 // changes. It ends after an error.
 func (q *Queue) Schedules(ctx context.Context) iter.Seq2[Schedule, error] {
 	return paged(schedule, func(after string) ([]*wire.Schedule, string, error) {
-		page, err := read(ctx, q.group.client, q.group.client.tasks.ListSchedules, &wire.ListSchedulesRequest{
+		page, err := q.group.client.tasks.ListSchedules(ctx, &wire.ListSchedulesRequest{
 			Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
 		})
 		found, next := page.GetSchedules(), ""

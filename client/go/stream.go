@@ -13,21 +13,21 @@ import (
 var errStreamDone = errors.New("stream done")
 
 // reconnectingStream yields the items of a server stream, and reopens the stream after it breaks. It skips responses
-// for which take returns nil.
+// for which take returns nil. The context that take gets ends with the response's stream.
 //
 // It ends silently if take returns errStreamDone, or if the stream has been open and then fails with one of endCodes.
 // It ends with an error when the context ends or the failure is permanent.
 func reconnectingStream[R, T any](
 	ctx context.Context,
 	open func(context.Context) (grpc.ServerStreamingClient[R], error),
-	take func(*R) (*T, error),
+	take func(context.Context, *R) (*T, error),
 	endCodes ...Code,
 ) iter.Seq2[*T, error] {
 	return func(yield func(*T, error) bool) {
 		backoff, wasOpen := newBackoff(), false
 		for ctx.Err() == nil {
-			isOpen, err := readOnce(ctx, open, func(response *R) error {
-				item, err := take(response)
+			isOpen, err := readOnce(ctx, open, func(stream context.Context, response *R) error {
+				item, err := take(stream, response)
 				if item != nil && err == nil {
 					backoff = newBackoff()
 					if !yield(item, nil) {
@@ -52,7 +52,9 @@ func reconnectingStream[R, T any](
 
 // readOnce reads one stream until it breaks or take fails. It returns whether the stream had opened, and why it ended.
 func readOnce[R any](
-	ctx context.Context, open func(context.Context) (grpc.ServerStreamingClient[R], error), take func(*R) error,
+	ctx context.Context,
+	open func(context.Context) (grpc.ServerStreamingClient[R], error),
+	take func(context.Context, *R) error,
 ) (isOpen bool, _ error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -66,7 +68,7 @@ func readOnce[R any](
 		if err != nil {
 			return header != nil, fromStatus(err, stream.Trailer())
 		}
-		if err := take(response); err != nil {
+		if err := take(ctx, response); err != nil {
 			return true, err
 		}
 	}

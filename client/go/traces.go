@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -49,23 +48,4 @@ func (s span) finish(err *Error) {
 	default:
 		s.end(err.Code)
 	}
-}
-
-// traceUnary is the interceptor that traces unary calls.
-func (c *Client) traceUnary(
-	ctx context.Context, method string, request, response any,
-	connection *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
-) error {
-	span := c.startSpan(ctx, method)
-	ctx = span.inject(ctx)
-	if span.end == nil {
-		return invoke(ctx, method, request, response, connection, options...)
-	}
-	var trailer metadata.MD
-	if err := invoke(ctx, method, request, response, connection, append(options, grpc.Trailer(&trailer))...); err != nil {
-		span.finish(fromStatus(err, trailer))
-		return err
-	}
-	span.finish(nil)
-	return nil
 }

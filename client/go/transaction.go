@@ -100,7 +100,7 @@ func (m *Map) Transact(ctx context.Context, transaction *Transaction) (Transacti
 }
 
 func (m *Map) transact(ctx context.Context, transaction *Transaction) (TransactionResult, error) {
-	applied, err := write(ctx, m.client, m.client.maps.Transact, &wire.TransactRequest{
+	applied, err := m.client.maps.Transact(ctx, &wire.TransactRequest{
 		Map: m.name, PartitionGroup: m.partitionGroup, Fence: m.fence.wire(),
 		Conditions: transaction.conditions, Changes: transaction.changes,
 	})

@@ -34,13 +34,13 @@ func TestARejectedTransactionChangesNothing(t *testing.T) {
 	revision, err := entries.Put(ctx, "key", []byte("1"))
 	must(t, err)
 	for transaction, code := range map[*Transaction]Code{
-		new(Transaction).IfRevision("key", revision+1):                  ErrRevisionMismatch,
-		new(Transaction).IfAbsent("key"):                                ErrRevisionMismatch,
-		new(Transaction).IfPresent("other"):                             ErrRevisionMismatch,
-		new(Transaction).IfValue("key", nil):                            ErrRevisionMismatch,
-		new(Transaction).Add("key", -2, AddOptions{Min: new(int64(0))}): ErrOutOfRange,
-		new(Transaction).Add("key", 1, AddOptions{Max: new(int64(1))}):  ErrOutOfRange,
-		new(Transaction).Delete("witness"):                              ErrInvalidArgument,
+		new(Transaction).IfRevision("key", revision+1):                        ErrRevisionMismatch,
+		new(Transaction).IfAbsent("key"):                                      ErrRevisionMismatch,
+		new(Transaction).IfPresent("other"):                                   ErrRevisionMismatch,
+		new(Transaction).IfValue("key", nil):                                  ErrRevisionMismatch,
+		new(Transaction).Add("key", -2, AddOptions{Min: pointerTo[int64](0)}): ErrOutOfRange,
+		new(Transaction).Add("key", 1, AddOptions{Max: pointerTo[int64](1)}):  ErrOutOfRange,
+		new(Transaction).Delete("witness"):                                    ErrInvalidArgument,
 	} {
 		mustFail(t, errorOf(entries.Transact(ctx, transaction.Put("witness", nil))), code)
 	}

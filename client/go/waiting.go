@@ -31,7 +31,7 @@ type WaitingTask struct {
 func (q *Queue) WaitingTasks(ctx context.Context) iter.Seq2[WaitingTask, error] {
 	return func(yield func(WaitingTask, error) bool) {
 		for after, more := uint64(0), true; more; {
-			page, err := read(ctx, q.group.client, q.group.client.tasks.ListWaiting, &wire.ListWaitingRequest{
+			page, err := q.group.client.tasks.ListWaiting(ctx, &wire.ListWaitingRequest{
 				Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
 			})
 			if err != nil {
@@ -57,7 +57,7 @@ func (q *Queue) WaitingTasks(ctx context.Context) iter.Seq2[WaitingTask, error] 
 // Cancel cancels a task if it is ready or delayed, and reports whether it did. The producer gets [ErrTaskFailed] with
 // the message "cancelled".
 func (q *Queue) Cancel(ctx context.Context, task uint64) (bool, error) {
-	cancelled, err := write(ctx, q.group.client, q.group.client.tasks.CancelTask, &wire.CancelTaskRequest{
+	cancelled, err := q.group.client.tasks.CancelTask(ctx, &wire.CancelTaskRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, Task: task,
 	})
 	return cancelled.GetCount() > 0, err
@@ -65,7 +65,7 @@ func (q *Queue) Cancel(ctx context.Context, task uint64) (bool, error) {
 
 // PurgeWaiting cancels all ready and delayed tasks, at most 10,000 per call. It returns how many were cancelled.
 func (q *Queue) PurgeWaiting(ctx context.Context) (uint64, error) {
-	cancelled, err := write(ctx, q.group.client, q.group.client.tasks.PurgeWaiting, &wire.PurgeWaitingRequest{
+	cancelled, err := q.group.client.tasks.PurgeWaiting(ctx, &wire.PurgeWaitingRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name,
 	})
 	return cancelled.GetCount(), err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"coterie.dev/client/go/internal/wire"
@@ -57,7 +56,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		sleep(working, cmp.Or(w.options.Grace, defaultGrace))
 		abort()
 	})
-	var consumers sync.WaitGroup
+	var consumers waitGroup
 	failures := make([]error, len(w.handlers))
 	for at, handler := range w.handlers {
 		consumers.Go(func() {
@@ -95,7 +94,7 @@ func (w *Worker) validate() error {
 // The stream stays open while tasks run, because closing it takes them away. A task that arrives during the stop is
 // left unsettled rather than requeued, because a requeue uses up an attempt.
 func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) error {
-	var goroutines sync.WaitGroup
+	var goroutines waitGroup
 	defer goroutines.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -103,6 +102,10 @@ func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) er
 	streaming, closeStream := context.WithCancel(context.WithoutCancel(ctx))
 	defer closeStream()
 	tag := new(uuidClock).next(time.Now()).String()
+	beats := &heartbeat{
+		client: h.queue.group.client, tag: tag, lifetime: streaming, goroutines: &goroutines,
+		running: map[attemptID]context.CancelCauseFunc{},
+	}
 	// The credit alone is no limit: a stream that reconnects has all of it, while the earlier tasks still run.
 	slots := make(chan struct{}, h.concurrency)
 	goroutines.Go(func() {
@@ -128,28 +131,33 @@ func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) er
 		if err != nil {
 			return err
 		}
-		if takeSlot(slots, stopping) {
-			goroutines.Go(func() {
+		// The loop must not wait for a slot, because only reading the stream tells that it has broken.
+		goroutines.Go(func() {
+			if takeSlot(slots, stopping, task.stream.Done()) {
 				defer func() { <-slots }()
-				h.process(ctx, task)
-			})
-		} else {
-			// The stream may have reconnected to a sidecar that has restarted, and has forgotten the drain.
-			h.drain(streaming, tag)
-		}
+				h.process(ctx, task, beats)
+			} else if task.stream.Err() == nil {
+				// The stream may have reconnected to a sidecar that has restarted, and has forgotten the drain.
+				h.drain(streaming, tag)
+			}
+		})
 	}
 	return &Error{Code: ErrGroupUnknown, Message: fmt.Sprintf("the group %q was deleted", h.queue.group.name), Retry: RetryNever}
 }
 
 // drain tells the sidecar that a consumer stops. If that fails, as with an older sidecar, the stop counts like a crash.
 func (h *queueHandler) drain(ctx context.Context, tag string) {
-	_, _, _ = callOnce(ctx, h.queue.group.client.tasks.Drain, &wire.DrainRequest{Tag: tag}, nil, drainTimeout)
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	_, _ = h.queue.group.client.tasks.Drain(ctx, &wire.DrainRequest{Tag: tag})
 }
 
-// takeSlot waits for a free slot. It takes none once stopping is closed.
-func takeSlot(slots chan struct{}, stopping <-chan struct{}) bool {
+// takeSlot waits for a free slot. It takes none once stopping is closed, and gives up when lost is.
+func takeSlot(slots chan struct{}, stopping, lost <-chan struct{}) bool {
 	select {
 	case slots <- struct{}{}:
+	case <-lost:
+		return false
 	case <-stopping:
 		return false
 	}

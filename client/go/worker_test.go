@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
@@ -11,10 +12,12 @@ import (
 	"time"
 )
 
+var silent = slog.New(slog.NewTextHandler(io.Discard, nil))
+
 // newWorker returns a queue named "tasks", and a worker for its group on another sidecar.
 func newWorker(t *testing.T, grace time.Duration) (*Queue, *Worker) {
 	producer, consumer := queues(t)
-	return producer, consumer.group.Worker(WorkerOptions{Grace: grace, Logger: slog.New(slog.DiscardHandler)})
+	return producer, consumer.group.Worker(WorkerOptions{Grace: grace, Logger: silent})
 }
 
 // runWorker runs a worker until the test ends or stop is called. stopped waits for its result.
@@ -201,7 +204,7 @@ func TestATaskStaysHeldForLongerThanItsHoldTime(t *testing.T) {
 func TestAHandlerIsCancelledWhenItsTaskIsLostAndTheWorkerContinues(t *testing.T) {
 	queue, _ := queues(t)
 	proxy, finish := newFaultProxy(t, 1), make(chan struct{})
-	worker := dialTo(t, proxy.endpoint).Group(name(t)).Worker(WorkerOptions{Grace: -1, Logger: slog.New(slog.DiscardHandler)})
+	worker := dialTo(t, proxy.endpoint).Group(name(t)).Worker(WorkerOptions{Grace: -1, Logger: silent})
 	started := handleUntil(worker, 1, finish)
 	runWorker(t, worker)
 	submitted := submitTyped(t, NewTypedQueue[int, int](queue, nil), 0)

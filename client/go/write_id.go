@@ -1,8 +1,9 @@
 package coterie
 
 import (
-	"crypto/rand"
+	"encoding/binary"
 	"encoding/hex"
+	"math/rand/v2"
 	"sync"
 	"time"
 )
@@ -24,6 +25,7 @@ func (u uuid) String() string {
 // writeID identifies a write. The cluster applies a write once, however often it is retried with the same IDs.
 type writeID struct {
 	client, request uuid
+	slot            *slot // nil in the zero value, which stands for no ID
 }
 
 // clientIDSlots mints write IDs. A write that is delayed, for example by an election, must not be overtaken by too many
@@ -41,20 +43,22 @@ type slot struct {
 	inFlight int
 }
 
-// mint returns a new write ID, and a function to call when the write has finished.
-func (i *clientIDSlots) mint() (writeID, func()) {
+// mint returns a new write ID. Call finish when the write has finished.
+func (i *clientIDSlots) mint() writeID {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	chosen := i.free()
 	chosen.minted++
 	chosen.inFlight++
-	return writeID{client: chosen.client, request: i.clock.next(time.Now())}, func() {
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		chosen.inFlight--
-		if chosen.inFlight == 0 {
-			chosen.minted = 0
-		}
+	return writeID{client: chosen.client, request: i.clock.next(time.Now()), slot: chosen}
+}
+
+func (i *clientIDSlots) finish(id writeID) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	id.slot.inFlight--
+	if id.slot.inFlight == 0 {
+		id.slot.minted = 0
 	}
 }
 
@@ -79,8 +83,7 @@ func (c *uuidClock) next(now time.Time) uuid {
 	milliseconds, rest := uint64(now.UnixMilli()), uint64(now.Nanosecond()%1_000_000)
 	c.last = max(c.last+1, milliseconds<<12|rest<<12/1_000_000)
 	var id uuid
-	// rand.Read never returns an error: it crashes the program instead.
-	_, _ = rand.Read(id[8:])
+	binary.BigEndian.PutUint64(id[8:], rand.Uint64()) // ChaCha8, which the operating system seeds for each process
 	for at := range 6 {
 		id[at] = byte(c.last >> (52 - 8*at))
 	}

@@ -27,14 +27,14 @@ func TestRequestIDsAreVersion7AndIncreaseWhileTheClockStandsStill(t *testing.T) 
 
 func TestADelayedWriteStaysWithinTheDeduplicationWindow(t *testing.T) {
 	var ids clientIDSlots
-	heldUp, done := ids.mint()
+	heldUp := ids.mint()
 	beside := 1
 	for range 1_000 {
-		next, done := ids.mint()
+		next := ids.mint()
 		if next.client == heldUp.client {
 			beside++
 		}
-		done()
+		ids.finish(next)
 	}
 	if beside != spanMax {
 		t.Errorf("%d requests used the delayed write's client ID, not %d", beside, spanMax)
@@ -42,8 +42,8 @@ func TestADelayedWriteStaysWithinTheDeduplicationWindow(t *testing.T) {
 	if len(ids.slots) != 2 {
 		t.Errorf("%d client IDs are in use", len(ids.slots))
 	}
-	done()
-	if next, _ := ids.mint(); next.client != heldUp.client {
+	ids.finish(heldUp)
+	if ids.mint().client != heldUp.client {
 		t.Error("a client ID is not reused after its requests have finished")
 	}
 }

@@ -35,7 +35,9 @@ def application() -> Path:
     shutil.copytree(RELEASED_SDK / "examples", module)
     for file in (RELEASED_SDK / "example_test.go", PRESENT_SDK / "go.mod", PRESENT_SDK / "go.sum"):
         shutil.copy(file, module)
-    edits = ["-module=application", f"-require={MODULE}@v0.0.0", f"-replace={MODULE}={PRESENT_SDK}"]
+    # The examples are written for the released SDK's version of Go.
+    go = run("go", "list", "-m", "-f", "{{.GoVersion}}", cwd=RELEASED_SDK).strip()
+    edits = ["-module=application", f"-go={go}", f"-require={MODULE}@v0.0.0", f"-replace={MODULE}={PRESENT_SDK}"]
     run("go", "mod", "edit", *edits, cwd=module)
     return module
 

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"sync"
 	"syscall"
 	"time"
 
@@ -76,8 +75,11 @@ func (w worker) run(ctx context.Context) error {
 // work consumes tasks, and leads when elected, until the membership or the context ends.
 func (w worker) work(ctx context.Context, member *coterie.Member) {
 	ctx, stop := context.WithCancel(ctx)
-	var consumer sync.WaitGroup
-	consumer.Go(func() { w.consume(ctx) })
+	consumed := make(chan struct{})
+	go func() {
+		defer close(consumed)
+		w.consume(ctx)
+	}()
 	for ctx.Err() == nil {
 		err := member.Lead(ctx, w.lead)
 		if errors.Is(err, coterie.ErrMemberUnknown) {
@@ -86,7 +88,7 @@ func (w worker) work(ctx context.Context, member *coterie.Member) {
 		w.logf("stopped leading: %v", err)
 	}
 	stop()
-	consumer.Wait()
+	<-consumed
 	if err := member.Leave(context.Background()); err != nil {
 		w.logf("leave: %v", err)
 	}

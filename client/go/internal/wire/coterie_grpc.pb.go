@@ -32,23 +32,24 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Groups_Create_FullMethodName       = "/coterie.v1.Groups/Create"
-	Groups_Get_FullMethodName          = "/coterie.v1.Groups/Get"
-	Groups_List_FullMethodName         = "/coterie.v1.Groups/List"
-	Groups_Configure_FullMethodName    = "/coterie.v1.Groups/Configure"
-	Groups_Delete_FullMethodName       = "/coterie.v1.Groups/Delete"
-	Groups_Join_FullMethodName         = "/coterie.v1.Groups/Join"
-	Groups_JoinStream_FullMethodName   = "/coterie.v1.Groups/JoinStream"
-	Groups_Renew_FullMethodName        = "/coterie.v1.Groups/Renew"
-	Groups_Leave_FullMethodName        = "/coterie.v1.Groups/Leave"
-	Groups_SetMetadata_FullMethodName  = "/coterie.v1.Groups/SetMetadata"
-	Groups_StepDown_FullMethodName     = "/coterie.v1.Groups/StepDown"
-	Groups_Release_FullMethodName      = "/coterie.v1.Groups/Release"
-	Groups_Promote_FullMethodName      = "/coterie.v1.Groups/Promote"
-	Groups_Evict_FullMethodName        = "/coterie.v1.Groups/Evict"
-	Groups_SetCandidate_FullMethodName = "/coterie.v1.Groups/SetCandidate"
-	Groups_Watch_FullMethodName        = "/coterie.v1.Groups/Watch"
-	Groups_Self_FullMethodName         = "/coterie.v1.Groups/Self"
+	Groups_Create_FullMethodName         = "/coterie.v1.Groups/Create"
+	Groups_Get_FullMethodName            = "/coterie.v1.Groups/Get"
+	Groups_List_FullMethodName           = "/coterie.v1.Groups/List"
+	Groups_Configure_FullMethodName      = "/coterie.v1.Groups/Configure"
+	Groups_Delete_FullMethodName         = "/coterie.v1.Groups/Delete"
+	Groups_Join_FullMethodName           = "/coterie.v1.Groups/Join"
+	Groups_JoinStream_FullMethodName     = "/coterie.v1.Groups/JoinStream"
+	Groups_Renew_FullMethodName          = "/coterie.v1.Groups/Renew"
+	Groups_Leave_FullMethodName          = "/coterie.v1.Groups/Leave"
+	Groups_SetMetadata_FullMethodName    = "/coterie.v1.Groups/SetMetadata"
+	Groups_StepDown_FullMethodName       = "/coterie.v1.Groups/StepDown"
+	Groups_Release_FullMethodName        = "/coterie.v1.Groups/Release"
+	Groups_Promote_FullMethodName        = "/coterie.v1.Groups/Promote"
+	Groups_Evict_FullMethodName          = "/coterie.v1.Groups/Evict"
+	Groups_SetCandidate_FullMethodName   = "/coterie.v1.Groups/SetCandidate"
+	Groups_Watch_FullMethodName          = "/coterie.v1.Groups/Watch"
+	Groups_Self_FullMethodName           = "/coterie.v1.Groups/Self"
+	Groups_WaitForMembers_FullMethodName = "/coterie.v1.Groups/WaitForMembers"
 )
 
 // GroupsClient is the client API for Groups service.
@@ -96,6 +97,9 @@ type GroupsClient interface {
 	// Reports whether the application beside this sidecar leads. It covers the members that joined through this sidecar,
 	// with any presence.
 	Self(ctx context.Context, in *SelfRequest, opts ...grpc.CallOption) (*SelfResponse, error)
+	// Waits until a group has a number of members, as a barrier does. It also waits for a group that does not exist yet.
+	// Fails with `deadline_exceeded` if the wait ends first.
+	WaitForMembers(ctx context.Context, in *WaitForMembersRequest, opts ...grpc.CallOption) (*WaitForMembersResponse, error)
 }
 
 type groupsClient struct {
@@ -294,6 +298,16 @@ func (c *groupsClient) Self(ctx context.Context, in *SelfRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *groupsClient) WaitForMembers(ctx context.Context, in *WaitForMembersRequest, opts ...grpc.CallOption) (*WaitForMembersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WaitForMembersResponse)
+	err := c.cc.Invoke(ctx, Groups_WaitForMembers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // GroupsServer is the server API for Groups service.
 // All implementations must embed UnimplementedGroupsServer
 // for forward compatibility.
@@ -339,6 +353,9 @@ type GroupsServer interface {
 	// Reports whether the application beside this sidecar leads. It covers the members that joined through this sidecar,
 	// with any presence.
 	Self(context.Context, *SelfRequest) (*SelfResponse, error)
+	// Waits until a group has a number of members, as a barrier does. It also waits for a group that does not exist yet.
+	// Fails with `deadline_exceeded` if the wait ends first.
+	WaitForMembers(context.Context, *WaitForMembersRequest) (*WaitForMembersResponse, error)
 	mustEmbedUnimplementedGroupsServer()
 }
 
@@ -399,6 +416,9 @@ func (UnimplementedGroupsServer) Watch(*WatchRequest, grpc.ServerStreamingServer
 }
 func (UnimplementedGroupsServer) Self(context.Context, *SelfRequest) (*SelfResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Self not implemented")
+}
+func (UnimplementedGroupsServer) WaitForMembers(context.Context, *WaitForMembersRequest) (*WaitForMembersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WaitForMembers not implemented")
 }
 func (UnimplementedGroupsServer) mustEmbedUnimplementedGroupsServer() {}
 func (UnimplementedGroupsServer) testEmbeddedByValue()                {}
@@ -713,6 +733,24 @@ func _Groups_Self_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Groups_WaitForMembers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WaitForMembersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).WaitForMembers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_WaitForMembers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).WaitForMembers(ctx, req.(*WaitForMembersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Groups_ServiceDesc is the grpc.ServiceDesc for Groups service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -780,6 +818,10 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Self",
 			Handler:    _Groups_Self_Handler,
 		},
+		{
+			MethodName: "WaitForMembers",
+			Handler:    _Groups_WaitForMembers_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -797,17 +839,19 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Maps_Create_FullMethodName   = "/coterie.v1.Maps/Create"
-	Maps_Put_FullMethodName      = "/coterie.v1.Maps/Put"
-	Maps_Get_FullMethodName      = "/coterie.v1.Maps/Get"
-	Maps_Delete_FullMethodName   = "/coterie.v1.Maps/Delete"
-	Maps_List_FullMethodName     = "/coterie.v1.Maps/List"
-	Maps_Watch_FullMethodName    = "/coterie.v1.Maps/Watch"
-	Maps_Drop_FullMethodName     = "/coterie.v1.Maps/Drop"
-	Maps_ListMaps_FullMethodName = "/coterie.v1.Maps/ListMaps"
-	Maps_Touch_FullMethodName    = "/coterie.v1.Maps/Touch"
-	Maps_Add_FullMethodName      = "/coterie.v1.Maps/Add"
-	Maps_Transact_FullMethodName = "/coterie.v1.Maps/Transact"
+	Maps_Create_FullMethodName        = "/coterie.v1.Maps/Create"
+	Maps_Put_FullMethodName           = "/coterie.v1.Maps/Put"
+	Maps_Get_FullMethodName           = "/coterie.v1.Maps/Get"
+	Maps_Delete_FullMethodName        = "/coterie.v1.Maps/Delete"
+	Maps_List_FullMethodName          = "/coterie.v1.Maps/List"
+	Maps_Watch_FullMethodName         = "/coterie.v1.Maps/Watch"
+	Maps_Drop_FullMethodName          = "/coterie.v1.Maps/Drop"
+	Maps_ListMaps_FullMethodName      = "/coterie.v1.Maps/ListMaps"
+	Maps_Touch_FullMethodName         = "/coterie.v1.Maps/Touch"
+	Maps_Add_FullMethodName           = "/coterie.v1.Maps/Add"
+	Maps_Transact_FullMethodName      = "/coterie.v1.Maps/Transact"
+	Maps_TakePermits_FullMethodName   = "/coterie.v1.Maps/TakePermits"
+	Maps_WaitForNumber_FullMethodName = "/coterie.v1.Maps/WaitForNumber"
 )
 
 // MapsClient is the client API for Maps service.
@@ -842,6 +886,13 @@ type MapsClient interface {
 	// Changes several entries at one revision, if all conditions hold. Otherwise it fails with `revision_mismatch` and
 	// changes nothing.
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
+	// Takes permits of a rate limiter, and waits for a window that has them. The waiters of all sidecars are served in
+	// order. Fails with `deadline_exceeded` if the wait ends first. It takes no request ID: a call that fails or is
+	// repeated may waste permits, but never exceeds the limit.
+	TakePermits(ctx context.Context, in *TakePermitsRequest, opts ...grpc.CallOption) (*TakePermitsResponse, error)
+	// Waits until the number in an entry is within bounds, as a latch does. A missing entry counts as 0. Fails with
+	// `deadline_exceeded` if the wait ends first.
+	WaitForNumber(ctx context.Context, in *WaitForNumberRequest, opts ...grpc.CallOption) (*WaitForNumberResponse, error)
 }
 
 type mapsClient struct {
@@ -971,6 +1022,26 @@ func (c *mapsClient) Transact(ctx context.Context, in *TransactRequest, opts ...
 	return out, nil
 }
 
+func (c *mapsClient) TakePermits(ctx context.Context, in *TakePermitsRequest, opts ...grpc.CallOption) (*TakePermitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TakePermitsResponse)
+	err := c.cc.Invoke(ctx, Maps_TakePermits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *mapsClient) WaitForNumber(ctx context.Context, in *WaitForNumberRequest, opts ...grpc.CallOption) (*WaitForNumberResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WaitForNumberResponse)
+	err := c.cc.Invoke(ctx, Maps_WaitForNumber_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MapsServer is the server API for Maps service.
 // All implementations must embed UnimplementedMapsServer
 // for forward compatibility.
@@ -1003,6 +1074,13 @@ type MapsServer interface {
 	// Changes several entries at one revision, if all conditions hold. Otherwise it fails with `revision_mismatch` and
 	// changes nothing.
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
+	// Takes permits of a rate limiter, and waits for a window that has them. The waiters of all sidecars are served in
+	// order. Fails with `deadline_exceeded` if the wait ends first. It takes no request ID: a call that fails or is
+	// repeated may waste permits, but never exceeds the limit.
+	TakePermits(context.Context, *TakePermitsRequest) (*TakePermitsResponse, error)
+	// Waits until the number in an entry is within bounds, as a latch does. A missing entry counts as 0. Fails with
+	// `deadline_exceeded` if the wait ends first.
+	WaitForNumber(context.Context, *WaitForNumberRequest) (*WaitForNumberResponse, error)
 	mustEmbedUnimplementedMapsServer()
 }
 
@@ -1045,6 +1123,12 @@ func (UnimplementedMapsServer) Add(context.Context, *AddRequest) (*AddResponse, 
 }
 func (UnimplementedMapsServer) Transact(context.Context, *TransactRequest) (*TransactResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Transact not implemented")
+}
+func (UnimplementedMapsServer) TakePermits(context.Context, *TakePermitsRequest) (*TakePermitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TakePermits not implemented")
+}
+func (UnimplementedMapsServer) WaitForNumber(context.Context, *WaitForNumberRequest) (*WaitForNumberResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WaitForNumber not implemented")
 }
 func (UnimplementedMapsServer) mustEmbedUnimplementedMapsServer() {}
 func (UnimplementedMapsServer) testEmbeddedByValue()              {}
@@ -1258,6 +1342,42 @@ func _Maps_Transact_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Maps_TakePermits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TakePermitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MapsServer).TakePermits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maps_TakePermits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MapsServer).TakePermits(ctx, req.(*TakePermitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Maps_WaitForNumber_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WaitForNumberRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MapsServer).WaitForNumber(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maps_WaitForNumber_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MapsServer).WaitForNumber(ctx, req.(*WaitForNumberRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Maps_ServiceDesc is the grpc.ServiceDesc for Maps service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1304,6 +1424,14 @@ var Maps_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Transact",
 			Handler:    _Maps_Transact_Handler,
+		},
+		{
+			MethodName: "TakePermits",
+			Handler:    _Maps_TakePermits_Handler,
+		},
+		{
+			MethodName: "WaitForNumber",
+			Handler:    _Maps_WaitForNumber_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
@@ -1635,6 +1763,8 @@ const (
 	Tasks_Wait_FullMethodName           = "/coterie.v1.Tasks/Wait"
 	Tasks_Consume_FullMethodName        = "/coterie.v1.Tasks/Consume"
 	Tasks_Drain_FullMethodName          = "/coterie.v1.Tasks/Drain"
+	Tasks_Start_FullMethodName          = "/coterie.v1.Tasks/Start"
+	Tasks_Heartbeat_FullMethodName      = "/coterie.v1.Tasks/Heartbeat"
 	Tasks_Ack_FullMethodName            = "/coterie.v1.Tasks/Ack"
 	Tasks_Fail_FullMethodName           = "/coterie.v1.Tasks/Fail"
 	Tasks_Requeue_FullMethodName        = "/coterie.v1.Tasks/Requeue"
@@ -1670,6 +1800,12 @@ type TasksClient interface {
 	// Begins the graceful stop of this sidecar's consumers with a tag, also of those that register later. They get no
 	// further task, and can still settle those that they hold. When their streams end, the unsettled tasks use no attempt.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
+	// Reports that a consumer begins a task. From its first report on, only the tasks that it starts use an attempt. Call
+	// it on the sidecar that delivered the task, and await the response before you begin.
+	Start(ctx context.Context, in *StartRequest, opts ...grpc.CallOption) (*StartResponse, error)
+	// Shows that the consumers with a tag are alive, which extends the holds of all tasks that they have started. Call it
+	// at least twice in each hold time, on the sidecar that serves the consumers. Most calls write nothing.
+	Heartbeat(ctx context.Context, in *HeartbeatRequest, opts ...grpc.CallOption) (*HeartbeatResponse, error)
 	// Settles a held task as done, optionally with a reply for its producer.
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// Settles a held task as failed. The task becomes a dead letter, and its producer receives the reason.
@@ -1756,6 +1892,26 @@ func (c *tasksClient) Drain(ctx context.Context, in *DrainRequest, opts ...grpc.
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DrainResponse)
 	err := c.cc.Invoke(ctx, Tasks_Drain_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tasksClient) Start(ctx context.Context, in *StartRequest, opts ...grpc.CallOption) (*StartResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StartResponse)
+	err := c.cc.Invoke(ctx, Tasks_Start_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tasksClient) Heartbeat(ctx context.Context, in *HeartbeatRequest, opts ...grpc.CallOption) (*HeartbeatResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HeartbeatResponse)
+	err := c.cc.Invoke(ctx, Tasks_Heartbeat_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1930,6 +2086,12 @@ type TasksServer interface {
 	// Begins the graceful stop of this sidecar's consumers with a tag, also of those that register later. They get no
 	// further task, and can still settle those that they hold. When their streams end, the unsettled tasks use no attempt.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
+	// Reports that a consumer begins a task. From its first report on, only the tasks that it starts use an attempt. Call
+	// it on the sidecar that delivered the task, and await the response before you begin.
+	Start(context.Context, *StartRequest) (*StartResponse, error)
+	// Shows that the consumers with a tag are alive, which extends the holds of all tasks that they have started. Call it
+	// at least twice in each hold time, on the sidecar that serves the consumers. Most calls write nothing.
+	Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error)
 	// Settles a held task as done, optionally with a reply for its producer.
 	Ack(context.Context, *AckRequest) (*SettleResponse, error)
 	// Settles a held task as failed. The task becomes a dead letter, and its producer receives the reason.
@@ -1984,6 +2146,12 @@ func (UnimplementedTasksServer) Consume(*ConsumeRequest, grpc.ServerStreamingSer
 }
 func (UnimplementedTasksServer) Drain(context.Context, *DrainRequest) (*DrainResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drain not implemented")
+}
+func (UnimplementedTasksServer) Start(context.Context, *StartRequest) (*StartResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Start not implemented")
+}
+func (UnimplementedTasksServer) Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Heartbeat not implemented")
 }
 func (UnimplementedTasksServer) Ack(context.Context, *AckRequest) (*SettleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ack not implemented")
@@ -2112,6 +2280,42 @@ func _Tasks_Drain_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TasksServer).Drain(ctx, req.(*DrainRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Tasks_Start_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).Start(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_Start_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).Start(ctx, req.(*StartRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Tasks_Heartbeat_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HeartbeatRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).Heartbeat(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_Heartbeat_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).Heartbeat(ctx, req.(*HeartbeatRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2404,6 +2608,14 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Drain",
 			Handler:    _Tasks_Drain_Handler,
+		},
+		{
+			MethodName: "Start",
+			Handler:    _Tasks_Start_Handler,
+		},
+		{
+			MethodName: "Heartbeat",
+			Handler:    _Tasks_Heartbeat_Handler,
 		},
 		{
 			MethodName: "Ack",
