@@ -153,6 +153,11 @@ pub struct Samples {
 }
 
 impl Samples {
+    /// Creates the samples of operations that completed with these latencies.
+    pub fn from_nanos(nanos: Vec<u64>) -> Self {
+        Self { nanos, ..Self::default() }
+    }
+
     /// Records a completed operation, if it completed within the window.
     pub fn done(&mut self, window: &Window, started: Instant, now: Instant) {
         if now >= window.begin && now < window.end {

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 use clap::Parser as _;
 
+use coterie_bench::clients::Programs;
 use coterie_bench::memory::Curve;
 use coterie_bench::options::Options;
 use coterie_bench::rounds::{Binaries, Rounds};
@@ -35,7 +36,7 @@ fn main() -> ExitCode {
 async fn run(options: &Options) -> Result<()> {
     std::fs::create_dir_all(&options.directory).with_context(|| format!("create {}", options.directory.display()))?;
     let mut binaries = Binaries::default();
-    for system in options.systems(0) {
+    for system in options.systems(0).into_iter().filter(|system| options.starts(*system)) {
         let binary = match system {
             System::Etcd => etcd::BINARY.find(options.etcd.as_deref()),
             System::Nats => nats::BINARY.find(options.nats_server.as_deref()),
@@ -44,8 +45,9 @@ async fn run(options: &Options) -> Result<()> {
         machine::evict(&binary)?;
         binaries.insert(system, binary);
     }
+    let programs = Programs::build(options)?;
     let started = machine::describe();
-    let mut rounds = Rounds::new(options, binaries)?;
+    let mut rounds = Rounds::new(options, binaries, programs)?;
     let failed = rounds.run().await;
     // The results are written even if a later measurement failed.
     let machine = format!(
@@ -71,7 +73,7 @@ fn write(options: &Options, rounds: &Rounds<'_>, machine: &str) -> Result<()> {
     let table = format!("{machine}\n{}", table::render(results));
     println!("{table}");
     let json = serde_json::to_string_pretty(&results.to_json()).context("write JSON")?;
-    if !results.rows().is_empty() || files.is_empty() {
+    if !results.rows().is_empty() || !results.client_rows().is_empty() || files.is_empty() {
         let plot = plot::render(results, machine);
         files.extend([("results.json", json), ("table.md", table), ("results.svg", plot)]);
     }

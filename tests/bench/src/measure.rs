@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 use tokio::task::JoinSet;
 
 use crate::fanout::Fanout;
-use crate::load::{CONNECTIONS_MAX, KEYS, LoadShare, MEMBERS, Samples, Values, Window, Workload};
+use crate::load::{CONNECTIONS_MAX, KEYS, LoadShare, MEMBERS, Rng, Samples, Values, Window, Workload};
 use crate::machine::{self, Device};
 use crate::results::Run;
 use crate::system::{Cluster, Connection, SHARDS};
@@ -23,6 +23,10 @@ const FAILOVER_MAX: Duration = Duration::from_secs(60);
 const HANDOVER_MARGIN: Duration = Duration::from_millis(500);
 /// How long a put may take to reach all watchers.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a load's last operations may take after its window.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The writes in flight while the keys are filled.
+const FILLERS: usize = 256;
 
 /// The settings that all measurements share.
 #[derive(Clone, Debug)]
@@ -46,18 +50,46 @@ pub async fn throughput(
     first: usize,
 ) -> Result<Run> {
     let window = Window::after(settings.warm_up, settings.length);
-    let part =
-        LoadShare { work, slots: 0..0, index: 0, window, seed: settings.seed, values: Values::new(settings.seed) };
     let mut parts = JoinSet::new();
-    for part in LoadShare::split(&part, in_flight, first) {
+    for part in shares(settings, window, work, in_flight, first) {
         let connection = cluster.connect(part.index).await?;
         parts.spawn(async move { connection.drive(part).await });
     }
-    let usage = Usage::within(cluster, &settings.device, window).await?;
+    observe(cluster, settings, window, std::process::id(), merged(parts)).await
+}
+
+/// Divides a load among connections that start at the member `first`.
+pub(crate) fn shares(
+    settings: &Settings,
+    window: Window,
+    work: Workload,
+    in_flight: usize,
+    first: usize,
+) -> Vec<LoadShare> {
+    let part =
+        LoadShare { work, slots: 0..0, index: 0, window, seed: settings.seed, values: Values::new(settings.seed) };
+    LoadShare::split(&part, in_flight, first)
+}
+
+/// Waits for the loops of all connections, and returns their samples.
+pub(crate) async fn merged(mut parts: JoinSet<Result<Samples>>) -> Result<Samples> {
     let mut samples = Samples::default();
     while let Some(part) = parts.join_next().await {
         samples.merge(part.context("a connection's loop panicked")??);
     }
+    Ok(samples)
+}
+
+/// Measures the load that the process `generator` is running. It polls `samples` only after the window.
+pub(crate) async fn observe(
+    cluster: &dyn Cluster,
+    settings: &Settings,
+    window: Window,
+    generator: u32,
+    samples: impl Future<Output = Result<Samples>>,
+) -> Result<Run> {
+    let usage = Usage::within(cluster, &settings.device, window, generator).await?;
+    let samples = tokio::time::timeout(DRAIN_TIMEOUT, samples).await.context("an operation does not end")??;
     summarize(samples, window, usage, 1)
 }
 
@@ -78,18 +110,21 @@ pub async fn throughput_with_workers(
     throughput(cluster, settings, work, in_flight, first).await
 }
 
-/// Writes twice as many random keys as there are, so that most reads find a value. Not measured.
+/// Writes every key, so that every read finds a value. Not measured.
 pub async fn fill(cluster: &dyn Cluster, settings: &Settings) -> Result<()> {
-    let at_least = KEYS as usize * 2;
-    let mut written = 0;
-    let mut settings = Settings { warm_up: Duration::ZERO, length: Duration::from_millis(500), ..settings.clone() };
-    while written < at_least {
-        let run = throughput(cluster, &settings, Workload::Write, 256, 0).await?;
-        written += (run.ops_per_s * settings.length.as_secs_f64()) as usize;
-        if run.ops_per_s == 0.0 {
-            bail!("no key can be written: {}", run.failure.unwrap_or_default());
-        }
-        settings.seed = settings.seed.wrapping_add(1);
+    let (connection, values) = (cluster.connect(0).await?, Values::new(settings.seed));
+    let mut writers = JoinSet::new();
+    for first in 0..FILLERS as u64 {
+        let (connection, value) = (connection.clone(), values.choose(&mut Rng::new(first)));
+        writers.spawn(async move {
+            for number in (first..KEYS).step_by(FILLERS) {
+                connection.write_key(number, value.clone()).await?;
+            }
+            anyhow::Ok(())
+        });
+    }
+    while let Some(writer) = writers.join_next().await {
+        writer.context("a writer panicked")?.context("fill the keys")?;
     }
     Ok(())
 }
@@ -100,15 +135,16 @@ struct Usage {
     flushes: u64,
     /// CPU time of all members together.
     cpu: Duration,
+    generator_cpu: Duration,
 }
 
 impl Usage {
     /// Measures the usage from the start of the window to its end.
-    async fn within(cluster: &dyn Cluster, device: &Device, window: Window) -> Result<Self> {
+    async fn within(cluster: &dyn Cluster, device: &Device, window: Window, generator: u32) -> Result<Self> {
         let processes = cluster.processes()?;
         let now = || {
             let cpu = processes.iter().map(|pid| machine::cpu(*pid)).sum::<Result<Duration>>()?;
-            anyhow::Ok((device.flushes()?, cpu))
+            anyhow::Ok((device.flushes()?, cpu, machine::cpu(generator)?))
         };
         // waits for a condition
         tokio::time::sleep_until(window.begin().into()).await;
@@ -116,7 +152,11 @@ impl Usage {
         // waits for a condition
         tokio::time::sleep_until((window.begin() + window.length()).into()).await;
         let after = now()?;
-        Ok(Self { flushes: after.0 - before.0, cpu: after.1.saturating_sub(before.1) })
+        Ok(Self {
+            flushes: after.0 - before.0,
+            cpu: after.1.saturating_sub(before.1),
+            generator_cpu: after.2.saturating_sub(before.2),
+        })
     }
 }
 
@@ -131,6 +171,7 @@ fn summarize(mut samples: Samples, window: Window, usage: Usage, each: u64) -> R
         p99_us,
         flushes_per_op: per_op(usage.flushes as f64),
         cpu_us_per_op: per_op(usage.cpu.as_secs_f64() * 1e6),
+        generator_cpu_us_per_op: per_op(usage.generator_cpu.as_secs_f64() * 1e6),
         failed: samples.failed,
         failure: samples.failure,
         load: machine::describe(),
@@ -162,7 +203,7 @@ pub async fn watch_fanout(cluster: &dyn Cluster, settings: &Settings, watchers: 
     for slot in 0..slots {
         writers.spawn(write_watched_rounds(connections[slot % count].clone(), fanout.clone(), slot, window));
     }
-    let usage = Usage::within(cluster, &settings.device, window).await?;
+    let usage = Usage::within(cluster, &settings.device, window, std::process::id()).await?;
     let mut samples = Samples::default();
     while let Some(writer) = writers.join_next().await {
         samples.merge(writer.context("a writer panicked")?);

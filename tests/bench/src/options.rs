@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum};
 use coterie_core::config::builder;
 
+use crate::clients::{self, Caller, Client, ClientLoad, Route};
 use crate::results::Op;
 use crate::system::{Storage, System};
 
@@ -26,6 +27,18 @@ pub struct Options {
     /// Runs only the loads with this many operations in flight. May be repeated.
     #[arg(long)]
     pub in_flight: Vec<usize>,
+    /// Measures only this client in the table of clients. May be repeated. Without `--only`, nothing else runs.
+    #[arg(long)]
+    pub client: Vec<Client>,
+    /// Measures only this route in the table of clients.
+    #[arg(long)]
+    pub through: Option<Route>,
+    /// Measures only this operation in the table of clients.
+    #[arg(long, value_parser = clients::OPS.map(Op::label))]
+    pub operation: Option<String>,
+    /// Another source tree of Coterie. The table of clients also measures its Go and Python SDKs.
+    #[arg(long, value_name = "DIRECTORY")]
+    pub baseline: Option<PathBuf>,
     /// The systems to measure.
     #[arg(long, default_value = "all")]
     pub system: SystemChoice,
@@ -126,6 +139,8 @@ pub enum Measurement {
     TaskCycle,
     /// Messages.
     RequestReply,
+    /// Writes and reads through each SDK and protocol. Runs only on request unless both Coterie and etcd are measured.
+    Clients,
     /// Kills of the leader.
     Failover,
     /// Stops of the leader.
@@ -137,9 +152,12 @@ pub enum Measurement {
 }
 
 impl Options {
-    /// Applies `--quick` to the other options.
+    /// Applies `--client` and `--quick` to the other options.
     #[must_use]
-    pub fn resolved(self) -> Self {
+    pub fn resolved(mut self) -> Self {
+        if self.only.is_empty() && !self.client.is_empty() {
+            self.only.push(Measurement::Clients);
+        }
         if !self.quick {
             return self;
         }
@@ -192,7 +210,45 @@ impl Options {
 
     /// Returns whether this measurement is selected.
     pub fn wants(&self, only: Measurement) -> bool {
-        (self.only.is_empty() && only != Measurement::Memory) || self.only.contains(&only)
+        let compares = matches!(self.system, SystemChoice::Both | SystemChoice::All);
+        let by_default = only != Measurement::Memory && (only != Measurement::Clients || compares);
+        (self.only.is_empty() && by_default) || self.only.contains(&only)
+    }
+
+    /// Returns whether any selected measurement starts this system.
+    pub fn starts(&self, system: System) -> bool {
+        self.only != [Measurement::Clients] || !self.client_loads(system, 0).is_empty()
+    }
+
+    /// Returns the selected rows of the table of clients.
+    pub fn callers(&self) -> Vec<Caller> {
+        let is_selected = |caller: &Caller| {
+            self.wants(Measurement::Clients)
+                && self.systems(0).contains(&caller.client.system())
+                && (self.client.is_empty() || self.client.contains(&caller.client))
+                && self.through.is_none_or(|route| route == caller.route)
+                && (self.baseline.is_some() || !caller.is_baseline)
+        };
+        Caller::all().into_iter().filter(is_selected).collect()
+    }
+
+    /// Returns a system's loads in a round of the table of clients. Every second round reverses the callers.
+    pub fn client_loads(&self, system: System, round: u32) -> Vec<ClientLoad> {
+        let mut callers = self.callers();
+        callers.retain(|caller| caller.client.system() == system);
+        if !round.is_multiple_of(2) {
+            callers.reverse();
+        }
+
+        let mut loads = Vec::new();
+        for op in clients::OPS {
+            for in_flight in [clients::IN_FLIGHT, 1] {
+                loads.extend(callers.iter().map(|&caller| ClientLoad { caller, op, in_flight }));
+            }
+        }
+        loads.retain(|load| self.operation.as_deref().is_none_or(|label| label == load.op.label()));
+        loads.retain(|load| self.in_flight.is_empty() || self.in_flight.contains(&load.in_flight));
+        loads
     }
 
     /// Returns whether this load is selected.
@@ -218,6 +274,38 @@ mod tests {
     fn each_system_is_first_in_one_of_three_rounds() {
         let options = Options::parse_from(["coterie-bench"]);
         assert_eq!([0, 1, 2].map(|round| options.systems(round)[0]), System::ALL);
+    }
+
+    fn parsed(options: &str) -> Options {
+        Options::parse_from(["coterie-bench"].into_iter().chain(options.split_whitespace())).resolved()
+    }
+
+    #[test]
+    fn one_load_of_one_client_can_run_alone() {
+        let options = parsed("--client http --through client_sidecar --operation write --in-flight 64");
+        let loads = options.client_loads(System::Coterie, 0);
+        let loads: Vec<_> = loads.iter().map(|load| (load.caller, load.op, load.in_flight)).collect();
+        let caller = Caller { route: Route::ClientSidecar, ..Caller::direct(Client::Http) };
+        assert_eq!(loads, [(caller, Op::Write, 64)]);
+        assert!(!options.wants(Measurement::Write));
+        assert_eq!(System::ALL.map(|system| options.starts(system)), [true, false, false]);
+    }
+
+    #[test]
+    fn a_baseline_adds_rows_for_go_and_python() {
+        let baselines = |options| {
+            let callers = parsed(options).callers().into_iter().filter(|caller| caller.is_baseline);
+            callers.map(|caller| caller.client).collect::<Vec<_>>()
+        };
+        assert_eq!(baselines("--through members --baseline tree"), [Client::Go, Client::Python]);
+        assert!(baselines("--through members").is_empty());
+    }
+
+    // release/pgo.sh runs Coterie alone, in an image that has no Go.
+    #[test]
+    fn the_clients_run_by_default_only_beside_etcd() {
+        let runs = |options| !parsed(options).callers().is_empty();
+        assert_eq!(["", "--system coterie", "--system coterie --only clients"].map(runs), [true, false, true]);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::clients::Caller;
 use crate::load::nearest_rank;
 use crate::system::System;
 
@@ -127,6 +128,8 @@ pub struct Run {
     pub flushes_per_op: f64,
     /// CPU time of all members for each operation, in microseconds, without the load generator.
     pub cpu_us_per_op: f64,
+    /// CPU time of the load generator for each operation, in microseconds.
+    pub generator_cpu_us_per_op: f64,
     /// Operations that failed.
     pub failed: u64,
     /// The error of the first failed operation.
@@ -139,6 +142,7 @@ pub struct Run {
 #[derive(Debug, Default)]
 pub struct Results {
     rows: BTreeMap<(Row, System), Vec<Run>>,
+    clients: BTreeMap<(Row, Caller), Vec<Run>>,
     figures: BTreeMap<(Figure, System), Vec<f64>>,
 }
 
@@ -159,6 +163,8 @@ pub struct Summary {
     pub flushes_per_op: f64,
     /// The median CPU time for each operation, in microseconds.
     pub cpu_us_per_op: f64,
+    /// The same for the load generator.
+    pub generator_cpu_us_per_op: f64,
     /// The total of failed operations.
     pub failed: u64,
 }
@@ -169,6 +175,11 @@ impl Results {
         self.rows.entry((row, system)).or_default().push(run);
     }
 
+    /// Adds a run to the table of clients.
+    pub fn add_client(&mut self, row: Row, caller: Caller, run: Run) {
+        self.clients.entry((row, caller)).or_default().push(run);
+    }
+
     /// Adds a sample to a figure.
     pub fn add_figure(&mut self, figure: Figure, system: System, sample: f64) {
         self.figures.entry((figure, system)).or_default().push(sample);
@@ -177,6 +188,13 @@ impl Results {
     /// Returns the rows of all systems.
     pub fn rows(&self) -> Vec<Row> {
         let mut rows: Vec<Row> = self.rows.keys().map(|(row, _)| *row).collect();
+        rows.dedup();
+        rows
+    }
+
+    /// Returns what was measured for the table of clients.
+    pub fn client_rows(&self) -> Vec<Row> {
+        let mut rows: Vec<Row> = self.clients.keys().map(|(row, _)| *row).collect();
         rows.dedup();
         rows
     }
@@ -195,20 +213,12 @@ impl Results {
 
     /// Returns the medians of a row.
     pub fn summary(&self, row: Row, system: System) -> Option<Summary> {
-        let runs = self.runs(row, system);
-        let all = |value: fn(&Run) -> f64| sorted(runs.iter().map(value).collect());
-        let middle = |value| median(&all(value));
-        let rates = all(|run| run.ops_per_s);
-        Some(Summary {
-            ops_per_s: median(&rates)?,
-            least_ops_per_s: *rates.first()?,
-            most_ops_per_s: *rates.last()?,
-            p50_us: middle(|run| run.p50_us)?,
-            p99_us: middle(|run| run.p99_us)?,
-            flushes_per_op: middle(|run| run.flushes_per_op)?,
-            cpu_us_per_op: middle(|run| run.cpu_us_per_op)?,
-            failed: runs.iter().map(|run| run.failed).sum(),
-        })
+        Summary::of(self.runs(row, system))
+    }
+
+    /// Returns the medians of a caller's runs.
+    pub fn client_summary(&self, row: Row, caller: Caller) -> Option<Summary> {
+        Summary::of(self.clients.get(&(row, caller))?)
     }
 
     /// Returns the median and the 99th percentile of a figure.
@@ -219,19 +229,13 @@ impl Results {
 
     /// Returns the content of `results.json`.
     pub fn to_json(&self) -> Value {
-        let rows = self.rows.iter().filter_map(|((row, system), runs)| {
-            let summary = self.summary(*row, *system)?;
-            let runs = runs.iter().map(|run| {
-                json!({"ops_per_s": run.ops_per_s, "p50_us": run.p50_us, "p99_us": run.p99_us,
-                    "flushes_per_op": run.flushes_per_op, "cpu_us_per_op": run.cpu_us_per_op,
-                    "failed": run.failed, "failure": run.failure, "machine": run.load})
-            });
-            Some(json!({
-                "op": row.op.label(), "in_flight": row.in_flight, "system": system.label(), "peer_tls": row.peer_tls,
-                "ops_per_s": summary.ops_per_s, "p50_us": summary.p50_us, "p99_us": summary.p99_us,
-                "flushes_per_op": summary.flushes_per_op, "cpu_us_per_op": summary.cpu_us_per_op, "failed": summary.failed,
-                "durable": summary.is_durable(row.op), "runs": runs.collect::<Vec<Value>>(),
-            }))
+        let rows = self.rows.iter().filter_map(|((row, system), runs)| load_json(*row, *system, runs));
+        let clients = self.clients.iter().filter_map(|((row, caller), runs)| {
+            let mut load = load_json(*row, caller.client.system(), runs)?;
+            load["client"] = caller.client.label().into();
+            load["through"] = caller.route.label().into();
+            load["baseline"] = caller.is_baseline.into();
+            Some(load)
         });
         let figures = self.figures.iter().filter_map(|((figure, system), samples)| {
             let (median, p99) = self.figure(*figure, *system)?;
@@ -240,11 +244,45 @@ impl Results {
                 "median": median, "p99": p99, "unit": figure.what.unit(), "samples": samples,
             }))
         });
-        Value::Array(rows.chain(figures).collect())
+        Value::Array(rows.chain(clients).chain(figures).collect())
     }
 }
 
+fn load_json(row: Row, system: System, runs: &[Run]) -> Option<Value> {
+    let summary = Summary::of(runs)?;
+    let runs = runs.iter().map(|run| {
+        json!({"ops_per_s": run.ops_per_s, "p50_us": run.p50_us, "p99_us": run.p99_us,
+            "flushes_per_op": run.flushes_per_op, "cpu_us_per_op": run.cpu_us_per_op,
+            "generator_cpu_us_per_op": run.generator_cpu_us_per_op,
+            "failed": run.failed, "failure": run.failure, "machine": run.load})
+    });
+    Some(json!({
+        "op": row.op.label(), "in_flight": row.in_flight, "system": system.label(), "peer_tls": row.peer_tls,
+        "ops_per_s": summary.ops_per_s, "p50_us": summary.p50_us, "p99_us": summary.p99_us,
+        "flushes_per_op": summary.flushes_per_op, "cpu_us_per_op": summary.cpu_us_per_op, "failed": summary.failed,
+        "generator_cpu_us_per_op": summary.generator_cpu_us_per_op,
+        "durable": summary.is_durable(row.op), "runs": runs.collect::<Vec<Value>>(),
+    }))
+}
+
 impl Summary {
+    fn of(runs: &[Run]) -> Option<Self> {
+        let all = |value: fn(&Run) -> f64| sorted(runs.iter().map(value).collect());
+        let middle = |value| median(&all(value));
+        let rates = all(|run| run.ops_per_s);
+        Some(Self {
+            ops_per_s: median(&rates)?,
+            least_ops_per_s: *rates.first()?,
+            most_ops_per_s: *rates.last()?,
+            p50_us: middle(|run| run.p50_us)?,
+            p99_us: middle(|run| run.p99_us)?,
+            flushes_per_op: middle(|run| run.flushes_per_op)?,
+            cpu_us_per_op: middle(|run| run.cpu_us_per_op)?,
+            generator_cpu_us_per_op: middle(|run| run.generator_cpu_us_per_op)?,
+            failed: runs.iter().map(|run| run.failed).sum(),
+        })
+    }
+
     /// Returns whether the run flushed anything, or `None` for an operation that does not write.
     pub fn is_durable(&self, op: Op) -> Option<bool> {
         match op {
@@ -270,12 +308,22 @@ fn median(sorted: &[f64]) -> Option<f64> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn run(ops_per_s: f64, flushes_per_op: f64) -> Run {
+    pub(crate) fn run(ops_per_s: f64, flushes_per_op: f64) -> Run {
         let (p50_us, p99_us, load) = (1e6 / ops_per_s, 2e6 / ops_per_s, String::new());
-        Run { ops_per_s, p50_us, p99_us, flushes_per_op, cpu_us_per_op: 10.0, failed: 0, failure: None, load }
+        Run {
+            ops_per_s,
+            p50_us,
+            p99_us,
+            flushes_per_op,
+            cpu_us_per_op: 10.0,
+            generator_cpu_us_per_op: 4.0,
+            failed: 0,
+            failure: None,
+            load,
+        }
     }
 
     #[test]

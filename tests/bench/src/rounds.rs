@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
+use crate::clients::{ClientLoad, Programs, Target};
 use crate::load::{MEMBERS, Workload};
 use crate::machine::{self, Device};
 use crate::measure::{self, Settings};
 use crate::memory::Curve;
-use crate::options::{Measurement, Options};
+use crate::options::{Measurement, Options, Tls};
 use crate::progress::Progress;
 use crate::results::{Figure, FigureKind, Op, Results, Row, Run};
 use crate::system::{Cluster, Setup, System, coterie, etcd, nats};
@@ -39,6 +40,7 @@ pub type Binaries = BTreeMap<System, PathBuf>;
 pub struct Rounds<'a> {
     options: &'a Options,
     binaries: Binaries,
+    programs: Programs,
     settings: Settings,
     progress: Progress,
     results: Results,
@@ -47,17 +49,19 @@ pub struct Rounds<'a> {
 
 impl<'a> Rounds<'a> {
     /// Plans the rounds, without starting anything.
-    pub fn new(options: &'a Options, binaries: Binaries) -> Result<Self> {
+    pub fn new(options: &'a Options, binaries: Binaries, programs: Programs) -> Result<Self> {
         let device = Device::under(&options.directory)?;
         let settings = Settings { warm_up: options.warm_up(), length: options.length(), seed: options.seed, device };
-        let steps = |system| steps(options, system).len() + 1 + usize::from(options.wants(Measurement::Idle));
+        let with_start = |steps: usize| steps + usize::from(steps > 0);
+        let steps = |system| with_start(steps(options, system).len() + usize::from(options.wants(Measurement::Idle)));
         let per_round: usize = options.systems(0).into_iter().map(steps).sum();
         let stops =
             [Measurement::Failover, Measurement::Handover].into_iter().filter(|only| options.wants(*only)).count();
         let all = per_round * options.rounds as usize + stops * options.systems(0).len();
         let curves = if options.wants(Measurement::Memory) { options.systems(0).len() } else { 0 };
-        let progress = Progress::new(all * options.peer_tls().len() + curves);
-        Ok(Self { options, binaries, settings, progress, results: Results::default(), curves: Vec::new() })
+        let clients: usize = System::ALL.map(|system| with_start(options.client_loads(system, 0).len())).iter().sum();
+        let progress = Progress::new(all * options.peer_tls().len() + clients * options.rounds as usize + curves);
+        Ok(Self { options, binaries, programs, settings, progress, results: Results::default(), curves: Vec::new() })
     }
 
     /// Returns the results so far.
@@ -87,6 +91,11 @@ impl<'a> Rounds<'a> {
             }
             for system in last {
                 self.stops(system, *peer_tls).await?;
+            }
+        }
+        for round in 0..self.options.rounds {
+            for system in self.options.systems(round) {
+                self.client_round(system, round).await.with_context(|| format!("round {}", round + 1))?;
             }
         }
         if self.options.wants(Measurement::Memory) {
@@ -160,6 +169,44 @@ impl<'a> Rounds<'a> {
         std::fs::remove_dir_all(&setup.directory).context("remove the members' data")
     }
 
+    /// Runs a round of the table of clients. Its peers use mTLS only with `--tls on`.
+    async fn client_round(&mut self, system: System, round: u32) -> Result<()> {
+        let loads = self.options.client_loads(system, round);
+        if loads.is_empty() {
+            return Ok(());
+        }
+        let peer_tls = self.options.tls == Tls::On;
+        let title = |what: &str| format!("{} round {}, clients, {what}", system.label(), round + 1);
+
+        let setup = self.setup(system, peer_tls)?;
+        self.progress.begin(title("start"));
+        let target = Target::start(system, &setup, &self.settings).await;
+        let target = target.with_context(|| format!("start {}", system.label()))?;
+        self.progress.end(&machine::describe());
+
+        for load @ ClientLoad { caller, op, in_flight } in loads {
+            let what = format!("{} {in_flight}, {} through {}", op.label(), caller.name(), caller.route.label());
+            self.progress.begin(title(&what));
+            let mut settings = self.settings_of(round);
+            // A median latency settles sooner than a rate.
+            if in_flight == 1 {
+                settings.warm_up /= 2;
+                settings.length /= 2;
+            }
+            let run = target.measure(load, &self.programs, &settings).await.context(what)?;
+            self.progress.end(&outcome(&run));
+            self.results.add_client(Row { peer_tls, op, in_flight }, caller, run);
+        }
+
+        target.shut_down().await?;
+        std::fs::remove_dir_all(&setup.directory).context("remove the members' data")
+    }
+
+    /// Returns the settings with a round's own seed.
+    fn settings_of(&self, round: u32) -> Settings {
+        Settings { seed: self.settings.seed.wrapping_add(u64::from(round) << 32), ..self.settings.clone() }
+    }
+
     async fn idle(&mut self, cluster: &dyn Cluster, system: System, peer_tls: bool) -> Result<String> {
         // The first period lets the startup work finish.
         measure::cpu_percent(cluster, self.options.idle()).await?;
@@ -171,8 +218,7 @@ impl<'a> Rounds<'a> {
     }
 
     async fn load(&self, cluster: &dyn Cluster, step: Step, round: u32) -> Result<Run> {
-        let settings =
-            Settings { seed: self.settings.seed.wrapping_add(u64::from(round) << 32), ..self.settings.clone() };
+        let settings = self.settings_of(round);
         let work = match step.op {
             Op::WatchFanout => return measure::watch_fanout(cluster, &settings, step.in_flight, WATCHED_WRITERS).await,
             Op::Write => Workload::Write,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use async_trait::async_trait;
+use bytes::Bytes;
 use clap::ValueEnum;
 use coterie_core::config::builder::Timing;
 
@@ -101,6 +102,8 @@ pub trait Cluster: Send + Sync {
 pub trait Connection: Send + Sync {
     /// Keeps all slots of a part busy until its window is over.
     async fn drive(&self, part: LoadShare) -> Result<Samples>;
+    /// Writes the key of the loads that has this number.
+    async fn write_key(&self, number: u64, value: Bytes) -> Result<()>;
     /// Writes a probe key once, within `timeout`.
     async fn write_probe(&self, shard: usize, timeout: Duration) -> Result<(), String>;
     /// Writes a key that watchers watch.

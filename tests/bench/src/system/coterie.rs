@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use async_trait::async_trait;
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan, standard_groups};
 use coterie_core::config::PARTITIONS_DEFAULT;
-use coterie_core::config::builder::{Builder, Group, Security};
+use coterie_core::config::builder::{Builder, Group, Profile, Security};
 use coterie_proto::v1::StatusRequest;
 use coterie_proto::v1::cluster_info_client::ClusterInfoClient;
 use tonic::transport::Channel;
@@ -19,6 +19,7 @@ use tonic::transport::Channel;
 use super::{Cluster, Connection, READY_TIMEOUT, SHARDS, Setup, Storage};
 use crate::load::{MEMBERS, TIMEOUT};
 use crate::machine;
+pub(crate) use connection::{key, map, random_entry};
 
 const INTERVAL: Duration = Duration::from_millis(20);
 
@@ -62,6 +63,23 @@ impl Members {
         Ok(members)
     }
 
+    /// Returns the URLs of the members' application APIs, by index.
+    pub fn endpoints(&self) -> Vec<String> {
+        (0..MEMBERS).map(|index| self.cluster.endpoint(index)).collect()
+    }
+
+    /// Starts a client sidecar, and returns its URL when it is ready. It counts among [`Cluster::processes`].
+    pub async fn add_client_sidecar(&self, setup: &Setup) -> Result<String> {
+        let added = self.cluster.add("client", "client", |_, builder| {
+            let builder = builder.profile(Profile::Client).timing(setup.timing);
+            if setup.peer_tls { builder } else { builder.security(Security::PlaintextOnLoopback) }
+        });
+        let index = added.context("prepare a client sidecar")?;
+        self.cluster.spawn(index).context("start the client sidecar")?;
+        self.cluster.wait_member(index, READY_TIMEOUT).await.context("wait for the client sidecar")?;
+        Ok(self.cluster.endpoint(index))
+    }
+
     async fn wait_ready(&self) -> Result<()> {
         self.cluster.wait_ready(READY_TIMEOUT).await.context("wait for the members")?;
         let connection = self.connect(0).await?;
@@ -84,7 +102,7 @@ pub async fn connect(endpoint: String) -> Result<Arc<dyn Connection>> {
     Ok(Arc::new(connection::Stream::open(channel(endpoint).await?).await?))
 }
 
-async fn channel(endpoint: String) -> Result<Channel> {
+pub(crate) async fn channel(endpoint: String) -> Result<Channel> {
     let endpoint = Channel::from_shared(endpoint).context("read an endpoint")?;
     Ok(endpoint.tcp_nodelay(true).connect_timeout(TIMEOUT).connect().await?)
 }
@@ -120,6 +138,10 @@ impl Cluster for Members {
 
     /// Stops the members with SIGTERM, because an instrumented build writes its profile when it exits.
     async fn shut_down(self: Box<Self>) -> Result<()> {
+        // A client sidecar needs the members to close its session.
+        for index in MEMBERS..self.cluster.members().len() {
+            self.cluster.stop(index).await.context("stop a client sidecar")?;
+        }
         self.cluster.stop_all().await.context("stop the members").map(drop)
     }
 

@@ -39,6 +39,11 @@ impl Members {
         Ok(members)
     }
 
+    /// Returns the members' client URLs, by index.
+    pub fn endpoints(&self) -> Vec<String> {
+        self.endpoints.clone()
+    }
+
     async fn wait_ready(&self) -> Result<()> {
         self.processes.wait_ready(|index| serves(&self.endpoints[index])).await
     }

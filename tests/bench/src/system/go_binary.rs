@@ -54,7 +54,8 @@ fn build(module: &str, version: &str, folder: &Path, binary: &Path) -> Result<()
     std::fs::rename(&unfinished, binary).context("move the binary into the cache")
 }
 
-fn go(directory: &Path, arguments: &[&str]) -> Result<()> {
+/// Runs the `go` command in a directory.
+pub(crate) fn go(directory: &Path, arguments: &[&str]) -> Result<()> {
     let mut command = Command::new("go");
     command.args(arguments).current_dir(directory).env("GOWORK", "off").stdin(Stdio::null());
     let output = command.output().context("run go: https://go.dev/dl")?;

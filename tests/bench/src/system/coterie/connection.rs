@@ -143,6 +143,10 @@ impl Connection for Stream {
         ClosedLoop::run(&self.channel, part).await
     }
 
+    async fn write_key(&self, number: u64, value: bytes::Bytes) -> Result<()> {
+        self.call(put(map(number as usize), key(number), value), TIMEOUT).await.map_err(anyhow::Error::msg)
+    }
+
     async fn write_probe(&self, shard: usize, timeout: Duration) -> Result<(), String> {
         self.call(put(map(shard), "probe".to_owned(), Fanout::value(shard, 0)), timeout).await
     }
@@ -249,7 +253,7 @@ impl ClosedLoop {
         }
         let request = match (self.part.work, slot.token) {
             (Workload::Write, _) => {
-                let (map, key) = key(&mut slot.rng);
+                let (map, key) = random_entry(&mut slot.rng);
                 put(map, key, self.part.values.choose(&mut slot.rng))
             }
             (Workload::Read, _) => get(&mut slot.rng, Consistency::Linearizable),
@@ -270,12 +274,16 @@ impl ClosedLoop {
 }
 
 /// Returns a random map and key. The maps cover all partitions.
-fn key(rng: &mut Rng) -> (String, String) {
+pub(crate) fn random_entry(rng: &mut Rng) -> (String, String) {
     let number = rng.below(KEYS);
-    (map(number as usize), format!("key-{number:05}"))
+    (map(number as usize), key(number))
 }
 
-fn map(shard: usize) -> String {
+pub(crate) fn key(number: u64) -> String {
+    format!("key-{number:05}")
+}
+
+pub(crate) fn map(shard: usize) -> String {
     format!("map-{}", shard % SHARDS)
 }
 
@@ -284,7 +292,7 @@ fn put(map: String, key: String, value: bytes::Bytes) -> Request {
 }
 
 fn get(rng: &mut Rng, consistency: Consistency) -> Request {
-    let (map, key) = key(rng);
+    let (map, key) = random_entry(rng);
     Request::Get(GetEntryRequest { map, key, consistency: consistency.into(), ..GetEntryRequest::default() })
 }
 

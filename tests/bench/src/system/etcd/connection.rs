@@ -54,6 +54,11 @@ impl Connection for Unary {
         part.run(part.slots.clone().map(slot).collect()).await
     }
 
+    async fn write_key(&self, number: u64, value: Bytes) -> Result<()> {
+        self.kv.clone().put(PutRequest { key: key(number), value, lease: 0 }).await?;
+        Ok(())
+    }
+
     async fn write_probe(&self, shard: usize, timeout: Duration) -> Result<(), String> {
         let put = PutRequest { key: format!("probe/{shard}").into(), value: Fanout::value(shard, 0), lease: 0 };
         let mut kv = self.kv.clone();
@@ -111,6 +116,10 @@ impl Drop for Unary {
     }
 }
 
+fn key(number: u64) -> Bytes {
+    format!("key/{number:05}").into()
+}
+
 struct EtcdSlot {
     kv: KvClient<Channel>,
     lock: Bytes,
@@ -119,7 +128,7 @@ struct EtcdSlot {
 
 impl Slot for EtcdSlot {
     async fn operate(&mut self, work: Workload, values: &Values, rng: &mut Rng) -> Result<()> {
-        let key = Bytes::from(format!("key/{:05}", rng.below(KEYS)));
+        let key = key(rng.below(KEYS));
         match work {
             Workload::Write => _ = self.kv.put(PutRequest { key, value: values.choose(rng), lease: 0 }).await?,
             Workload::Read => _ = self.kv.range(RangeRequest { key, ..Default::default() }).await?,

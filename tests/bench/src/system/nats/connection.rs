@@ -15,6 +15,7 @@ use async_nats::Subscriber;
 use async_nats::jetstream::stream::{LastRawMessageErrorKind, Stream};
 use async_nats::jetstream::{self, consumer, kv};
 use async_trait::async_trait;
+use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio_stream::StreamExt as _;
 
@@ -95,6 +96,10 @@ impl Client {
     }
 }
 
+fn key(number: u64) -> String {
+    format!("key.{number:05}")
+}
+
 /// Returns the subject of the receiver on a server.
 fn receiver(index: usize) -> String {
     format!("receiver.{index}")
@@ -110,6 +115,11 @@ impl Connection for Client {
             slots.push(NatsSlot { handles, index: part.index, inbox, completions });
         }
         part.run(slots).await
+    }
+
+    async fn write_key(&self, number: u64, value: Bytes) -> Result<()> {
+        self.handles.bucket.put(key(number), value).await?;
+        Ok(())
     }
 
     async fn write_probe(&self, shard: usize, timeout: Duration) -> Result<(), String> {
@@ -142,7 +152,7 @@ struct NatsSlot {
 impl Slot for NatsSlot {
     async fn operate(&mut self, work: Workload, values: &Values, rng: &mut Rng) -> Result<()> {
         let Handles { core, jetstream, bucket, bucket_stream } = &self.handles;
-        let key = format!("key.{:05}", rng.below(KEYS));
+        let key = key(rng.below(KEYS));
         match work {
             Workload::Write => _ = bucket.put(key, values.choose(rng)).await?,
             Workload::LeasedRead => {
