@@ -1,0 +1,99 @@
+"""The options of test.sh, and the fixtures. Each scenario runs once for each language and kind of sidecar."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+from cluster import Cluster
+from languages import BIN, LANGUAGES, SUITE, Language
+from sdk import Client, Queue
+from world import SharedDriver, World
+
+KINDS = ["members", "clients"]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--language", action="append", choices=list(LANGUAGES), help="an SDK to test; default: all")
+    parser.addoption("--sidecars", action="append", choices=KINDS, help="the sidecars that it calls; default: both")
+    parser.addoption("--released", type=Path, help="the absolute path of a release's coterie and coterie-sidecar")
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    if "world" in metafunc.fixturenames:
+        languages = metafunc.config.getoption("language") or list(LANGUAGES)
+        metafunc.parametrize("language", languages, indirect=True, scope="session")
+        metafunc.parametrize("kind", metafunc.config.getoption("sidecars") or KINDS)
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.config.getoption("released") and item.get_closest_marker("unreleased"):
+        pytest.skip("a released sidecar lacks this")
+
+
+@pytest.fixture(scope="session")
+def language(request: pytest.FixtureRequest) -> Language:
+    chosen = LANGUAGES[request.param]
+    if chosen.build:
+        subprocess.run(chosen.build, cwd=SUITE / request.param, check=True)
+    require(Path(chosen.run[0]))
+    return chosen
+
+
+@pytest.fixture(scope="session")
+async def cluster(pytestconfig: pytest.Config) -> AsyncIterator[Cluster]:
+    programs = pytestconfig.getoption("released") or BIN
+    require(programs / "coterie")
+    async with Cluster(programs, with_clients="clients" in (pytestconfig.getoption("sidecars") or KINDS)) as running:
+        yield running
+
+
+def require(program: Path) -> None:
+    if program.is_absolute() and not program.exists():
+        pytest.exit(f"there is no {program}: run `cargo build --workspace --bins`, or set COTERIE_BIN", returncode=2)
+
+
+@pytest.fixture(scope="session")
+async def shared_driver(language: Language) -> AsyncIterator[SharedDriver]:
+    shared = SharedDriver(language)
+    yield shared
+    await shared.discard()
+
+
+@pytest.fixture
+async def world(cluster: Cluster, shared_driver: SharedDriver, kind: str) -> AsyncIterator[World]:
+    async with AsyncExitStack() as cleanup:
+        world = World(cluster, cluster.sidecars(kind), shared_driver.language, await shared_driver.get(), cleanup)
+        yield world
+        await world.repair()
+        await shared_driver.reset()
+
+
+@pytest.fixture
+def name() -> str:
+    """A name that no other scenario uses."""
+    return f"test-{uuid4()}"
+
+
+@pytest.fixture
+async def here(world: World) -> Client:
+    """A client of the first sidecar, over TCP."""
+    return await world.connect(world.sidecars[0].api)
+
+
+@pytest.fixture
+async def there(world: World) -> Client:
+    """A client of the second sidecar, over its Unix socket."""
+    return await world.connect(f"unix:{world.sidecars[1].socket}")
+
+
+@pytest.fixture
+async def queue(here: Client, name: str) -> Queue:
+    """The queue `tasks` of a new group, through the first sidecar."""
+    await here.group(name).create()
+    return here.group(name).queue()

@@ -1,0 +1,90 @@
+"""What one scenario has: the cluster, drivers, clients and proxies."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+
+from cluster import Cluster, Sidecar
+from fake_sidecar import FakeSidecar
+from languages import Language
+from protocol import Driver
+from proxy import Proxy
+from sdk import Client
+
+TIMEOUT_MS = 20_000
+"""The timeout of a call. It outlasts an election and a restart on a busy machine."""
+
+
+class SharedDriver:
+    """One process for all scenarios of a language, because starting one takes longer than most scenarios."""
+
+    def __init__(self, language: Language) -> None:
+        self.language = language
+        self._driver: Driver | None = None
+
+    async def get(self) -> Driver:
+        self._driver = self._driver or await Driver.start(self.language.run)
+        return self._driver
+
+    async def reset(self) -> None:
+        """Readies the process for the next scenario. If it has crashed or hangs, only this scenario fails."""
+        try:
+            driver = await self.get()
+            assert driver.is_running, "the driver has exited"
+            await driver.reset()
+        except AssertionError:
+            await self.discard()
+            raise
+
+    async def discard(self) -> None:
+        if self._driver:
+            await self._driver.kill()
+        self._driver = None
+
+
+@dataclass
+class World:
+    cluster: Cluster
+    sidecars: list[Sidecar]
+    """The three members or client sidecars that the SDK calls."""
+    language: Language
+    driver: Driver
+    _cleanup: AsyncExitStack
+    _proxies: list[Proxy] = field(default_factory=list)
+    _has_outage: bool = False
+
+    async def connect(self, endpoint: str, *, timeout_ms: int = TIMEOUT_MS) -> Client:
+        return await Client.connect(self.driver, endpoint, timeout_ms)
+
+    async def spawn(self) -> Client:
+        """Returns a client of the third sidecar in a process of its own, which the scenario may pause or kill."""
+        driver = await Driver.start(self.language.run)
+        self._cleanup.push_async_callback(driver.kill)
+        return await Client.connect(driver, self.sidecars[2].api, TIMEOUT_MS)
+
+    async def proxied(self, *, timeout_ms: int = TIMEOUT_MS) -> tuple[Client, Proxy]:
+        """Returns a client that reaches the third sidecar through a proxy."""
+        proxy = await self._cleanup.enter_async_context(Proxy(self.sidecars[2].api))
+        self._proxies.append(proxy)
+        return await self.connect(proxy.endpoint, timeout_ms=timeout_ms), proxy
+
+    async def faked(self) -> tuple[Client, FakeSidecar]:
+        fake = await self._cleanup.enter_async_context(FakeSidecar())
+        return await self.connect(fake.endpoint), fake
+
+    def pause(self, sidecar: Sidecar) -> None:
+        self._has_outage = True
+        sidecar.pause()
+
+    def kill(self, sidecar: Sidecar) -> None:
+        self._has_outage = True
+        sidecar.kill()
+
+    async def repair(self) -> None:
+        """Ends all faults of sidecars and connections."""
+        for proxy in self._proxies:
+            proxy.restore()
+        if self._has_outage:
+            await self.cluster.recover()
+            self._has_outage = False
