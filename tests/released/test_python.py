@@ -21,7 +21,7 @@ def run_released_tests(sdk: Path, excluded: Iterable[str], *arguments: str) -> N
     for entry in excluded:
         file, _, test = entry.partition("::")
         source = (RELEASED_SDK / "tests" / file).read_text()
-        assert not test or f"def {test}(" in source, f"excluded, but not found: {entry}"
+        assert not test or f"def {test.partition('[')[0]}(" in source, f"excluded, but not found: {entry}"
         options.append(f"--deselect=tests/{entry}" if test else f"--ignore=tests/{file}")
     run(sys.executable, "-m", "pytest", "-q", "--tb=short", *options, cwd=RELEASED_SDK, env=env)
 

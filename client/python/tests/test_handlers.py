@@ -315,9 +315,10 @@ async def test_neither_a_handler_that_cancels_itself_nor_a_codec_that_exits_stal
         assert task is not None
         task.cancel()
 
+    exits: Codec[None] = Codec(str, lambda _: sys.exit())
     worker = group.worker()
     worker.handle("cancels", cancel)
-    worker.handle("exits", cancel, codec=Codec(str, lambda _: sys.exit()))
+    worker.handle("exits", cancel, codec=exits)
     async with running(worker):
         for queue, reason in (("cancels", "CancelledError"), ("exits", "SystemExit")) * 2:
             with pytest.raises(Error, match=f"task_failed: .*{reason}"):

@@ -6,7 +6,7 @@ from typing import Any
 from django.conf import settings
 from django.core.asgi import get_asgi_application
 from django.core.wsgi import get_wsgi_application
-from django.db import connection
+from django.db import connections
 from django.http import HttpResponse
 from django.urls import path
 
@@ -19,8 +19,9 @@ client.map(NAME).put("imported", "")
 
 
 def count(_: Any) -> Any:
-    # Django refuses a query where it sees a running event loop.
-    with client.lock(NAME), connection.cursor() as cursor:
+    # Django refuses a query where it sees a running event loop. Its own connection would be shared by all
+    # greenlets if gevent patches after preloading.
+    with client.lock(NAME), connections.create_connection("default").cursor() as cursor:
         cursor.execute("SELECT 1")
         return HttpResponse(client.map(NAME).counter("count").add())
 

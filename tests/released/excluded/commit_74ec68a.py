@@ -12,6 +12,17 @@ PYTHON_TESTS = {
 
 PYTHON_TESTS_WITH_THE_PRESENT_SDK = {
     "test_package.py": "It imports a private module. Its README examples run in a test of their own.",
+    **dict.fromkeys(
+        [
+            "test_mock_sidecar.py::test_an_older_sidecar_never_gets_a_put_whose_lifetime_it_would_ignore",
+            "test_mock_sidecar.py::test_a_call_that_an_older_sidecar_lacks_names_its_feature",
+            "test_mock_sidecar.py::test_a_whole_lock_that_an_older_sidecar_grants_for_a_share_is_released",
+        ],
+        "Unlike a sidecar, its mock answers every operation with a grant. The present tests have a mock that does not.",
+    ),
+    "test_sync_process.py::test_a_program_ends_cleanly[children use the client unless a stream was open]": (
+        "It expects `forked` in the child of a member, whose calls work with the present SDK."
+    ),
 }
 
 HTTP_CALLS = {

@@ -162,7 +162,7 @@ class OperationStream:
             self._room_bytes += operation.size
             if operation.result.done():
                 continue
-            if result.HasField(operation.field):  # type: ignore[arg-type]
+            if result.HasField(operation.field):
                 operation.result.set_result(getattr(result, operation.field))
             elif result.HasField("failure"):
                 _fail(operation, from_failure(result.failure, self.call.channel.endpoint, operation.method))
