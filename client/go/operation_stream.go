@@ -73,7 +73,7 @@ type operationStream struct {
 	lifetime context.Context // ends once the stream has broken and its holders know
 	end      context.CancelFunc
 	wake     chan struct{} // tells the sender to look for work
-	woken    atomic.Int64  // how many callers the last batch of results has woken
+	isShared atomic.Bool   // whether several operations were in flight when the last results arrived
 
 	mu                   sync.Mutex
 	queue                []*operation
@@ -192,9 +192,9 @@ func (s *operationStream) send(stream grpc.ClientStream) {
 		case <-s.lifetime.Done():
 			return
 		}
-		// The first caller with a new operation wakes the sender, which the scheduler then runs next. Let the others
-		// that were woken with that caller add theirs.
-		if s.woken.Swap(0) > 1 {
+		// The first caller with a new operation wakes the sender, which the scheduler then runs next. Let the other
+		// callers that can run add theirs.
+		if s.isShared.Load() {
 			runtime.Gosched()
 		}
 
@@ -244,7 +244,7 @@ func (s *operationStream) takeBatch() []byte {
 func (s *operationStream) deliver(batch []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before := len(s.sent)
+	s.isShared.Store(len(s.sent) > 1)
 	isValid := readResults(batch, func(id uint64, result result) {
 		if op := s.sent[id]; op != nil {
 			delete(s.sent, id)
@@ -254,7 +254,6 @@ func (s *operationStream) deliver(batch []byte) bool {
 		}
 	})
 
-	s.woken.Store(int64(before - len(s.sent)))
 	if len(s.queue) > 0 {
 		s.wakeSender()
 	}

@@ -267,8 +267,19 @@ func TestAGuardIsLostBeforeCloseReturns(t *testing.T) {
 func BenchmarkPut(b *testing.B) {
 	for _, callers := range []int{1, 64} {
 		b.Run(fmt.Sprint(callers, " in flight"), func(b *testing.B) {
+			var batches atomic.Int64
 			response := &wire.Result_Put{Put: &wire.PutResponse{Revision: 1}}
-			entries := dialResponder(b, func(*wire.Operation) *wire.Result { return &wire.Result{Response: response} }).Map("map")
+			serve := func(stream wire.Operations_StreamServer, batch []*wire.Operation) error {
+				batches.Add(1)
+				results := make([]*wire.Result, len(batch))
+				for at, operation := range batch {
+					results[at] = &wire.Result{Id: operation.Id, Response: response}
+				}
+				return stream.Send(&wire.ResultBatch{Results: results})
+			}
+			entries := dialMock(b, func(server *grpc.Server) {
+				wire.RegisterOperationsServer(server, &mockOperations{serve: serve})
+			}).Map("map")
 			value := make([]byte, 100)
 			b.ReportAllocs()
 
@@ -284,6 +295,7 @@ func BenchmarkPut(b *testing.B) {
 				})
 			}
 			running.Wait()
+			b.ReportMetric(float64(b.N)/float64(batches.Load()), "ops/batch")
 		})
 	}
 }

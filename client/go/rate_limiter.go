@@ -51,14 +51,19 @@ func (r *RateLimiter) Acquire(ctx context.Context, n int64) error {
 		Map: entries.name, PartitionGroup: entries.partitionGroup, Key: r.taken.key,
 		Permits: uint64(n), Limit: uint64(r.limit), PeriodMs: wireMilliseconds(r.period), WaitMs: waitMaxMs,
 	}
+	var last error
 	err := repeatWait(ctx, "the permits were not granted yet", func() error {
-		_, err := entries.client.maps.TakePermits(ctx, request)
-		return err
+		_, last = entries.client.maps.TakePermits(ctx, request)
+		return last
 	})
-	if errors.Is(err, ErrNotInThisVersion) {
+	switch {
+	case errors.Is(last, ErrNotInThisVersion):
 		return r.acquireByWatching(ctx, n)
+	case errors.Is(last, ErrUnreachable): // the limit was not the cause
+		return last
+	default:
+		return err
 	}
-	return err
 }
 
 func (r *RateLimiter) validate(n int64) error {

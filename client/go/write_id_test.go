@@ -63,6 +63,7 @@ func TestACallWithoutASidecarIsUnreachable(t *testing.T) {
 	if _, err = client.Group(name(t)).Join(short, JoinOptions{}); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("Join returned %v", err)
 	}
+	mustFail(t, client.Map(name(t)).RateLimiter("key", 1, time.Second).Acquire(briefly(t), 1), ErrUnreachable)
 }
 
 func TestAnEndpointIsAnAddressOrASocket(t *testing.T) {
