@@ -12,10 +12,15 @@ mod descriptors;
 mod schemas;
 
 use descriptors::{Api, Message, Rpc};
-use schemas::{Schemas, merge, reference};
+use schemas::{Schemas, is_needed, merge, reference};
 
-/// Operations other than GET that ignore request IDs, because they write nothing to a partition.
-const WITHOUT_REQUEST_IDS: [&str; 4] = ["renewMember", "renewLock", "sendMessage", "replyMessage"];
+/// Operations other than GET that ignore request IDs, because the partition does not deduplicate them.
+const WITHOUT_REQUEST_IDS: [&str; 7] =
+    ["renewMember", "renewLock", "startTask", "heartbeat", "takePermits", "sendMessage", "replyMessage"];
+
+/// The description of a key in a path. A key in a query has the comment of its field.
+const KEY_IN_PATH: &str = "The key of the entry. In the URL, `/` is `%2F`. Clients resolve `.` and `..` in a path, so \
+                           pass a key that comes from a user in the query of `/v1/maps/{map}/entry`.";
 
 fn document() -> Value {
     let api = Api::load();
@@ -23,6 +28,8 @@ fn document() -> Value {
     for route in http::routes() {
         paths[route.path][route.method.to_lowercase()] = operation(&api, &mut schemas, route);
     }
+    let bearer =
+        json!({"type": "http", "scheme": "bearer", "description": "The sidecar's `COTERIE_TOKEN`, if it has one."});
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -34,18 +41,21 @@ fn document() -> Value {
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "servers": [{"url": "http://127.0.0.1:7300"}],
+        // The empty requirement makes the token optional.
+        "security": [{}, {"bearer": []}],
         "paths": paths,
-        "components": {"parameters": headers(), "schemas": schemas.finish()},
+        "components": {"parameters": headers(), "schemas": schemas.finish(), "securitySchemes": {"bearer": bearer}},
     })
 }
 
 /// Returns the request headers that operations refer to.
 fn headers() -> Value {
     let header = |name: &str, schema: Value, description: &str| json!({"name": name, "in": "header", "schema": schema, "description": description});
-    let uuid = json!({"type": "string", "format": "uuid"});
+    // With `format: uuid`, openapi-python-client passes a `UUID` object as the header's value, which httpx rejects.
+    let uuid = json!({"type": "string"});
     json!({
         "client-id": header("Coterie-Client-Id", uuid.clone(),
-            "The client instance. Send it together with Coterie-Request-Id, or send neither."),
+            "A UUID for the client instance. Send it together with Coterie-Request-Id, or send neither."),
         "request-id": header("Coterie-Request-Id", uuid,
             "A UUID of version 7. A write that is retried with the same two IDs is applied once."),
         "timeout-ms": header("Coterie-Timeout-Ms", schemas::decimal(),
@@ -89,14 +99,19 @@ fn rpc_operation(api: &Api, schemas: &mut Schemas<'_>, route: &Route) -> Value {
         BodyFormat::Ignored => {}
         BodyFormat::Json { schema: _, fields: [] } if route.method == "DELETE" || route.rpc.starts_with("Maps.") => {}
         BodyFormat::Json { schema, fields } => {
-            let schema = schemas.request_body(schema, request, fields, route.required);
+            let needed = fields.iter().copied().filter(|field| is_needed(&request.name, field));
+            let required: Vec<&str> = route.required.iter().copied().chain(needed).collect();
+            let schema = schemas.request_body(schema, request, fields, &required);
             operation["requestBody"] = json!({"content": {"application/json": {"schema": schema}}});
+            if !required.is_empty() {
+                operation["requestBody"]["required"] = json!(true);
+            }
         }
         BodyFormat::Raw { field } => operation["requestBody"] = raw_body(&request.field(field).comment),
     }
     operation["responses"][route.status.as_str()] = if rpc.is_streaming {
         event_stream(schemas, response)
-    } else if route.operation_id == "getEntry" {
+    } else if route.rpc == "Maps.Get" {
         let revision =
             json!({"description": "The revision of the last change to the entry.", "schema": schemas::decimal()});
         let expires = "When the entry's time to live ends, in Unix milliseconds. Missing if it has none.";
@@ -122,12 +137,18 @@ fn parameters(schemas: &mut Schemas<'_>, route: &Route, rpc: &Rpc, request: &Mes
         if parameter["schema"]["maxLength"].is_number() {
             parameter["schema"]["minLength"] = json!(1);
         }
+        if name == "key" {
+            parameter["description"] = json!(KEY_IN_PATH);
+        }
         parameters.push(merge(parameter, json!({"name": name, "in": "path", "required": true})));
     }
     for field in request.fields.iter().filter(|field| route.is_query_field(&field.name)) {
         let mut parameter = schemas.parameter(request, field);
         if route.nonzero.contains(&field.name.as_str()) && parameter["schema"]["type"] == "integer" {
             parameter["schema"]["minimum"] = json!(1);
+        }
+        if is_needed(&request.name, &field.name) {
+            parameter["required"] = json!(true);
         }
         parameters.push(merge(parameter, json!({"name": query_name(&field.name).collect::<String>(), "in": "query"})));
     }

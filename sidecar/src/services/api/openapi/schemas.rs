@@ -1,4 +1,5 @@
-//! Builds the JSON schemas of messages, and declares what the `.proto` cannot express: schema names and value ranges.
+//! Builds the JSON schemas of messages, and declares what the `.proto` cannot express: schema names, value ranges
+//! and required fields.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,9 @@ fn schema_name(message: &str, direction: Direction) -> &str {
         "ListWaitingResponse" => "WaitingTasks",
         "RenewLockResponse" => "RenewedLock",
         "RenewResponse" => "Renewed",
-        "ReplyResponse" => "Empty",
+        "ReplyResponse" | "StartResponse" | "TakePermitsResponse" | "WaitForMembersResponse" => "Empty",
+        "HeartbeatResponse" => "Heartbeat",
+        "WaitForNumberResponse" => "Number",
         "SelfResponse" => "Self",
         "SendResponse" => "Sent",
         "SettleResponse" => "Extended",
@@ -65,6 +68,8 @@ fn constraints(message: &str, field: &str, direction: Direction) -> Value {
         }
         ("LookAlikeNames", "kind") => json!({"enum": ["group", "map", "lock", "queue"]}),
         _ if direction == Direction::Response => json!({}),
+        ("RequeueRequest", "reason") | ("RetryPolicy", _) => json!({}),
+        ("TakePermitsRequest", "limit") => json!({"minimum": 1}),
         (_, "group" | "partition_group" | "map" | "lock" | "queue" | "schedule" | "connection" | "reason")
         | ("SubmitRequest", "key") => {
             json!({"maxLength": NAME_BYTES_MAX})
@@ -84,6 +89,18 @@ fn constraints(message: &str, field: &str, direction: Direction) -> Value {
     }
 }
 
+/// Returns whether an operation needs a field, although its request decodes without it.
+pub(super) fn is_needed(message: &str, field: &str) -> bool {
+    match message {
+        "ConfigureGroupRequest" => field == "config",
+        "ReleaseRequest" => field == "term",
+        "SubmitRequest" => false,
+        "TakePermitsRequest" => matches!(field, "key" | "limit" | "period_ms"),
+        "WaitForMembersRequest" => field == "members",
+        _ => matches!(field, "key" | "attempt"),
+    }
+}
+
 /// Returns the description of a parameter whose meaning over HTTP differs from the comment in the `.proto`.
 fn http_description(message: &str, field: &str) -> Option<&'static str> {
     match (message, field) {
@@ -91,9 +108,6 @@ fn http_description(message: &str, field: &str) -> Option<&'static str> {
             "Fails with `revision_mismatch` unless the entry was last changed at this revision. 0: the entry must not exist.",
         ),
         ("SendRequest", "member") => Some("The member ID of the recipient, or `leader`."),
-        ("PutRequest" | "GetEntryRequest" | "DeleteEntryRequest" | "TouchRequest" | "AddRequest", "key") => {
-            Some("The key of the entry, percent-encoded, with `/` as `%2F`.")
-        }
         _ => None,
     }
 }
@@ -116,13 +130,6 @@ impl<'a> Schemas<'a> {
     /// Returns a reference to the schema of a JSON request body.
     pub(super) fn request_body(&mut self, name: &str, message: &Message, fields: &[&str], required: &[&str]) -> Value {
         let object = self.object(message, fields.iter().map(|name| message.field(name)), Direction::Request);
-        // These fields decode without an error when they are missing, but the operation needs them.
-        let needed: &[&str] = match name {
-            "ConfigureGroup" => &["config"],
-            "Release" => &["term"],
-            _ => &[],
-        };
-        let required = [required, needed].concat();
         self.define(name, merge(object, json!({"required": required})))
     }
 
@@ -142,7 +149,7 @@ impl<'a> Schemas<'a> {
         let schema = match &field.kind {
             Kind::U64 if message.name == "SendRequest" => json!({"type": "string", "pattern": "^([0-9]+|leader)$"}),
             Kind::U64 if field.name.ends_with("_ms") => json!({"type": "integer", "minimum": 0}),
-            Kind::U64 if ["SubmitRequest", "ConsumeRequest"].contains(&message.name.as_str()) => {
+            Kind::U64 if ["SubmitRequest", "ConsumeRequest", "TakePermitsRequest"].contains(&message.name.as_str()) => {
                 json!({"type": "integer"})
             }
             Kind::I64 => json!({"type": "integer", "format": "int64"}),
@@ -197,6 +204,8 @@ impl<'a> Schemas<'a> {
         for field in fields {
             let mut schema =
                 merge(self.value(&field.kind, direction), constraints(&message.name, &field.name, direction));
+            // openapi-typescript makes a property with a default required. The field's comment names the default.
+            schema.as_object_mut().unwrap().remove("default");
             if field.is_repeated {
                 schema = json!({"type": "array", "items": schema});
             } else if field.is_optional && matches!(field.kind, Kind::Bytes) {
