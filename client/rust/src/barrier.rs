@@ -1,11 +1,18 @@
 //! Waits until a group has a number of members.
 
-use crate::error::{CallKind, Error};
+use std::time::Duration;
+
+use coterie_proto::v1;
+use coterie_proto::v1::operation::Request;
+
+use crate::clock::{DURATION_MAX, milliseconds};
+use crate::error::Error;
 use crate::follow::GroupStates;
 use crate::group::Group;
 use crate::member::Member;
 use crate::member::options::JoinOptions;
-use crate::types::{GroupInfo, SessionState};
+use crate::released::BarrierWatch;
+use crate::types::{Consistency, GroupInfo, MemberId, SessionState};
 use crate::watch::GroupPart;
 
 /// A handle that waits until a group has a number of members, returned by [`Group::barrier`]. It is cheap to clone.
@@ -24,7 +31,8 @@ pub struct Barrier {
 }
 
 impl Group {
-    /// Returns a handle that waits until the group has this many members. Sends no request.
+    /// Returns a handle that waits until the group has this many members. Sends no request. A barrier for 0 members is
+    /// open.
     pub fn barrier(&self, members: usize) -> Barrier {
         Barrier { group: self.clone(), members }
     }
@@ -37,20 +45,17 @@ impl Barrier {
     /// # Errors
     /// `member_unknown` if the membership ends during the wait.
     pub async fn enter(&self, options: JoinOptions) -> Result<Member, Error> {
-        // The watch starts before the join, or it could miss the only moment at which the group is complete.
-        self.group.create(None).await?;
-        let mut states = GroupStates::new(&self.group, GroupPart::Whole);
-        let timeout = self.group.client().options().timeout;
-        tokio::time::timeout(timeout, states.next()).await.map_err(|_| Error::timeout(CallKind::Read))??;
+        if self.members <= 1 {
+            return self.group.join(options).await;
+        }
+        let fallback = BarrierWatch::start_if_needed(&self.group, self.request(None, Duration::from_millis(1))).await?;
 
         let member = self.group.join(options).await?;
         let mut session = member.session();
         let complete = async {
-            loop {
-                let info = states.next().await?;
-                if info.members.len() >= self.members && info.member(member.id()).is_some() {
-                    return Ok::<_, Error>(());
-                }
+            match fallback {
+                None => self.group.client().operations().wait(self.request(Some(member.id()), DURATION_MAX)).await,
+                Some(watch) => watch.until_complete(self.members, member.id()).await,
             }
         };
         tokio::select! {
@@ -67,6 +72,17 @@ impl Barrier {
     /// Waits without joining and without a time limit, also for a group that does not exist yet. Returns the first
     /// state of the group that has enough members.
     pub async fn wait(&self) -> Result<GroupInfo, Error> {
+        if self.members == 0 {
+            let (name, partition_group) = self.group.address();
+            return match self.group.get(Consistency::Linearizable).await {
+                Err(error) if error.code() == "group_unknown" => {
+                    Ok(v1::Group { name, partition_group, ..v1::Group::default() }.into())
+                }
+                found => found,
+            };
+        }
+
+        // Only a watch has that state. After a wait in the sidecar, members may leave before a read.
         let mut states = GroupStates::new(&self.group, GroupPart::Whole);
         loop {
             let info = states.next().await?;
@@ -74,5 +90,16 @@ impl Barrier {
                 return Ok(info.clone());
             }
         }
+    }
+
+    fn request(&self, member: Option<MemberId>, wait: Duration) -> Request {
+        let (group, partition_group) = self.group.address();
+        Request::WaitForMembers(v1::WaitForMembersRequest {
+            group,
+            partition_group,
+            members: u32::try_from(self.members).unwrap_or(u32::MAX),
+            member: member.map_or(0, |member| member.0),
+            wait_ms: milliseconds(wait),
+        })
     }
 }

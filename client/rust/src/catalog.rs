@@ -86,9 +86,9 @@ impl Client {
     /// Lists groups.
     pub async fn list_groups(&self, options: &ListOptions) -> Result<Vec<GroupInfo>, Error> {
         all_pages(|after| async move {
-            let (ListOptions { partition_group, prefix }, mut api) = (options.clone(), self.groups_api());
+            let ListOptions { partition_group, prefix } = options.clone();
             let message = v1::ListGroupsRequest { partition_group, prefix, after, limit: PAGE_SIZE };
-            let mut page = self.read(|request| api.list(request), message).await?;
+            let mut page = self.read(|request| async move { self.groups_api().list(request).await }, message).await?;
             // An older sidecar ignores the prefix.
             page.groups.retain(|group| group.name.starts_with(&options.prefix));
             Ok((page.groups, page.next_after))
@@ -99,9 +99,9 @@ impl Client {
     /// Lists maps.
     pub async fn list_maps(&self, options: &ListOptions) -> Result<Vec<MapSummary>, Error> {
         all_pages(|after| async move {
-            let (ListOptions { partition_group, prefix }, mut api) = (options.clone(), self.maps_api());
+            let ListOptions { partition_group, prefix } = options.clone();
             let message = v1::ListMapsRequest { partition_group, prefix, after, limit: PAGE_SIZE };
-            let page = self.read(|request| api.list_maps(request), message).await?;
+            let page = self.read(|request| async move { self.maps_api().list_maps(request).await }, message).await?;
             Ok((page.maps, page.next_after))
         })
         .await
@@ -110,9 +110,9 @@ impl Client {
     /// Lists the locks that are held.
     pub async fn list_locks(&self, options: &ListOptions) -> Result<Vec<LockSummary>, Error> {
         all_pages(|after| async move {
-            let (ListOptions { partition_group, prefix }, mut api) = (options.clone(), self.locks_api());
+            let ListOptions { partition_group, prefix } = options.clone();
             let message = v1::ListLocksRequest { partition_group, prefix, after, limit: PAGE_SIZE };
-            let page = self.read(|request| api.list_locks(request), message).await?;
+            let page = self.read(|request| async move { self.locks_api().list_locks(request).await }, message).await?;
             Ok((page.locks, page.next_after))
         })
         .await
@@ -121,10 +121,10 @@ impl Client {
     /// Lists the queues of one group, or of all.
     pub async fn list_queues(&self, group: Option<&str>, options: &ListOptions) -> Result<Vec<QueueSummary>, Error> {
         all_pages(|after| async move {
-            let (ListOptions { partition_group, prefix }, mut api) = (options.clone(), self.tasks_api());
+            let ListOptions { partition_group, prefix } = options.clone();
             let group = group.unwrap_or_default().to_owned();
             let message = v1::ListQueuesRequest { partition_group, prefix, after, limit: PAGE_SIZE, group };
-            let page = self.read(|request| api.list_queues(request), message).await?;
+            let page = self.read(|request| async move { self.tasks_api().list_queues(request).await }, message).await?;
             Ok((page.queues, page.next_after))
         })
         .await

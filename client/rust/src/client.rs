@@ -48,12 +48,11 @@ impl Client {
     /// Lists the groups of one partition group, sorted by name.
     pub async fn groups_in(&self, partition_group: &str) -> Result<Vec<GroupInfo>, Error> {
         let message = v1::ListGroupsRequest { partition_group: partition_group.to_owned(), ..Default::default() };
-        let mut api = self.groups_api();
-        let response = self.read(|request| api.list(request), message).await?;
+        let response = self.read(|request| async move { self.groups_api().list(request).await }, message).await?;
         Ok(response.groups.into_iter().map(Into::into).collect())
     }
 
-    /// Returns the state of the cluster as this sidecar sees it.
+    /// Returns the state of the cluster as this sidecar sees it. Fails at once if the sidecar is unreachable.
     pub async fn status(&self) -> Result<Status, Error> {
         Ok(self.read_status().await?.into())
     }

@@ -2,6 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
+/// The longest wait, delay or pause that a sidecar accepts.
+pub(crate) const DURATION_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
+
 /// A point in time on a monotonic clock. On Linux, the clock keeps running while the machine is suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline(Duration);
@@ -32,6 +35,18 @@ impl Deadline {
 /// Converts to milliseconds, rounding up so that a short duration does not become zero.
 pub(crate) fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX)
+}
+
+/// Returns the sidecar's timeout for a call that has the time `left`. It is shorter, so that the sidecar's error, which
+/// names the cause, arrives first. It is coarse, because only operations with equal timeouts share a batch there.
+pub(crate) fn sidecar_timeout_ms(left: Duration) -> u64 {
+    let exact = u64::try_from((left - left / 10).as_millis()).unwrap_or(u64::MAX);
+    let step = match exact {
+        ..100 => 1,
+        100..1_000 => 10,
+        1_000.. => 100,
+    };
+    (exact - exact % step).max(1)
 }
 
 /// Encodes an optional time limit. On the wire, 0 means no limit, so a limit is at least 1 ms.
@@ -73,5 +88,11 @@ mod tests {
         assert!(now.is_past());
         let later = now.after(Duration::from_secs(60));
         assert!(!later.is_past() && later.remaining() <= Duration::from_secs(60) && later > now);
+    }
+
+    #[test]
+    fn calls_of_about_the_same_time_get_the_same_shorter_timeout() {
+        let timeouts = [4_999, 4_900, 505, 50, 0].map(|left_ms| sidecar_timeout_ms(Duration::from_millis(left_ms)));
+        assert_eq!(timeouts, [4_400, 4_400, 450, 45, 1]);
     }
 }

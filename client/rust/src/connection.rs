@@ -12,15 +12,18 @@ use coterie_proto::v1::messages_client::MessagesClient;
 use coterie_proto::v1::operations_client::OperationsClient;
 use coterie_proto::v1::tasks_client::TasksClient;
 use futures_util::FutureExt as _;
+use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Endpoint;
 use uuid::Uuid;
 
 use crate::auth::{AuthChannel, BearerToken};
 use crate::client_id_slots::ClientIdSlots;
+use crate::clock::sidecar_timeout_ms;
 use crate::error::{CallKind, Error};
 use crate::operations::Operations;
 use crate::request_id::RequestId;
+use crate::resend;
 use crate::traces::CallSpan;
 
 /// The sidecar's default address.
@@ -149,9 +152,10 @@ impl Client {
         }
     }
 
+    /// Makes one attempt, because callers use the status to find out whether a sidecar is there.
     pub(crate) async fn read_status(&self) -> Result<v1::StatusResponse, Error> {
         let mut api = v1::cluster_info_client::ClusterInfoClient::new(self.channel.clone());
-        self.read(|request| api.status(request), v1::StatusRequest {}).await
+        self.read_once(|request| api.status(request), v1::StatusRequest {}).await
     }
 
     /// Returns this client's ID and timeout.
@@ -206,31 +210,58 @@ impl Client {
         request
     }
 
-    /// Sends a read.
-    pub(crate) async fn read<Q, A, F: Call<A>>(
+    /// Returns the deadline of a call that starts now.
+    pub(crate) fn deadline(&self) -> Instant {
+        Instant::now() + self.options.timeout
+    }
+
+    /// Sends a read, with the SDK's own retries.
+    pub(crate) async fn read<Q: Clone, A, F: Call<A>>(
+        &self,
+        call: impl Fn(tonic::Request<Q>) -> F,
+        message: Q,
+    ) -> Result<A, Error> {
+        let deadline = self.deadline();
+        let attempt = || Box::pin(self.send(&call, tonic::Request::new(message.clone()), CallKind::Read, deadline));
+        resend::until(deadline, attempt).await
+    }
+
+    /// Sends a read without retries, for a caller that acts on the first failure.
+    pub(crate) async fn read_once<Q, A, F: Call<A>>(
         &self,
         call: impl FnOnce(tonic::Request<Q>) -> F,
         message: Q,
     ) -> Result<A, Error> {
-        self.send(call, tonic::Request::new(message), CallKind::Read).await
+        self.send(call, tonic::Request::new(message), CallKind::Read, self.deadline()).await
     }
 
-    /// Sends a write with the given request ID, or with a new one.
-    pub(crate) async fn write<Q, A, F: Call<A>>(
+    /// Sends a write with the given request ID or a new one, and with the SDK's own retries.
+    pub(crate) async fn write<Q: Clone, A, F: Call<A>>(
         &self,
-        call: impl FnOnce(tonic::Request<Q>) -> F,
+        call: impl Fn(tonic::Request<Q>) -> F,
         message: Q,
         id: Option<RequestId>,
     ) -> Result<A, Error> {
-        let id = id.unwrap_or_else(RequestId::mint);
-        self.send(call, self.with_ids(message, id), CallKind::Write(id)).await
+        let (id, deadline) = (id.unwrap_or_else(RequestId::mint), self.deadline());
+        let attempt = || Box::pin(self.send(&call, self.with_ids(message.clone(), id), CallKind::Write(id), deadline));
+        resend::until(deadline, attempt).await
     }
 
     /// Waits for a response, or until a server stream is open, at most for the client's timeout.
     pub(crate) fn response<A>(&self, call: impl Call<A>, kind: CallKind) -> impl Future<Output = Result<A, Error>> {
+        self.response_by(call, kind, self.deadline())
+    }
+
+    /// Waits like [`Client::response`], at most until `deadline`.
+    pub(crate) fn response_by<A>(
+        &self,
+        call: impl Call<A>,
+        kind: CallKind,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<A, Error>> {
         let (span, call) = CallSpan::around(call);
         // An `async fn` would store the large `call` twice.
-        tokio::time::timeout(self.options.timeout, call).map(move |result| {
+        tokio::time::timeout_at(deadline, call).map(move |result| {
             let result = match result {
                 Ok(Ok(response)) => Ok(response.into_inner()),
                 Ok(Err(status)) => Err(self.error(&status, kind)),
@@ -246,13 +277,11 @@ impl Client {
         call: impl FnOnce(tonic::Request<Q>) -> F,
         mut request: tonic::Request<Q>,
         kind: CallKind,
+        deadline: Instant,
     ) -> Result<A, Error> {
-        // The sidecar gets a shorter timeout, so that its error, which names the cause, arrives before the client gives
-        // up.
-        let timeout_ms = self.options.timeout.saturating_sub(self.options.timeout / 10).as_millis().max(1);
-        let timeout_ms = timeout_ms.to_string().parse().expect("digits are ASCII");
-        request.metadata_mut().insert("coterie-timeout-ms", timeout_ms);
-        self.response(call(request), kind).await
+        let timeout_ms = sidecar_timeout_ms(deadline.saturating_duration_since(Instant::now()));
+        request.metadata_mut().insert("coterie-timeout-ms", timeout_ms.into());
+        self.response_by(call(request), kind, deadline).await
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::error::Error;
 use crate::map::Map;
-use crate::map::types::{Entry, MapEventKind};
+use crate::map::types::Entry;
 
 pub(crate) mod latch;
 pub(crate) mod rate_limiter;
@@ -72,7 +72,7 @@ impl Counter {
     /// # Errors
     /// `invalid_argument` if the entry's value is not a number.
     pub async fn get(&self) -> Result<i64, Error> {
-        self.map.get(&self.key).await?.as_ref().map_or(Ok(0), number)
+        self.map.get(&self.key).await?.as_ref().map_or(Ok(0), Entry::number)
     }
 
     /// Deletes the entry, so that the counter is 0 again.
@@ -87,34 +87,4 @@ impl Counter {
             added => added.map(Some),
         }
     }
-
-    /// Watches the entry until its number is `wanted`.
-    async fn wait_for(&self, wanted: impl Fn(i64) -> bool) -> Result<(), Error> {
-        // A watch ends when its map is dropped.
-        loop {
-            let mut watch = self.map.watch(&self.key);
-            while let Some(event) = watch.next().await {
-                let value = match event?.kind {
-                    // The key is the first of all that start with it.
-                    MapEventKind::Snapshot(part) | MapEventKind::Resync(part) if part.first => {
-                        part.entries.first().filter(|entry| entry.key == self.key).map_or(Ok(0), number)?
-                    }
-                    MapEventKind::Put(entry) if entry.key == self.key => number(&entry)?,
-                    MapEventKind::Deleted(key) if key == self.key => 0,
-                    MapEventKind::Dropped => 0,
-                    _ => continue,
-                };
-                if wanted(value) {
-                    return Ok(());
-                }
-            }
-        }
-    }
-}
-
-fn number(entry: &Entry) -> Result<i64, Error> {
-    // As the sidecar does, it accepts what shells and editors add.
-    let text = str::from_utf8(&entry.value).map(|text| text.trim_start_matches('\u{feff}').trim_ascii());
-    let parsed = text.ok().and_then(|text| if text.is_empty() { Some(0) } else { text.parse().ok() });
-    parsed.ok_or_else(|| Error::invalid("key", format_args!("the value of `{}` is not a decimal number", entry.key)))
 }

@@ -1,11 +1,12 @@
 //! The SDK's error type, and its conversion from gRPC statuses.
 
+use std::any::Any;
 use std::error::Error as _;
 
 use crate::request_id::RequestId;
 
 /// The message for a call that was sent and timed out.
-pub(crate) const NO_RESPONSE: &str = "no response within the client's timeout";
+const NO_RESPONSE: &str = "no response within the client's timeout";
 
 /// The reason why a call failed. Match on [`Error::code`] for a specific cause, and check [`Error::retry`] before you
 /// retry.
@@ -35,8 +36,8 @@ pub enum Error {
     /// A write was sent, but its outcome is unknown: it may have been applied, or may still be.
     ///
     /// To have it applied exactly once, retry it with the same request ID, through `with_request` of its handle
-    /// ([`crate::Group`], [`crate::Map`], [`crate::Lock`]). The SDK has already retried writes to maps, locks and
-    /// queues in this way until the timeout.
+    /// ([`crate::Group`], [`crate::Map`], [`crate::Lock`]). The SDK has already retried it in this way until the
+    /// timeout.
     #[error("the outcome of the write is unknown: {message}")]
     Unknown {
         /// The request ID to retry with.
@@ -139,6 +140,11 @@ impl Error {
         }
     }
 
+    /// Returns whether a call on a task failed because its consumer does not hold it.
+    pub(crate) fn is_task_lost(&self) -> bool {
+        matches!(self.code(), "task_unknown" | "group_unknown")
+    }
+
     /// Builds a permanent rejection that originates in the SDK.
     pub(crate) fn rejected(code: &str, message: String) -> Self {
         Self::Refused(Refusal { code: code.to_owned(), message, retry: Retry::Never })
@@ -184,6 +190,11 @@ impl Error {
             CallKind::Write(request) => Self::Unknown { request, message },
         }
     }
+}
+
+/// Returns the message of a caught panic.
+pub(crate) fn panic_message(panic: &dyn Any) -> &str {
+    panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 fn sources(status: &tonic::Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {

@@ -83,8 +83,8 @@ impl Group {
         let (group, partition_group) = self.address();
         let consistency = v1::Consistency::from(consistency).into();
         let message = v1::GetGroupRequest { group, partition_group, consistency };
-        let mut api = self.handle.client.groups_api();
-        Ok(self.handle.client.read(|request| api.get(request), message).await?.into())
+        let get = |request| async move { self.client().groups_api().get(request).await };
+        Ok(self.client().read(get, message).await?.into())
     }
 
     /// Reads the members, in join order. The read is linearizable.
@@ -185,9 +185,9 @@ impl Group {
     }
 
     /// Sends a write to the groups service, with this handle's request ID or a new one.
-    pub(crate) async fn write<Q, A, F: Call<A>>(
+    pub(crate) async fn write<Q: Clone, A, F: Call<A>>(
         &self,
-        call: impl FnOnce(GroupsApi, tonic::Request<Q>) -> F,
+        call: impl Fn(GroupsApi, tonic::Request<Q>) -> F,
         message: Q,
     ) -> Result<A, Error> {
         self.client().write(|request| call(self.client().groups_api(), request), message, self.handle.request).await

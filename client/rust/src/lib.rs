@@ -38,9 +38,12 @@
 //! connection.
 //!
 //! # Retries
-//! If the outcome of a write to a map, lock or queue is unknown, the SDK retries the write with the same request ID
-//! until the timeout, and the cluster applies it once. The SDK does not retry writes to a group: they return
-//! [`Error::Unknown`].
+//! Until its timeout, the SDK repeats a call while the sidecar is unreachable, starting, stopping or overloaded. It also
+//! repeats a write whose outcome is unknown, with the same request ID, and the cluster applies it once. It never repeats
+//! a message or [`Client::status`].
+//!
+//! # Logs
+//! The SDK logs the failures of handlers and callbacks with `tracing`, at the level WARN.
 //!
 //! # Environment
 //! The SDK reads `COTERIE_TOKEN` and, in [`Client::from_env`], `COTERIE_SOCKET` and `COTERIE_ENDPOINT`. It reads no
@@ -115,7 +118,9 @@ mod message;
 mod operations;
 mod queue;
 mod reconnect;
+mod released;
 mod request_id;
+mod resend;
 mod resume;
 mod retry;
 mod status;

@@ -8,12 +8,13 @@ use coterie_proto::v1::result::Response;
 use tokio::time::Instant;
 
 use crate::backoff::{Backoff, STREAM_BACKOFF_MIN};
-use crate::clock::{Deadline, milliseconds};
+use crate::clock::{DURATION_MAX, Deadline, milliseconds};
 use crate::connection::Client;
 use crate::error::{CallKind, Error};
 use crate::handle::Handle;
 use crate::operations::{Attempt, OperationClass, Outcome, rejection};
 use crate::request_id::RequestId;
+use crate::resend;
 use crate::types::{Consistency, Replication, Revision, Token};
 use grant::{Grant, HeldBy};
 use guard::LockGuard;
@@ -22,12 +23,14 @@ mod grant;
 pub(crate) mod guard;
 pub(crate) mod share;
 
-/// The longest wait that a sidecar accepts for one request. An older sidecar returns `lock_held` after an hour, and the
-/// request is then repeated.
-const WAIT_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
+/// The lease of a lock that ends with its stream. It frees the lock of a holder that is paused.
+const LEASE_DEFAULT: Duration = Duration::from_secs(5);
 
 /// A handle to a fair lock. The lock has one holder at a time, is granted in request order, and gives each holder a
 /// higher fencing [`Token`]. The handle is cheap to clone and does not hold the lock.
+///
+/// The lock is released at once if its holder's process exits or loses its connection, and after 5 s if the process is
+/// paused or its runtime is blocked. [`Lock::with_lease`] changes both.
 ///
 /// ```no_run
 /// # async fn example(client: coterie_client::Client) -> Result<(), coterie_client::Error> {
@@ -89,13 +92,13 @@ impl Lock {
         Self { handle: self.handle.with_request(request), ..*self }
     }
 
-    /// Returns a handle that holds the lock with a lease instead of the stream to the sidecar. The time to live is 1 s
-    /// to 1 h. The SDK renews the lease as long as the guard exists.
+    /// Returns a handle that holds the lock with a lease that outlives the stream to the sidecar. The time to live is
+    /// 1 s to 1 h. The SDK renews the lease as long as the guard exists.
     ///
-    /// | held by | if this process exits | if the connection to the sidecar breaks |
-    /// |---|---|---|
-    /// | the stream | released immediately | lost |
-    /// | a lease | released when the lease expires | [`LockGuard::is_held`] is false until a renewal succeeds on a new connection |
+    /// | handle | if this process exits | if it is paused | if the connection to the sidecar breaks |
+    /// |---|---|---|---|
+    /// | the default | released immediately | released after 5 s | lost |
+    /// | with a lease | released when the lease expires | the same | [`LockGuard::is_held`] is false until a renewal succeeds on a new connection |
     #[must_use]
     pub fn with_lease(&self, ttl: Duration) -> Self {
         Self { handle: self.handle.clone(), lease: Some(ttl), ..*self }
@@ -118,9 +121,9 @@ impl Lock {
     /// `exists_differently` if the lock exists with other replication settings.
     pub async fn create(&self, replication: Replication) -> Result<Replication, Error> {
         let (lock, partition_group) = self.handle.address();
-        let mut api = self.handle.client.locks_api();
         let message = v1::CreateLockRequest { lock, partition_group, replication: Some(replication.into()) };
-        let created = self.handle.client.write(|request| api.create(request), message, self.handle.request).await?;
+        let create = |request| async move { self.client().locks_api().create(request).await };
+        let created = self.client().write(create, message, self.handle.request).await?;
         Ok(created.replication.unwrap_or_default().into())
     }
 
@@ -132,6 +135,7 @@ impl Lock {
     /// # Errors
     /// Fails if the sidecar stays unreachable for [`crate::ClientOptions::timeout`].
     pub async fn acquire(&self) -> Result<LockGuard, Error> {
+        // An older sidecar ends a wait after an hour.
         loop {
             if let Some(guard) = self.request_lock(Wait::Until(None)).await? {
                 return Ok(guard);
@@ -218,9 +222,12 @@ impl Lock {
                     }
                     // The lock request behind this ID is gone, or its result is forgotten. No waiter is left behind.
                     "token_unknown" | "session_unknown" | "expired" => rejection(failure),
-                    "waiting_for_management_group" => {
+                    code if resend::is_sidecar_unavailable(code) => {
                         needs_new_id = false;
-                        rejection(failure)
+                        match &uncertain {
+                            Some(_) => operations.timeout_error(CallKind::Write(request), uncertain.clone()),
+                            None => rejection(failure),
+                        }
                     }
                     _ => return Err(rejection(failure)),
                 },
@@ -256,9 +263,16 @@ impl Lock {
 
     fn acquire_request(&self, wait: Duration) -> Request {
         let (lock, partition_group) = self.handle.address();
-        let ttl_ms = self.lease.map_or(0, milliseconds);
         let Permits { permits, of } = self.share.unwrap_or_default();
-        Request::Acquire(v1::AcquireRequest { lock, partition_group, wait_ms: milliseconds(wait), ttl_ms, permits, of })
+        Request::Acquire(v1::AcquireRequest {
+            lock,
+            partition_group,
+            wait_ms: milliseconds(wait),
+            ttl_ms: milliseconds(self.lease.unwrap_or(LEASE_DEFAULT)),
+            permits,
+            of,
+            ends_with_stream: self.held_by() == HeldBy::Stream,
+        })
     }
 
     fn held_by(&self) -> HeldBy {
@@ -279,9 +293,9 @@ impl Wait {
     fn left(self, now: Instant) -> Duration {
         match self {
             Self::Never => Duration::ZERO,
-            Self::Until(None) => WAIT_MAX,
+            Self::Until(None) => DURATION_MAX,
             // At least 1 ms, because 0 means "do not wait".
-            Self::Until(Some(until)) => (until - now).clamp(Duration::from_millis(1), WAIT_MAX),
+            Self::Until(Some(until)) => (until - now).clamp(Duration::from_millis(1), DURATION_MAX),
         }
     }
 

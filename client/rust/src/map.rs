@@ -173,20 +173,20 @@ impl Map {
     /// `exists_differently` if the map exists with other replication settings.
     pub async fn create(&self, replication: Replication) -> Result<Replication, Error> {
         let (map, partition_group) = self.address();
-        let mut api = self.handle.client.maps_api();
         let message = v1::CreateMapRequest { map, partition_group, replication: Some(replication.into()) };
-        let created = self.handle.client.write(|request| api.create(request), message, self.handle.request).await?;
+        let create = |request| async move { self.client().maps_api().create(request).await };
+        let created = self.client().write(create, message, self.handle.request).await?;
         Ok(created.replication.unwrap_or_default().into())
     }
 
     /// Deletes the map with all its entries, and ends its watches. A later put creates the map again.
     ///
-    /// Without a fence, the map also forgets the fences that it has seen. The SDK does not retry this call.
+    /// Without a fence, the map also forgets the fences that it has seen.
     pub async fn drop_map(&self) -> Result<Revision, Error> {
         let (map, partition_group) = self.address();
-        let mut api = self.handle.client.maps_api();
         let message = v1::DropMapRequest { map, partition_group, fence: self.fence() };
-        let dropped = self.handle.client.write(|request| api.drop(request), message, self.handle.request).await?;
+        let drop_map = |request| async move { self.client().maps_api().drop(request).await };
+        let dropped = self.client().write(drop_map, message, self.handle.request).await?;
         Ok(Revision(dropped.revision))
     }
 
@@ -222,6 +222,10 @@ impl Map {
     /// Sends a write that carries values of `bytes`, with this handle's request ID or a new one.
     async fn write(&self, request: Request, bytes: usize) -> Result<Response, Error> {
         self.handle.client.operations().write(request, self.handle.request, OperationClass::Call(bytes)).await
+    }
+
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.fence.is_some()
     }
 
     /// Gives each further write a new request ID.

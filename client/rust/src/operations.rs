@@ -31,8 +31,10 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::auth::AuthChannel;
 use crate::backoff::Backoff;
 use crate::client_id_slots::{ClientIdSlots, InFlightId};
-use crate::error::{CallKind, Error, NO_RESPONSE, Refusal, Retry};
+use crate::clock::DURATION_MAX;
+use crate::error::{CallKind, Error, Refusal, Retry};
 use crate::request_id::RequestId;
+use crate::resend;
 use crate::traces::CallSpan;
 use state::{Permit, StreamBroken, StreamState};
 
@@ -94,6 +96,8 @@ pub(crate) enum OperationClass {
     Settle(usize),
     /// A message of this many bytes, which waits for another application's reply.
     Message(usize),
+    /// A wait, which the sidecar does not count, or a consumer's heartbeat or drain, of which it has one at a time.
+    Unlimited,
 }
 
 /// One attempt of an operation.
@@ -206,13 +210,13 @@ impl Operations {
         }
     }
 
-    /// Sends an operation that the cluster cannot deduplicate, without retries. Messages go out in the order in which
-    /// their futures are first polled. Dropping the future cancels a message.
+    /// Sends an operation without a request ID and without retries. Messages go out in the order in which their futures
+    /// are first polled. Dropping the future cancels a message.
     pub(crate) async fn send_at_most_once(&self, request: Request, class: OperationClass) -> Result<Response, Error> {
         check_size(&request)?;
         let deadline = self.deadline();
         let permit = self.permit(class, deadline).await?;
-        let undo: Option<Undo> = matches!(class, OperationClass::Message(_)).then(|| Box::new(|_, _| ()) as Undo);
+        let undo = matches!(class, OperationClass::Message(_)).then(nothing_to_undo);
         let attempt = Attempt { request, identity: None, permit, send_by: deadline, deadline, undo };
         match self.attempt(attempt).await {
             Outcome::Response(Response::Failure(failure), _) => Err(rejection(failure)),
@@ -228,7 +232,7 @@ impl Operations {
         Instant::now() + self.0.timeout
     }
 
-    /// Sends a read or a write, and retries it until `deadline` while its outcome is unknown.
+    /// Sends a read or a write, with the SDK's own retries until `deadline`.
     pub(crate) async fn call(
         &self,
         request: Request,
@@ -242,47 +246,47 @@ impl Operations {
             CallKind::Read => None,
             CallKind::Write(id) => Some(id),
         };
-        let mut backoff = Backoff::STREAM;
-        let mut uncertain = None;
-        let mut starting = None;
+
+        let attempt = || async {
+            let (request, permit) = (request.clone(), permit.clone());
+            let attempt = Attempt { request, identity, permit, send_by: deadline, deadline, undo: None };
+            self.result(self.attempt(attempt).await, kind)
+        };
+        resend::until(deadline, attempt).await.map_err(|error| name_missing_feature(error, &request))
+    }
+
+    /// Sends a wait without a time limit, and repeats it after each transient error. Dropping the future cancels it.
+    pub(crate) async fn wait(&self, request: Request) -> Result<(), Error> {
+        check_size(&request)?;
+        let mut backoff = Backoff::default();
         loop {
-            let permit = permit.clone();
-            let attempt =
-                Attempt { request: request.clone(), identity, permit, send_by: deadline, deadline, undo: None };
-            match self.attempt(attempt).await {
-                Outcome::Response(Response::Failure(failure), _) if failure.code == "unknown" => {
-                    uncertain = Some(failure.message);
+            let send_by = self.deadline();
+            let permit = self.permit(OperationClass::Unlimited, send_by).await?;
+            let (deadline, undo) = (send_by + DURATION_MAX, Some(nothing_to_undo()));
+            let attempt = Attempt { request: request.clone(), identity: None, permit, send_by, deadline, undo };
+
+            match self.result(self.attempt(attempt).await, CallKind::Read) {
+                Ok(Response::TakePermits(_) | Response::WaitForNumber(_) | Response::WaitForMembers(_)) => {
+                    return Ok(());
                 }
-                // An earlier attempt may have been applied, even though this one was rejected.
-                Outcome::Response(Response::Failure(failure), _) if uncertain.is_some() && failure.retry == "later" => {
-                }
-                Outcome::Response(Response::Failure(failure), _)
-                    if uncertain.is_some() && failure.code == "expired" =>
-                {
-                    return Err(self.timeout_error(kind, Some(failure.message)));
-                }
-                // The sidecar is still starting, and has applied nothing.
-                Outcome::Response(Response::Failure(failure), _) if failure.code == "waiting_for_management_group" => {
-                    starting = Some(failure);
-                }
-                Outcome::Response(Response::Failure(failure), _) if is_unknown_operation(&failure) => {
-                    return Err(Error::unsupported(feature(&request)));
-                }
-                Outcome::Response(Response::Failure(failure), _) => return Err(rejection(failure)),
-                Outcome::Response(response, _) => return Ok(response),
-                Outcome::Broken(reason) => uncertain = Some(reason),
-                Outcome::NotSent => return Err(self.timeout_error(kind, uncertain)),
-                Outcome::TimedOut => {
-                    return Err(self.timeout_error(kind, Some(uncertain.unwrap_or_else(|| NO_RESPONSE.to_owned()))));
-                }
+                Ok(_) => return Err(Error::Protocol { missing: "end of the wait" }),
+                Err(error) if error.retry() == Retry::Never => return Err(name_missing_feature(error, &request)),
+                Err(_) => backoff.wait().await,
             }
-            let _ = tokio::time::timeout_at(deadline, backoff.wait()).await;
-            if Instant::now() >= deadline {
-                return Err(match starting.filter(|_| uncertain.is_none()) {
-                    Some(failure) => rejection(failure),
-                    None => self.timeout_error(kind, uncertain),
-                });
+        }
+    }
+
+    /// Returns the result of one attempt of a call.
+    fn result(&self, outcome: Outcome, kind: CallKind) -> Result<Response, Error> {
+        match outcome {
+            Outcome::Response(Response::Failure(failure), _) if failure.code == "unknown" => {
+                Err(self.timeout_error(kind, Some(failure.message)))
             }
+            Outcome::Response(Response::Failure(failure), _) => Err(rejection(failure)),
+            Outcome::Response(response, _) => Ok(response),
+            Outcome::Broken(reason) => Err(self.timeout_error(kind, Some(reason))),
+            Outcome::NotSent => Err(self.timeout_error(kind, None)),
+            Outcome::TimedOut => Err(Error::timeout(kind)),
         }
     }
 
@@ -306,6 +310,7 @@ impl Operations {
                 }
                 OperationClass::Wait => vec![waits.clone().try_acquire_owned().map_err(|_| too_many_waiters())?],
                 OperationClass::Urgent => vec![urgent.clone().acquire_owned().await.map_err(closed)?],
+                OperationClass::Unlimited => Vec::new(),
             })))
         };
         tokio::time::timeout_at(deadline, take).await.map_err(|_| self.timeout_error(CallKind::Read, None))?
@@ -393,9 +398,21 @@ pub(crate) fn rejection(failure: v1::Failure) -> Error {
     Error::Refused(Refusal { code, message, retry: Retry::parse(&retry) })
 }
 
-/// Returns whether the sidecar is older than the operation. It then decodes an operation without a request.
-fn is_unknown_operation(failure: &v1::Failure) -> bool {
-    failure.code == "invalid_argument" && failure.message.starts_with("request: is missing")
+/// Makes an operation cancellable whose late response needs no reaction.
+fn nothing_to_undo() -> Undo {
+    Box::new(|_, _| ())
+}
+
+/// Explains the error of a sidecar that is older than the operation. It decodes an operation without a request.
+fn name_missing_feature(error: Error, request: &Request) -> Error {
+    match error {
+        Error::Refused(refusal)
+            if refusal.code == "invalid_argument" && refusal.message.starts_with("request: is missing") =>
+        {
+            Error::unsupported(feature(request))
+        }
+        other => other,
+    }
 }
 
 /// Names what an operation needs of the sidecar.

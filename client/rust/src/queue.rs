@@ -9,6 +9,7 @@ use coterie_proto::v1;
 use coterie_proto::v1::consume_response::Kind as ConsumeEvent;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
+use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use uuid::Uuid;
 
@@ -18,6 +19,7 @@ use crate::error::{CallKind, Error, Retry};
 use crate::group::Group;
 use crate::operations::OperationClass;
 use crate::reconnect::ReconnectingStream;
+use crate::retry::RetryPolicy;
 use crate::types::MemberId;
 
 pub(crate) mod dead;
@@ -30,6 +32,8 @@ pub(crate) mod waiting;
 const CREDIT_MAX: u32 = 256;
 /// How long a settlement is retried, as a multiple of the client's timeout. It outlasts an election.
 const SETTLE_TIMEOUTS: u32 = 4;
+/// How much of the reason for a requeue is sent. It keeps the request small, and exceeds what the sidecar stores.
+const REASON_SENT_BYTES_MAX: usize = 1_024;
 
 /// Options for submitted tasks. Apply them with [`Queue::with_options`].
 ///
@@ -209,10 +213,11 @@ impl Queue {
     /// Reads the queue's task and consumer counts.
     pub async fn get(&self) -> Result<QueueInfo, Error> {
         let (group, partition_group, queue) = self.address();
-        let message = v1::GetQueueRequest { group, partition_group, queue, ..v1::GetQueueRequest::default() };
-        let mut api = self.group.client().tasks_api();
-        let found = self.group.client().read(|request| api.get(request), message).await?;
-        Ok(QueueInfo::from(&found))
+        let request = v1::GetQueueRequest { group, partition_group, queue, ..v1::GetQueueRequest::default() };
+        match self.group.client().operations().read(Request::GetQueue(request)).await? {
+            Response::GetQueue(found) => Ok(QueueInfo::from(&found)),
+            _ => Err(Error::Protocol { missing: "queue" }),
+        }
     }
 
     async fn open(
@@ -335,7 +340,7 @@ impl Submitted {
         let message = v1::WaitTaskRequest { group, partition_group, queue, task: self.task };
         let client = self.queue.group.client();
         let mut api = client.tasks_api();
-        client.read(|request| api.wait(request), message).await
+        client.read_once(|request| api.wait(request), message).await
     }
 }
 
@@ -350,9 +355,15 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Sets the tag by which a worker drains this consumer.
+    /// Sets the tag that names this consumer in a worker's heartbeats and drain.
     pub(crate) fn tagged(self, tag: Uuid) -> Self {
         Self { tag: Some(tag), ..self }
+    }
+
+    /// Returns a token that is cancelled once [`Consumer::next`] has seen the end of the latest stream. The tasks of that
+    /// stream are then lost.
+    pub(crate) fn disconnected(&self) -> CancellationToken {
+        self.tasks.ended()
     }
 
     /// Returns the next task, or `None` once the group is deleted. Cancel safe.
@@ -403,8 +414,26 @@ impl Task {
     }
 
     /// Returns the number of this delivery, starting at 1. Above 1, an earlier consumer may have done part of the work.
+    ///
+    /// The number is a fencing token, and may jump. To count attempts, use [`Task::attempts_used`].
     pub fn attempt(&self) -> u32 {
         self.task.attempt
+    }
+
+    /// Returns how many attempts are used, including this one. A redrive starts again at 1. Returns 0 if the sidecar or
+    /// the cluster is too old to tell.
+    pub fn attempts_used(&self) -> u32 {
+        self.task.attempts_used
+    }
+
+    /// Returns how many attempts are allowed; 0 if the sidecar or the cluster is too old to tell.
+    pub fn max_attempts(&self) -> u32 {
+        self.task.max_attempts
+    }
+
+    /// Returns whether the sidecar or the cluster lacks starts, heartbeats, and the reason and policy of a requeue.
+    pub(crate) fn is_from_older_release(&self) -> bool {
+        self.task.max_attempts == 0
     }
 
     /// Returns the name of the task's queue.
@@ -420,6 +449,23 @@ impl Task {
     /// Returns the due time for which a schedule submitted the task; `None` if a producer submitted it.
     pub fn due(&self) -> Option<SystemTime> {
         time_from_ms(self.task.due_ms)
+    }
+
+    /// Reports that this consumer begins the task. Await it before you begin. From a consumer's first report on, only
+    /// the tasks that it starts use an attempt. A [`crate::Worker`] calls it for you.
+    ///
+    /// Does nothing if the sidecar or the cluster is too old for it.
+    ///
+    /// # Errors
+    /// The same as [`Task::ack`]. Do not begin the task after an error.
+    pub async fn start(&self) -> Result<(), Error> {
+        if self.is_from_older_release() {
+            return Ok(());
+        }
+        let ((group, partition_group, queue), task, attempt) = (self.queue.address(), self.id(), self.attempt());
+        let request = v1::StartRequest { group, partition_group, queue, task, attempt };
+        settle(&self.queue, Request::Start(request), 0).await?;
+        Ok(())
     }
 
     /// Completes the task, and returns once the cluster has committed that.
@@ -465,7 +511,26 @@ impl Task {
     /// # Errors
     /// The same as [`Task::ack`].
     pub async fn requeue(self) -> Result<(), Error> {
-        self.requeue_with(None).await
+        self.requeue_with(v1::RequeueRequest::default()).await
+    }
+
+    /// Returns the task to the queue like [`Task::requeue`], and says why the attempt failed. If the task becomes a dead
+    /// letter, that has the first 253 bytes of the last reason. An older sidecar or cluster keeps no reason.
+    ///
+    /// # Errors
+    /// The same as [`Task::ack`].
+    pub async fn requeue_because(self, reason: impl Into<String>) -> Result<(), Error> {
+        self.requeue_under(None, reason.into()).await
+    }
+
+    /// Requeues like [`Task::requeue_because`]. The sidecar takes the pause and the last attempt from `policy`.
+    pub(crate) async fn requeue_under(self, policy: Option<RetryPolicy>, mut reason: String) -> Result<(), Error> {
+        if self.is_from_older_release() {
+            return self.requeue().await;
+        }
+        reason.truncate(reason.floor_char_boundary(REASON_SENT_BYTES_MAX));
+        self.requeue_with(v1::RequeueRequest { reason, retry: policy.map(RetryPolicy::to_wire), ..Default::default() })
+            .await
     }
 
     /// Returns the task to the queue like [`Task::requeue`], with this delay instead of the backoff. At most 366 days.
@@ -473,12 +538,12 @@ impl Task {
     /// # Errors
     /// The same as [`Task::ack`].
     pub async fn requeue_after(self, delay: Duration) -> Result<(), Error> {
-        self.requeue_with(Some(milliseconds(delay))).await
+        self.requeue_with(v1::RequeueRequest { delay_ms: Some(milliseconds(delay)), ..Default::default() }).await
     }
 
-    async fn requeue_with(self, delay_ms: Option<u64>) -> Result<(), Error> {
+    async fn requeue_with(self, details: v1::RequeueRequest) -> Result<(), Error> {
         let ((group, partition_group, queue), v1::Task { task, attempt, .. }) = (self.queue.address(), self.task);
-        let request = v1::RequeueRequest { group, partition_group, queue, task, attempt, delay_ms };
+        let request = v1::RequeueRequest { group, partition_group, queue, task, attempt, ..details };
         settle(&self.queue, Request::Requeue(request), 0).await?;
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! A stream of tasks or messages that reopens after it breaks. Unlike a watch ([`crate::resume`]), it has no position
 //! to resume from.
 
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
@@ -14,16 +15,29 @@ pub(crate) struct ReconnectingStream<R> {
     /// Outlives a cancelled `next`: the sidecar may already have delivered a task or a message on the new stream.
     opening: Option<AbortOnDropHandle<Result<Streaming<R>, Error>>>,
     was_open: bool,
+    /// Cancelled when the latest stream ends.
+    ended: CancellationToken,
     backoff: Backoff,
 }
 
 impl<R> Default for ReconnectingStream<R> {
     fn default() -> Self {
-        Self { stream: None, opening: None, was_open: false, backoff: Backoff::default() }
+        Self {
+            stream: None,
+            opening: None,
+            was_open: false,
+            ended: CancellationToken::new(),
+            backoff: Backoff::default(),
+        }
     }
 }
 
 impl<R: Send + 'static> ReconnectingStream<R> {
+    /// Returns a token that is cancelled once `next` has seen the end of the latest stream.
+    pub(crate) fn ended(&self) -> CancellationToken {
+        self.ended.clone()
+    }
+
     /// Returns the next response for which `take` yields a value. Any other response reopens the stream. Returns `None`
     /// if reopening is rejected with one of the codes in `ends`.
     ///
@@ -43,7 +57,9 @@ impl<R: Send + 'static> ReconnectingStream<R> {
                 let opened = self.opening.get_or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(open()))).await;
                 self.opening = None;
                 match opened.unwrap_or_else(|error| Err(Error::Disconnected { message: error.to_string() })) {
-                    Ok(stream) => (self.stream, self.was_open) = (Some(stream), true),
+                    Ok(stream) => {
+                        (self.stream, self.was_open, self.ended) = (Some(stream), true, CancellationToken::new())
+                    }
                     Err(error) if self.was_open && ends.contains(&error.code()) => return None,
                     Err(error) if error.retry() == Retry::Never => return Some(Err(error)),
                     Err(_) => self.backoff.wait().await,
@@ -56,6 +72,7 @@ impl<R: Send + 'static> ReconnectingStream<R> {
                 self.backoff = Backoff::default();
                 return Some(Ok(taken));
             }
+            self.ended.cancel();
             self.stream = None;
             self.backoff.wait().await;
         }

@@ -3,8 +3,10 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
+use coterie_proto::v1;
 use tokio::time::Instant;
 
+use crate::clock::{DURATION_MAX, milliseconds};
 use crate::error::{Error, Retry};
 
 const FIRST_PAUSE_DEFAULT: Duration = Duration::from_millis(100);
@@ -94,6 +96,21 @@ impl RetryPolicy {
         pause.saturating_sub(Duration::try_from_secs_f64(pause.as_secs_f64() * self.jitter * chance).unwrap_or(pause))
     }
 
+    /// Encodes the policy for a requeue, which has no total time.
+    pub(crate) fn to_wire(self) -> v1::RetryPolicy {
+        let pause_ms = |pause: Duration| milliseconds(pause.min(DURATION_MAX));
+        // The cast saturates.
+        let percent = |fraction: f64| (fraction * 100.0).round() as u32;
+        v1::RetryPolicy {
+            first_pause_ms: Some(pause_ms(self.first_pause)),
+            factor_percent: percent(self.factor),
+            longest_pause_ms: self.longest_pause.map(pause_ms),
+            jitter_percent: Some(percent(self.jitter)),
+            // On the wire, 0 means no limit.
+            max_attempts: self.attempts.map_or(0, |attempts| attempts.max(1)),
+        }
+    }
+
     /// Returns whether another attempt may follow this many failures.
     pub(crate) fn has_attempts_after(&self, failures: u32) -> bool {
         self.attempts.is_none_or(|attempts| failures < attempts)
@@ -155,6 +172,20 @@ mod tests {
             assert_eq!(policy.first_pause(Duration::ZERO).pause(u32::MAX), Duration::ZERO);
             policy.first_pause(Duration::MAX).pause(u32::MAX);
         }
+    }
+
+    #[test]
+    fn a_policy_keeps_its_meaning_on_the_wire() {
+        let policy = RetryPolicy::default().first_pause(Duration::MAX).factor(1.499).jitter(0.0).attempts(0);
+        let expected = v1::RetryPolicy {
+            first_pause_ms: Some(milliseconds(DURATION_MAX)),
+            factor_percent: 150,
+            longest_pause_ms: None,
+            jitter_percent: Some(0),
+            max_attempts: 1,
+        };
+        assert_eq!(policy.to_wire(), expected);
+        assert_eq!(policy.attempts(None).to_wire().max_attempts, 0);
     }
 
     async fn attempts(policy: RetryPolicy, error: Error) -> u32 {

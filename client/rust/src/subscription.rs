@@ -1,8 +1,10 @@
 //! Calls back when a group's leader changes.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::error::Error;
+use crate::error::{Error, panic_message};
 use crate::follow::GroupStates;
 use crate::group::Group;
 use crate::types::{MemberId, Term};
@@ -19,7 +21,7 @@ impl Group {
     /// If more than 32 sidecars subscribe to a group, elections in quick succession may arrive as one change.
     ///
     /// The calls only inform: to act as leader, use [`crate::Member::lead`]. They come from a Tokio task, so `callback`
-    /// must not block. Must be called within a Tokio runtime.
+    /// must not block. If it panics, the SDK logs that, and the calls continue. Must be called within a Tokio runtime.
     ///
     /// ```no_run
     /// # async fn example(group: coterie_client::Group) {
@@ -28,7 +30,7 @@ impl Group {
     /// # }
     /// ```
     pub fn on_leader(&self, mut callback: impl FnMut(Option<MemberId>, Term) + Send + 'static) -> Subscription {
-        let mut states = GroupStates::new(self, GroupPart::Election);
+        let (mut states, group) = (GroupStates::new(self, GroupPart::Election), self.name().to_owned());
         Subscription(AbortOnDropHandle::new(tokio::spawn(async move {
             let mut reported = None;
             loop {
@@ -41,7 +43,9 @@ impl Group {
                     reported.is_some_and(|(known, since)| known == leader && (leader.is_none() || since == term));
                 if !is_repeated {
                     reported = Some((leader, term));
-                    callback(leader, term);
+                    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback(leader, term))) {
+                        tracing::warn!(group, cause = panic_message(&*panic), "leader callback panicked");
+                    }
                 }
             }
         })))
@@ -57,14 +61,7 @@ impl Subscription {
     }
 
     /// Keeps the calls coming until a permanent error ends them, and returns that error.
-    ///
-    /// # Panics
-    /// If the callback has panicked.
     pub async fn failed(self) -> Error {
-        match self.0.await.map_err(tokio::task::JoinError::try_into_panic) {
-            Ok(error) => error,
-            Err(Ok(panic)) => std::panic::resume_unwind(panic),
-            Err(Err(cancelled)) => Error::Disconnected { message: cancelled.to_string() },
-        }
+        self.0.await.unwrap_or_else(|cancelled| Error::Disconnected { message: cancelled.to_string() })
     }
 }

@@ -103,6 +103,13 @@ fn method(operation: &v1::Operation) -> &'static str {
         Some(Request::SetSchedule(_)) => "coterie.v1.Tasks/SetSchedule",
         Some(Request::DeleteSchedule(_)) => "coterie.v1.Tasks/DeleteSchedule",
         Some(Request::ListSchedules(_)) => "coterie.v1.Tasks/ListSchedules",
+        Some(Request::GetQueue(_)) => "coterie.v1.Tasks/Get",
+        Some(Request::Drain(_)) => "coterie.v1.Tasks/Drain",
+        Some(Request::Start(_)) => "coterie.v1.Tasks/Start",
+        Some(Request::Heartbeat(_)) => "coterie.v1.Tasks/Heartbeat",
+        Some(Request::TakePermits(_)) => "coterie.v1.Maps/TakePermits",
+        Some(Request::WaitForNumber(_)) => "coterie.v1.Maps/WaitForNumber",
+        Some(Request::WaitForMembers(_)) => "coterie.v1.Groups/WaitForMembers",
         _ => "coterie.v1.Operations/Stream",
     }
 }

@@ -6,29 +6,34 @@
 //! Closing a consumer returns all its tasks, including those whose handlers run. So it stays open while the worker
 //! drains. The sidecar is told of the drain, so that it stops the deliveries, and the returned tasks use no attempt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_proto::v1;
+use coterie_proto::v1::operation::Request;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use crate::codec::{Decode, Encode, Json};
-use crate::error::Error;
+use crate::error::{CallKind, Error};
 use crate::group::Group;
-use crate::queue::Task;
+use crate::operations::OperationClass;
+use crate::queue::{Consumer, Task};
 use crate::retry::RetryPolicy;
-use attempt::FailurePolicy;
+use attempt::{Delivery, FailurePolicy};
 use handler::{Handler, HandlerError};
+use heartbeat::Heartbeat;
 
 mod attempt;
 pub(crate) mod handler;
+mod heartbeat;
 
 /// The default grace. It leaves 5 s of the 30 s that Kubernetes gives a pod to stop.
 const GRACE: Duration = Duration::from_secs(25);
@@ -40,9 +45,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// | the handler | the task |
 /// |---|---|
 /// | returns a value | is done, with that reply |
-/// | returns an error, or panics | is requeued with a growing pause, and becomes a dead letter after its last attempt |
+/// | returns an error, or panics | is requeued with a growing pause, and becomes a dead letter with that error after its last attempt |
 /// | returns [`HandlerError::permanent`], or the value cannot be decoded | becomes a dead letter with the reason |
-/// | is still running | has its hold extended. If the task goes to another consumer anyway, the handler is cancelled. |
+/// | is still running | keeps its hold while this process sends heartbeats. If the task goes to another consumer anyway, as after a broken connection, the handler is cancelled. |
 ///
 /// A task can start more than once, so make its effects safe to repeat; see [`Task::fence`].
 ///
@@ -73,8 +78,8 @@ impl Group {
 impl Worker {
     /// Sets the handler of a queue, for at most `concurrency` tasks at once, 1 to 256. Values and replies are JSON.
     ///
-    /// The handler also gets the [`Task`], for its attempt, fence and due time. The worker settles the task, so the
-    /// handler must not.
+    /// The handler also gets the [`Task`], for its attempt, fence and due time. The worker starts and settles the task,
+    /// so the handler must not.
     pub fn handle<T, R, F>(
         self,
         queue: impl Into<String>,
@@ -117,7 +122,7 @@ impl Worker {
         self
     }
 
-    /// Calls `report` with each failed attempt, for example to log it. The queue keeps no reason for a requeue.
+    /// Calls `report` with each failed attempt. The worker also logs them, with `tracing`.
     pub fn on_error(mut self, report: impl Fn(&Task, &HandlerError) + Send + Sync + 'static) -> Self {
         self.failures.report = Some(Arc::new(report));
         self
@@ -167,38 +172,63 @@ impl Worker {
     ) -> Result<(), Error> {
         let tag = Uuid::now_v7();
         let mut consumer = self.group.queue(queue).consume(concurrency).tagged(tag);
-        let mut running = JoinSet::new();
+        let heartbeat = Heartbeat::default();
+        let beating = heartbeat.clone().run(self.group.client().operations().clone(), tag);
+        let _beating = AbortOnDropHandle::new(tokio::spawn(beating));
+
+        // A task can arrive before the response to the settlement that has freed its credit.
+        let (mut running, mut delivered) = (JoinSet::new(), VecDeque::<Delivery>::new());
         let ended = loop {
-            // The credit alone is no limit, because a consumer that reconnects starts with all of it.
-            let has_room = running.is_empty() || running.len() < concurrency as usize;
+            let can_begin = !delivered.is_empty() && running.len() < concurrency as usize;
             tokio::select! {
                 biased;
                 () = stopping.cancelled() => break Ok(()),
                 Some(_) = running.join_next() => {}
-                task = consumer.next(), if has_room => match task {
-                    Some(Ok(task)) => _ = running.spawn(attempt::run(task, handler.clone(), self.failures.clone())),
+                Some(delivery) = async { delivered.pop_front() }, if can_begin => {
+                    running.spawn(attempt::run(delivery, handler.clone(), heartbeat.clone(), self.failures.clone()));
+                }
+                task = consumer.next() => match task {
+                    Some(Ok(task)) => {
+                        delivered.retain(|delivery| !delivery.disconnected.is_cancelled());
+                        delivered.push_back(Delivery { task, disconnected: consumer.disconnected() });
+                    }
                     Some(Err(error)) => break Err(error),
                     None => break Err(Error::rejected("group_unknown", format!("group `{}` was deleted", self.group.name()))),
                 },
             }
         };
+
         stopping.cancel();
-        let finish = async {
-            let finished = async { while running.join_next().await.is_some() {} };
-            if tokio::time::timeout(self.grace, finished).await.is_err() {
-                running.shutdown().await;
-            }
-        };
-        tokio::join!(self.drain(tag), finish);
+        tokio::join!(self.drain(tag), self.finish(&mut running, &mut consumer));
         ended
     }
 
     /// Tells the sidecar that a consumer stops. If that fails, as with an older sidecar, the stop counts like a crash.
     async fn drain(&self, tag: Uuid) {
-        let client = self.group.client();
-        let mut api = client.tasks_api();
-        let drained = client.read(|request| api.drain(request), v1::DrainRequest { tag: tag.into() });
+        let (operations, request) =
+            (self.group.client().operations(), Request::Drain(v1::DrainRequest { tag: tag.into() }));
+        let drained = operations.call(request, CallKind::Read, OperationClass::Unlimited, operations.deadline());
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, drained).await;
+    }
+
+    /// Waits for the running attempts, and cancels those that outlast the grace.
+    async fn finish(&self, running: &mut JoinSet<()>, consumer: &mut Consumer) {
+        // Only a read notices the end of the consumer's stream, which cancels the handlers.
+        let disconnected = consumer.disconnected();
+        let finished = async {
+            while !running.is_empty() {
+                tokio::select! {
+                    biased;
+                    _ = running.join_next() => {}
+                    () = disconnected.cancelled(), if !disconnected.is_cancelled() => {}
+                    Some(Ok(_)) = consumer.next(), if !disconnected.is_cancelled() => {}
+                }
+            }
+        };
+
+        if tokio::time::timeout(self.grace, finished).await.is_err() {
+            running.shutdown().await;
+        }
     }
 }
 

@@ -1,8 +1,13 @@
 //! A latch: a counter that processes wait for.
 
+use coterie_proto::v1;
+use coterie_proto::v1::operation::Request;
+
 use super::Counter;
+use crate::clock::{DURATION_MAX, milliseconds};
 use crate::error::Error;
 use crate::map::Map;
+use crate::released;
 
 /// A handle to a latch that opens after a number of [`Latch::count_down`] calls, returned by [`Map::latch`]. It is cheap
 /// to clone.
@@ -43,7 +48,23 @@ impl Latch {
 
     /// Waits until the latch is open, without a time limit. The wait survives broken connections.
     pub async fn wait(&self) -> Result<(), Error> {
-        self.calls.wait_for(|calls| self.remaining_after(calls) == 0).await
+        let (Counter { map, key, .. }, count) = (&self.calls, i64::from(self.count));
+        let (name, partition_group) = map.address();
+        let request = v1::WaitForNumberRequest {
+            map: name,
+            partition_group,
+            key: key.clone(),
+            min: Some(count),
+            max: None,
+            wait_ms: milliseconds(DURATION_MAX),
+        };
+
+        match map.client().operations().wait(Request::WaitForNumber(request)).await {
+            Err(error) if released::is_needed_after(&error) => {
+                released::wait_for_number(map, key, |calls| calls >= count).await
+            }
+            ended => ended,
+        }
     }
 
     fn remaining_after(&self, calls: i64) -> u32 {

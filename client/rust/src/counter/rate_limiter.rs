@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
+use coterie_proto::v1;
+use coterie_proto::v1::operation::Request;
+
 use super::Counter;
+use crate::clock::{DURATION_MAX, milliseconds};
 use crate::error::Error;
 use crate::map::Map;
+use crate::released;
 
 /// A handle to a rate limit that all processes share, returned by [`Map::rate_limiter`]. It is cheap to clone.
 ///
@@ -22,13 +27,14 @@ use crate::map::Map;
 pub struct RateLimiter {
     used: Counter,
     limit: u32,
+    period: Duration,
 }
 
 impl Map {
     /// Returns a handle to a rate limit in the entry `key`: `limit` permits in each `period` of 100 ms to 366 days.
     /// Sends no request.
     pub fn rate_limiter(&self, key: impl Into<String>, limit: u32, period: Duration) -> RateLimiter {
-        RateLimiter { used: self.counter(key).within(..=i64::from(limit)).with_ttl(period), limit }
+        RateLimiter { used: self.counter(key).within(..=i64::from(limit)).with_ttl(period), limit, period }
     }
 }
 
@@ -38,22 +44,43 @@ impl RateLimiter {
     /// # Errors
     /// `invalid_argument` unless `permits` is between 1 and the limit.
     pub async fn try_acquire(&self, permits: u32) -> Result<bool, Error> {
-        if !(1..=self.limit).contains(&permits) {
-            return Err(Error::invalid("permits", format_args!("is {permits}; choose 1 to the limit, {}", self.limit)));
-        }
+        self.check(permits)?;
         Ok(self.used.try_add(permits.into()).await?.is_some())
     }
 
-    /// Takes `permits`, and waits for a window that has that many left. Waiters are served in no particular order.
+    /// Takes `permits`, and waits without a time limit for a window that has that many left. Waiters are served in
+    /// order, except those of a [fenced](Map::fenced) map. The wait survives broken connections, and dropping the future
+    /// withdraws it. Both may waste permits, but never exceed the limit.
     ///
     /// # Errors
     /// The same as [`RateLimiter::try_acquire`].
     pub async fn acquire(&self, permits: u32) -> Result<(), Error> {
-        let mut limiter = self.clone();
-        while !limiter.try_acquire(permits).await? {
-            // With the ID of the rejected request, the cluster would repeat its rejection.
-            limiter.used.map.forget_request();
-            self.used.wait_for(|used| used <= i64::from(self.limit - permits)).await?;
+        self.check(permits)?;
+        let Counter { map, key, .. } = &self.used;
+        let (name, partition_group) = map.address();
+        let request = v1::TakePermitsRequest {
+            map: name,
+            partition_group,
+            key: key.clone(),
+            permits: permits.into(),
+            limit: self.limit.into(),
+            period_ms: milliseconds(self.period),
+            wait_ms: milliseconds(DURATION_MAX),
+        };
+
+        // Only an add carries a fence.
+        if !map.is_fenced() {
+            match map.client().operations().wait(Request::TakePermits(request)).await {
+                Err(error) if released::is_needed_after(&error) => {}
+                ended => return ended,
+            }
+        }
+        released::take_permits(map.clone(), key, permits.into(), self.limit.into()).await
+    }
+
+    fn check(&self, permits: u32) -> Result<(), Error> {
+        if !(1..=self.limit).contains(&permits) {
+            return Err(Error::invalid("permits", format_args!("is {permits}; choose 1 to the limit, {}", self.limit)));
         }
         Ok(())
     }

@@ -15,15 +15,15 @@ use crate::handle::Handle;
 use crate::operations::{OperationClass, Undo};
 use crate::types::Token;
 
-/// How long to retry the release of a lease. All but the longest leases have expired by then.
+/// How long to retry a release. All but the longest leases have expired by then.
 const RELEASE_RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// What keeps a lock held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HeldBy {
-    /// The stream on which the lock was granted.
+    /// A lease that ends with the stream on which the lock was granted.
     Stream,
-    /// A lease that the client renews.
+    /// A lease that the client can renew on any stream.
     Lease,
 }
 
@@ -107,15 +107,9 @@ impl Grant {
 
     /// Retries the release until it succeeds or the grant has ended by itself.
     async fn release_with_retries(self) {
-        let generations = self.lock.client.operations().generation();
         let until = Instant::now() + RELEASE_RETRY_MAX;
         let mut backoff = Backoff::STREAM;
-        loop {
-            let ended_with_its_stream = self.held_by == HeldBy::Stream && *generations.borrow() != self.generation;
-            let has_timed_out = self.held_by == HeldBy::Lease && Instant::now() >= until;
-            if ended_with_its_stream || has_timed_out || is_final(&self.release().await) {
-                return;
-            }
+        while Instant::now() < until && !is_final(&self.release().await) {
             backoff.wait().await;
         }
     }

@@ -81,7 +81,6 @@ impl LockGuard {
         };
         let seen = grant.lock.client.operations().generation();
         if grant.held_by == HeldBy::Stream && generation != grant.generation {
-            grant.mark_released();
             return Err(Error::Disconnected { message: LossReason::Disconnected.to_string() });
         }
         let (state, grant, stop) =
@@ -164,7 +163,7 @@ impl LockRenewer {
     /// Renews the lock until it is lost or released.
     async fn run(mut self) {
         let Some(reason) = self.until_lost().await else { return };
-        let expired = reason == LossReason::Expired;
+        let is_revoked = matches!(reason, LossReason::Revoked(_));
         let lost = self.state.send_if_modified(|state| {
             let held = matches!(state, State::Held { .. });
             if held {
@@ -172,11 +171,12 @@ impl LockRenewer {
             }
             held
         });
-        if !expired {
+        if is_revoked {
             // The sidecar has already dropped the grant.
             self.grant.mark_released();
         } else if lost {
-            // This process has stopped using the lock, so pass it on. Dropping the guard retries a failed release.
+            // This process has stopped using the lock, so pass it on: an older sidecar keeps a lease after the end of its
+            // stream. Dropping the guard retries a failed release.
             let _ = self.grant.release().await;
         }
     }

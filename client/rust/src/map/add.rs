@@ -8,6 +8,7 @@ use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 
 use super::Map;
+use super::types::Entry;
 use crate::clock::{limit_from_ms, limit_ms};
 use crate::error::Error;
 use crate::types::Revision;
@@ -51,6 +52,16 @@ impl Map {
             }
             _ => Err(Error::Protocol { missing: "sum" }),
         }
+    }
+}
+
+impl Entry {
+    /// Reads the value as a decimal number.
+    pub(crate) fn number(&self) -> Result<i64, Error> {
+        // As the sidecar does, it accepts what shells and editors add.
+        let text = str::from_utf8(&self.value).map(|text| text.trim_start_matches('\u{feff}').trim_ascii());
+        let parsed = text.ok().and_then(|text| if text.is_empty() { Some(0) } else { text.parse().ok() });
+        parsed.ok_or_else(|| Error::invalid("key", format_args!("the value of `{}` is not a decimal number", self.key)))
     }
 }
 

@@ -12,6 +12,7 @@ use super::options::JoinOptions;
 use crate::error::{CallKind, Error};
 use crate::group::Group;
 use crate::request_id::RequestId;
+use crate::resend;
 use crate::resume::{self, EventReceiver, EventRole, WatchSource};
 use crate::types::{MemberId, SessionState};
 use crate::watch::GroupPart;
@@ -39,16 +40,20 @@ pub(super) async fn join_stream(
     group: &Group,
     options: JoinOptions,
 ) -> Result<(v1::JoinResponse, PresenceSource), Error> {
-    let client = group.client();
-    let request = client.with_ids(join_request(group, options, 0), group.own_request().unwrap_or_else(RequestId::mint));
-    let mut api = client.groups_api();
-    let opening = async {
-        let mut stream = api.join_stream(request).await?.into_inner();
-        let first = stream.message().await?;
-        Ok(tonic::Response::new((stream, first)))
+    let (client, message) = (group.client(), join_request(group, options, 0));
+    let (deadline, mut own_request) = (client.deadline(), group.own_request());
+    // The end of its stream undoes a join. So each attempt is a new request, and a failure is reported like a read's.
+    let attempt = || {
+        let request = client.with_ids(message.clone(), own_request.take().unwrap_or_else(RequestId::mint));
+        let opening = async move {
+            let mut stream = client.groups_api().join_stream(request).await?.into_inner();
+            let first = stream.message().await?;
+            Ok(tonic::Response::new((stream, first)))
+        };
+        Box::pin(client.response_by(opening, CallKind::Read, deadline))
     };
-    // A failed join is reported like a read, never as `unknown`: dropping the stream undoes the join.
-    let (stream, first) = client.response(opening, CallKind::Read).await?;
+
+    let (stream, first) = resend::until(deadline, attempt).await?;
     match first.and_then(|first| first.kind) {
         Some(v1::join_stream_response::Kind::Joined(joined)) => Ok((joined, PresenceSource::Stream(Box::new(stream)))),
         _ => Err(Error::Protocol { missing: "joined" }),
@@ -134,7 +139,7 @@ async fn renew_lease(group: &Group, member: MemberId, timeout: Duration) -> Resu
     let client = group.client();
     let mut api = client.groups_api();
     let message = v1::RenewRequest { group: name, partition_group, member: member.0 };
-    let call = client.read(|request| api.renew(request), message);
+    let call = client.read_once(|request| api.renew(request), message);
     tokio::time::timeout(timeout, call).await.map_err(|_| Error::timeout(CallKind::Read))?
 }
 

@@ -12,6 +12,7 @@ use futures_util::Stream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::clock::sidecar_timeout_ms;
 use crate::error::Error;
 
 /// The most operations in one batch.
@@ -43,7 +44,7 @@ pub(super) struct StreamState {
 #[derive(Debug, Default)]
 struct OperationTable {
     next: u64,
-    /// Unsent operations, in call order. The permits bound it, plus one cancellation per pending operation.
+    /// Unsent operations, in call order. Each has a caller, or cancels a pending operation.
     queue: BTreeMap<u64, QueuedOperation>,
     pending: BTreeMap<u64, PendingOperation>,
     /// Wakes the outgoing stream.
@@ -183,10 +184,7 @@ impl OperationTable {
         let now = Instant::now();
         while operations.len() < BATCH_MAX && bytes < BATCH_BYTES_MAX {
             let Some((position, QueuedOperation { mut operation, deadline })) = self.queue.pop_first() else { break };
-            // The sidecar gets a shorter timeout, so that its error, which names the cause, arrives before the client
-            // gives up.
-            let left = deadline.saturating_duration_since(now);
-            operation.timeout_ms = u64::try_from((left - left / 10).as_millis()).unwrap_or(u64::MAX).max(1);
+            operation.timeout_ms = sidecar_timeout_ms(deadline.saturating_duration_since(now));
             if let Some(pending) = self.pending.get_mut(&position) {
                 pending.sent = true;
             }

@@ -1,21 +1,19 @@
-//! One attempt of a task in a worker: runs the handler, extends the hold meanwhile, and settles the task.
+//! One attempt of a task in a worker: starts the task, runs the handler, and settles the task.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
 
 use super::handler::{Handler, HandlerError};
+use super::heartbeat::Heartbeat;
 use crate::backoff::Backoff;
 use crate::error::{Error, Retry};
 use crate::queue::Task;
+use crate::released;
 use crate::retry::RetryPolicy;
 
-/// The time until the first extension, and the shortest between two. A task does not say how long it may be held, so
-/// this is a quarter of the shortest hold time.
-const EXTEND_INTERVAL_MIN: Duration = Duration::from_millis(250);
-/// The longest delay of a requeue that the queue accepts.
-const DELAY_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
-/// The longest reason that a dead letter can have.
+/// The longest reason with which a task can be failed.
 const REASON_BYTES_MAX: usize = 253;
 
 type Report = dyn Fn(&Task, &HandlerError) + Send + Sync;
@@ -29,67 +27,100 @@ pub(super) struct FailurePolicy {
 
 impl FailurePolicy {
     fn report(&self, task: &Task, error: &HandlerError) {
+        log(task, error, "task attempt failed");
         if let Some(report) = &self.report {
             // The task must be settled even if the callback panics.
             let _ = catch_unwind(AssertUnwindSafe(|| report(task, error)));
         }
     }
-}
 
-/// Runs one attempt, until the task is settled or this consumer has lost it.
-pub(super) async fn run(task: Task, handler: Handler, failures: FailurePolicy) {
-    let reply = tokio::select! {
-        biased;
-        reply = handler.call(task.clone()) => reply,
-        lost = extend_until_lost(&task) => Err(lost.into()),
-    };
-    let error = match reply {
-        Ok(reply) => match settle(|| task.clone().reply(reply.clone())).await {
-            Ok(()) => return,
-            Err(lost) if is_lost(&lost) => return failures.report(&task, &lost.into()),
-            Err(rejected) => HandlerError::permanent(format_args!("the reply was rejected: {rejected}")),
-        },
-        Err(error) => error,
-    };
-    failures.report(&task, &error);
-    let is_last = error.is_permanent() || failures.retry.is_some_and(|retry| !retry.has_attempts_after(task.attempt()));
-    // This is rejected if the task is lost. It is sent anyway, because an overdue task uses credit until it is settled.
-    let _ = match failures.retry {
-        _ if is_last => settle(|| task.clone().fail(reason(&error))).await,
-        Some(retry) => settle(|| task.clone().requeue_after(retry.pause(task.attempt()).min(DELAY_MAX))).await,
-        None => settle(|| task.clone().requeue()).await,
-    };
-}
-
-/// Extends the hold, and returns the rejection once this consumer does not hold the task any more.
-async fn extend_until_lost(task: &Task) -> Error {
-    let mut interval = EXTEND_INTERVAL_MIN;
-    loop {
-        tokio::time::sleep(interval).await;
-        interval = match task.extend(None).await {
-            Ok(until) => (until.remaining() / 3).max(EXTEND_INTERVAL_MIN),
-            Err(error) if is_lost(&error) => return error,
-            Err(_) => EXTEND_INTERVAL_MIN,
-        };
-    }
-}
-
-fn is_lost(error: &Error) -> bool {
-    matches!(error.code(), "task_unknown" | "group_unknown")
-}
-
-/// Repeats a settlement through an outage. A second one cannot apply, because each names its attempt.
-async fn settle<F: Future<Output = Result<(), Error>>>(send: impl Fn() -> F) -> Result<(), Error> {
-    let mut backoff = Backoff::default();
-    loop {
-        match send().await {
-            Err(error) if error.retry() != Retry::Never || error.code() == "expired" => backoff.wait().await,
-            settled => return settled,
+    /// Requeues a task whose attempt has failed, or makes it a dead letter.
+    async fn settle(&self, task: Task, error: &HandlerError) -> Result<(), Error> {
+        match self.retry {
+            _ if error.is_permanent() => task.fail(reason(error)).await,
+            Some(policy) if task.is_from_older_release() => released::retry_or_fail(task, policy, reason(error)).await,
+            policy => task.requeue_under(policy, error.to_string()).await,
         }
     }
 }
 
-/// Returns the error as a reason that the queue accepts: short, and without control characters.
+/// A task that was delivered to a worker.
+pub(super) struct Delivery {
+    pub(super) task: Task,
+    /// Cancelled when the stream that delivered the task has ended. The task then goes to another consumer.
+    pub(super) disconnected: CancellationToken,
+}
+
+/// Runs one attempt, until the task is settled or the consumer's stream has ended.
+pub(super) async fn run(delivery: Delivery, handler: Handler, heartbeat: Heartbeat, failures: FailurePolicy) {
+    let Delivery { task, disconnected } = delivery;
+    let started = tokio::select! {
+        biased;
+        () = disconnected.cancelled() => return,
+        started = repeat(|| task.start()) => started,
+    };
+    if let Err(error) = started {
+        log(&task, &error, "task start failed, skipping the handler");
+        return give_back(&task, || task.clone().requeue()).await;
+    }
+
+    let reply = tokio::select! {
+        biased;
+        reply = handler.call(task.clone()) => reply,
+        () = disconnected.cancelled() => return failures.report(&task, &lost("the consumer's stream has ended")),
+        () = keep_until_lost(&task, &heartbeat) => Err(lost("this consumer has lost the task")),
+    };
+    let error = match reply {
+        Ok(reply) => match repeat(|| task.clone().reply(reply.clone())).await {
+            Ok(()) => return,
+            Err(error) if error.is_task_lost() => return failures.report(&task, &error.into()),
+            Err(rejected) => HandlerError::permanent(format_args!("the reply was rejected: {rejected}")),
+        },
+        Err(error) => error,
+    };
+
+    failures.report(&task, &error);
+    give_back(&task, || failures.settle(task.clone(), &error)).await;
+}
+
+/// Keeps the task's hold, and returns once this consumer has lost it anyway.
+async fn keep_until_lost(task: &Task, heartbeat: &Heartbeat) {
+    match task.is_from_older_release() {
+        true => released::extend_until_lost(task).await,
+        false => heartbeat.until_lost(task).await,
+    }
+}
+
+/// Settles a task that is not done. A lost task needs that too, because it uses credit until then.
+async fn give_back<F: Future<Output = Result<(), Error>>>(task: &Task, send: impl Fn() -> F) {
+    if let Err(error) = repeat(send).await
+        && !error.is_task_lost()
+    {
+        log(task, &error, "task settlement failed");
+    }
+}
+
+/// Repeats a start or a settlement through an outage. A second one cannot apply, because each names its attempt.
+async fn repeat<F: Future<Output = Result<(), Error>>>(send: impl Fn() -> F) -> Result<(), Error> {
+    let mut backoff = Backoff::default();
+    loop {
+        match send().await {
+            Err(error) if error.retry() != Retry::Never || error.code() == "expired" => backoff.wait().await,
+            result => return result,
+        }
+    }
+}
+
+fn lost(cause: &str) -> HandlerError {
+    Error::rejected("task_unknown", format!("{cause}, so the handler was cancelled")).into()
+}
+
+fn log(task: &Task, error: &impl std::fmt::Display, event: &str) {
+    let (group, queue) = (task.group().name(), task.queue());
+    tracing::warn!(group, queue, task = task.id(), attempt = task.attempt(), %error, "{event}");
+}
+
+/// Returns the error as a reason with which a task can be failed: short, and without control characters.
 fn reason(error: &HandlerError) -> String {
     let mut reason = error.to_string().replace(char::is_control, " ");
     reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));

@@ -1,6 +1,5 @@
 //! A worker's handler with its codec, and the error that it returns.
 
-use std::any::Any;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -10,6 +9,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
 use crate::codec::{Decode, Encode};
+use crate::error::panic_message;
 use crate::queue::Task;
 
 /// Why the handler of a [`crate::Worker`] failed. `?` turns any error or string into one after which the task is
@@ -79,10 +79,6 @@ impl Handler {
         running
             .catch_unwind()
             .await
-            .unwrap_or_else(|panic| Err(format!("the handler panicked: {}", message(&*panic)).into()))
+            .unwrap_or_else(|panic| Err(format!("the handler panicked: {}", panic_message(&*panic)).into()))
     }
-}
-
-fn message(panic: &dyn Any) -> &str {
-    panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }

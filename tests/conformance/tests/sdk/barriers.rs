@@ -51,6 +51,31 @@ fn a_barrier_holds_until_it_is_full_and_does_not_count_a_member_that_gave_up() {
 }
 
 #[test]
+fn a_barrier_for_no_members_is_open_even_without_its_group() {
+    run(async {
+        let barrier = client(0).await.group(unique_name("sdk-barrier-empty")).barrier(0);
+        assert!(in_time("the observer passes", barrier.wait()).await.expect("wait").members.is_empty());
+        in_time("a member passes", barrier.enter(JoinOptions::default())).await.expect("enter");
+    });
+}
+
+#[test]
+fn a_callback_that_panics_is_called_again() {
+    run(async {
+        let group = client(0).await.group(unique_name("sdk-on-leader"));
+        group.create(None).await.expect("create");
+        let (sender, mut calls) = tokio::sync::mpsc::unbounded_channel();
+        let _subscription = group.on_leader(move |leader, _| {
+            sender.send(leader).expect("the test listens");
+            panic!("expected by the test");
+        });
+        assert_eq!(in_time("the vacancy", calls.recv()).await, Some(None));
+        let leader = group.join(JoinOptions::default()).await.expect("join");
+        assert_eq!(in_time("the leader", calls.recv()).await, Some(Some(leader.id())));
+    });
+}
+
+#[test]
 fn a_callback_learns_of_each_leader_in_order_until_it_is_stopped() {
     run(async {
         let group = client(0).await.group(unique_name("sdk-on-leader"));

@@ -137,6 +137,31 @@ fn a_lock_of_an_application_that_dies_is_released_at_once() {
 }
 
 #[test]
+fn the_lock_of_a_paused_application_expires_although_its_connection_stays_open() {
+    run(async {
+        let endpoint = shared_sidecars().await[0].endpoint();
+        let lock = client(1).await.lock(unique_name("sdk-paused"));
+        let (lock_name, (holds, held)) = (lock.name().to_owned(), tokio::sync::oneshot::channel());
+        let (resume, paused) = std::sync::mpsc::channel::<()>();
+        let thread = std::thread::spawn(move || {
+            // This runtime runs nothing outside `block_on`, like a paused process.
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("build a runtime");
+            let acquiring = async { connect_patiently(&endpoint).lock(lock_name).acquire().await.expect("acquire") };
+            let guard = runtime.block_on(acquiring);
+            holds.send(guard.token()).expect("the test waits");
+            paused.recv().expect("the test ends the pause");
+            guard.is_held()
+        });
+
+        let token = held.await.expect("the client holds the lock");
+        let next = in_time("the waiter holds the lock", lock.acquire()).await.expect("acquire");
+        assert!(next.token() > token);
+        resume.send(()).expect("the application thread runs");
+        assert!(!thread.join().expect("no panic"), "the paused holder knows of the loss");
+    });
+}
+
+#[test]
 fn a_broken_connection_loses_a_stream_lock_at_once_and_keeps_a_leased_lock() {
     run(async {
         let proxy = Proxy::start(&shared_sidecars().await[0].endpoint()).await;

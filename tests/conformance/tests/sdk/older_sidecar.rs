@@ -1,4 +1,4 @@
-//! The SDK beside a sidecar that knows no shares, lifetimes, adds, transactions or schedules.
+//! The SDK beside a sidecar that knows no shares, lifetimes, adds, transactions, schedules or waits.
 
 use std::time::Duration;
 
@@ -32,14 +32,15 @@ fn without_additions(mut batch: OperationBatch) -> OperationBatch {
     for operation in &mut batch.operations {
         match &mut operation.request {
             Some(Request::Put(put)) => (put.ttl_ms, put.ephemeral) = (0, false),
-            Some(Request::Acquire(acquire)) => (acquire.permits, acquire.of) = (0, 0),
+            Some(Request::Acquire(acquire)) => (acquire.permits, acquire.of, acquire.ends_with_stream) = (0, 0, false),
             Some(
                 Request::Touch(_)
                 | Request::Add(_)
                 | Request::Transact(_)
                 | Request::SetSchedule(_)
                 | Request::DeleteSchedule(_)
-                | Request::ListSchedules(_),
+                | Request::ListSchedules(_)
+                | Request::TakePermits(_),
             ) => operation.request = None,
             _ => {}
         }

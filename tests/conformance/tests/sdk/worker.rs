@@ -9,7 +9,8 @@ use coterie_conformance::{run, unique_name};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::connect::{becomes, client, code, in_time};
+use crate::connect::{becomes, client, code, connect_patiently, in_time};
+use crate::proxy::Proxy;
 
 async fn group() -> Group {
     let group = client(0).await.group(unique_name("sdk-worker"));
@@ -89,6 +90,49 @@ fn an_error_or_a_panic_is_retried_and_a_permanent_one_makes_a_dead_letter() {
             assert!(letter.attempts == attempts && letter.reason.starts_with(reason), "{letter:?}");
             queue.purge(None).await.expect("purge");
         }
+    });
+}
+
+#[test]
+fn a_dead_letter_has_the_last_error_and_a_redrive_restores_its_attempts() {
+    run(async {
+        let group = group().await;
+        let queue = group.queue("work").with_options(SubmitOptions { max_attempts: Some(2), ..Default::default() });
+        let handler = async |(): (), task: Task| {
+            Err::<(), HandlerError>(format!("attempt {} of {}", task.attempts_used(), task.max_attempts()).into())
+        };
+        let worker = start(group.worker().handle("work", 1, handler));
+        let failed = in_time("the dead letter", queue.submit("").await.expect("submit").end()).await;
+        assert!(matches!(&failed, Err(Error::TaskFailed { reason }) if reason == "attempt 2 of 2"), "{failed:?}");
+
+        drop(worker);
+        becomes("the worker is gone", 0, || async { queue.get().await.map(|info| info.consumers) }).await;
+        queue.redrive(None).await.expect("redrive");
+        let mut consumer = queue.consume(1);
+        for used in [1, 2] {
+            let task = in_time("a delivery", consumer.next()).await.expect("a task").expect("no error");
+            assert_eq!((task.attempt(), task.attempts_used()), (2 + used, used));
+            task.start().await.expect("start");
+            task.requeue_because(format!("by hand {}", "é".repeat(5_000))).await.expect("requeue");
+        }
+        let letter = queue.dead_letters().next().await.expect("a dead letter").expect("list");
+        assert!(letter.reason.starts_with("by hand é"), "{letter:?}");
+    });
+}
+
+#[test]
+fn a_broken_connection_cancels_the_running_handler_and_its_task_comes_again() {
+    run(async {
+        let group = group().await;
+        let proxy = Proxy::start(group.client().endpoint()).await;
+        let (worker, mut running) = held_worker(&connect_patiently(&proxy.endpoint()).group(group.name()), 1);
+        let _running = start(worker);
+        let submitted = group.queue("work").submit("").await.expect("submit");
+        let (_, mut reply) = in_time("a handler", running.recv()).await.expect("a handler");
+
+        proxy.cut_during(in_time("the handler is cancelled", reply.closed())).await;
+        let (task, _reply) = in_time("the redelivery", running.recv()).await.expect("a handler");
+        assert_eq!((task.id(), task.attempts_used()), (submitted.id(), 2));
     });
 }
 
