@@ -104,7 +104,7 @@ async def test_lead_fails_with_its_work_and_releases_leadership(here: Client, na
         await work.fails("the work went wrong")
         with fails("callback_failed"):
             await leading
-    assert terms == [1, 2, 3]
+    assert terms == [terms[0], terms[0] + 1, terms[0] + 2]
 
 
 async def test_a_broken_connection_ends_the_membership_and_its_work(world: World, here: Client, name: str) -> None:

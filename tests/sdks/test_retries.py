@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from protocol import Like, fails, until
 from sdk import Client, Policy
 from world import World

@@ -28,7 +28,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-cli", &["coterie-backup", "coterie-client", "coterie-core", "coterie-proto"]),
     ("coterie-example-worker", &["coterie-client"]),
     ("coterie-conformance", &["coterie-client", "coterie-cli", "coterie-core", "coterie-proto", "coterie-workloads"]),
-    ("coterie-bench", &["coterie-cli", "coterie-core", "coterie-env", "coterie-proto"]),
+    ("coterie-bench", &["coterie-cli", "coterie-client", "coterie-core", "coterie-env", "coterie-proto"]),
     ("coterie-pods", &["coterie-core", "coterie-env", "coterie-sidecar"]),
     ("coterie-manual", &["coterie-cli", "coterie-client", "coterie-conformance"]),
     ("coterie-workloads", &["coterie-client", "coterie-core", "coterie-env", "coterie-proto"]),
@@ -36,6 +36,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // It compares the CRD's minimum volume size with the store's needs.
     ("coterie-tidy", &["coterie-crds", "coterie-store"]),
     ("coterie-e2e", &["coterie-workloads"]),
+    ("coterie-sdk-driver", &["coterie-client"]),
     (
         "coterie-fuzz",
         &[
