@@ -328,7 +328,7 @@ class Call:
 
     async def lock_acquire(self) -> Json:
         name, wait = self["name"], self.seconds("wait")
-        block: AbstractAsyncContextManager[coterie.LockGuard | coterie.Share]
+        block: AbstractAsyncContextManager[object]
         match self["kind"]:
             case "semaphore":
                 block = self.client.semaphore(name, self["limit"]).acquire(self["permits"], wait=wait)
@@ -339,9 +339,9 @@ class Call:
             case _:
                 block = self.client.lock(name).acquire(wait=wait)
         guard, handle = await enter(block)
-        if isinstance(guard, coterie.Share):
-            return {"token": 0, "fence": 0, "handle": handle}
-        return {"token": guard.token, "fence": keep(guard.fence()), "handle": handle}
+        if isinstance(guard, coterie.LockGuard):
+            return {"token": guard.token, "fence": keep(guard.fence()), "handle": handle}
+        return {"token": 0, "fence": 0, "handle": handle}
 
     def guard_is_held(self) -> Json:
         return objects[self["handle"]].is_held()
