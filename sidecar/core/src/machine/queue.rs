@@ -33,7 +33,7 @@ use crate::command::{
     AwaitMode, Delivery, DeliveryDetails, DueTime, EventKind, MemberResult, QueueEvent, QueueStatus, Settlement,
     TaskResult, TaskStatus, TaskTimes,
 };
-use crate::ids::{ConsumerId, EventId, MemberId, QueueId, Revision, SessionId, TaskId};
+use crate::ids::{ConsumerId, EventId, MemberId, QueueId, TaskId};
 use crate::limits::{DELIVERIES_PER_COMMAND_MAX, HELD_BYTES_MAX};
 use crate::{validate, version};
 
@@ -41,6 +41,7 @@ mod addressed;
 mod attempts;
 mod available;
 mod commands;
+mod consumer;
 mod deliveries;
 mod errors;
 mod keys;
@@ -50,7 +51,8 @@ mod results;
 mod timers;
 mod waiting;
 
-use available::{AvailableConsumers, ConsumerRank};
+use available::AvailableConsumers;
+pub(super) use consumer::{Consumer, ConsumerMode};
 pub(super) use deliveries::Deliveries;
 use keys::Keys;
 pub(super) use results::Unread;
@@ -147,57 +149,6 @@ impl Task {
 /// Returns the time `ms` after `now_ms`, or 0 (never) if `ms` is 0.
 fn after(now_ms: u64, ms: u64) -> u64 {
     if ms == 0 { 0 } else { now_ms.saturating_add(ms) }
-}
-
-/// A consumer of a queue.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Consumer {
-    pub(super) session: SessionId,
-    /// The group member whose addressed tasks it also receives.
-    member: Option<MemberId>,
-    credit: u32,
-    /// The revision of its last delivery. Among equally loaded consumers, the one that has waited longest is next.
-    last_delivery: Revision,
-    /// The attempts whose hold time it has exceeded, with the sizes of their values. They use its credit until it
-    /// settles them, because it may still be working on them or not have begun.
-    overdue: BTreeMap<(TaskId, u32), usize>,
-    /// Derived from the tasks, like `bytes`.
-    #[serde(skip)]
-    held: BTreeSet<TaskId>,
-    #[serde(skip)]
-    bytes: usize,
-    /// A snapshot stores this as a separate part.
-    #[serde(skip)]
-    deliveries: Deliveries,
-    /// A snapshot stores this as a separate part.
-    #[serde(skip)]
-    mode: ConsumerMode,
-}
-
-/// What a consumer and its sidecar understand.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ConsumerMode {
-    /// Whether its deliveries have [`DeliveryDetails`].
-    pub(super) reads_details: bool,
-    /// Whether it says which tasks it has begun.
-    reports_starts: bool,
-}
-
-impl Consumer {
-    /// Returns its sort key among the available consumers: the least loaded comes first (D8).
-    fn rank(&self, id: ConsumerId) -> ConsumerRank {
-        (self.load(), self.last_delivery, id)
-    }
-
-    fn load(&self) -> usize {
-        self.held.len() + self.overdue.len()
-    }
-
-    fn has_capacity(&self) -> bool {
-        self.load() < usize::try_from(self.credit).unwrap_or(usize::MAX)
-            && self.bytes < HELD_BYTES_MAX
-            && self.deliveries.isolated_until_ms.is_none()
-    }
 }
 
 /// A task queue. The fields that serde skips are separate parts of a snapshot, or are derived from those.

@@ -37,7 +37,8 @@ fn due_times_of(set: &Command, clock: &[u64]) -> Vec<u64> {
         partition.assert_restorable();
     }
     let tasks = partition.machine.queues.waiting_tasks(&queue(), TaskId(0), 100).tasks;
-    let due_ms = tasks.iter().map(|it| partition.machine.queues.due_time(&queue(), it.task).unwrap().due_ms).collect();
+    let due_of = |task| partition.machine.queues.all().get(&queue()).unwrap().due_times.get(&task).unwrap().due_ms;
+    let due_ms = tasks.iter().map(|it| due_of(it.task)).collect();
     partition.ok(op("g", GroupOp::Delete));
     assert!(partition.machine.schedules_due(u64::MAX).next().is_none(), "a schedule goes with its group");
     due_ms
