@@ -35,6 +35,9 @@ SUITES := raft/clients primary-backup/members primary-backup/clients
 ALL_WIRES ?= $(SUITES)
 # The sidecars that the tests of the Go and Python SDKs call, in one run each.
 SDK_SIDECARS := members clients
+# The languages of the suite that all SDKs share.
+SDK_LANGUAGES := go python rust
+sdk_suite = tests/sdks/test.sh $(SDK_LANGUAGES:%=--language=%) $(SDK_SIDECARS:%=--sidecars=%)
 sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars client/$(1)/test.sh; done
 # SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
@@ -44,7 +47,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo pgo bench bench-scale bench-fleet bench-backup test test-s3 test-page test-monitoring test-all test-go test-python test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo pgo bench bench-scale bench-fleet bench-backup test test-s3 test-page test-monitoring test-all test-go test-python test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
 	needs-python needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -88,6 +91,8 @@ test-all: needs-go needs-python test lint deny test-sim ## every test that needs
 	$(BUILD)
 	$(call sdk_tests,go)
 	$(call sdk_tests,python)
+	$(sdk_suite)
+	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet .
 	$(TEST) --test '*'
 	$(TEST) --doc
 	$(foreach suite,$(SUITES),COTERIE_TEST_PROTOCOL=$(subst /, COTERIE_TEST_SIDECARS=,$(suite)) \
@@ -106,6 +111,14 @@ test-python: needs-cargo needs-python ## the same for Python; installs its depen
 	$(BUILD)
 	$(call sdk_tests,python)
 	$(TEST) --test python
+
+test-sdks: needs-cargo needs-go needs-python ## the scenarios that all SDKs share: make test-sdks SDK_LANGUAGES=go SDK_SIDECARS=clients
+	$(BUILD)
+	$(sdk_suite)
+
+test-openapi: needs-cargo needs-python ## clients that are generated from the OpenAPI document, in TypeScript and Python; needs npm
+	$(BUILD)
+	tests/openapi/test.sh
 
 sim: needs-cargo ## simulate faults for many seeds, and for a quarter of them in memory: make sim SEEDS=500 FROM=1
 	cd tests/sim && $(CARGO) run --release --quiet -- --seeds "$(SEEDS)" --from "$(FROM)"

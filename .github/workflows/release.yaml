@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: client/go/go.mod
+          go-version: stable
           cache: false
       - uses: azure/setup-helm@v4
         with:

@@ -47,14 +47,15 @@ def test_the_sdk_needs_no_grpc_library() -> None:
 
 
 def test_the_code_passes_mypy() -> None:
-    paths = [HERE / "src", HERE / "tests", ROOT / "examples/python"]
+    paths = [HERE / "src", HERE / "tests", ROOT / "examples/python", ROOT / "tests/bench/generators/python"]
     command = [sys.executable, "-m", "mypy", *map(str, paths)]
     checked = subprocess.run(command, cwd=HERE, capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
 def test_the_code_passes_ruff() -> None:
-    command = [sys.executable, "-m", "ruff", "check", "--no-cache", "."]
+    command = [sys.executable, "-m", "ruff", "check", "--no-cache", "--config", "pyproject.toml", "."]
+    command.append(str(ROOT / "tests/bench/generators/python"))
     checked = subprocess.run(command, cwd=HERE, capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
