@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use coterie_core::command::{Delivery, DeliveryDetails, TaskResult};
 use coterie_core::{ConsumerId, Revision, TaskId};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::started_attempts::StartedAttempts;
@@ -51,6 +52,7 @@ pub(super) struct DeliveredAttempt {
     attempt: u32,
     /// The task's hold time; `None` if the partition was too old to tell it when the consumer registered.
     pub(super) hold_ms: Option<u64>,
+    pub(super) delivered_at: Instant,
     /// Until when the attempt is promised to the consumer, in monotonic milliseconds; 0 if there is no promise.
     pub(super) promised_until_ms: u64,
 }
@@ -73,7 +75,8 @@ impl LocalConsumer {
 
     pub(super) fn deliver(&mut self, delivery: Delivery, details: DeliveryDetails) {
         let hold_ms = (details.attempts_max > 0).then_some(details.hold_ms);
-        let delivered = DeliveredAttempt { attempt: delivery.attempt, hold_ms, promised_until_ms: 0 };
+        let delivered =
+            DeliveredAttempt { attempt: delivery.attempt, hold_ms, delivered_at: Instant::now(), promised_until_ms: 0 };
         match self.delivered.entry(delivery.task) {
             Entry::Occupied(present) if present.get().attempt == delivered.attempt => return,
             Entry::Occupied(mut present) => _ = present.insert(delivered),

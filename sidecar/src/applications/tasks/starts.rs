@@ -25,11 +25,27 @@ pub struct Heartbeat {
 }
 
 impl Tasks {
-    /// Records that a local consumer begins an attempt.
+    /// Records that a local consumer begins an attempt. Only a start that comes late waits for the partition.
     ///
     /// # Errors
-    /// `task_unknown` if no local consumer has it; `not_in_this_version`.
-    pub fn start(&self, address: &QueueAddress, task: TaskId, attempt: u32) -> Result<(), Rejection> {
+    /// `task_unknown` if no local consumer has it; `not_in_this_version`; any rejection from the partition.
+    pub async fn start(&self, address: &QueueAddress, attempt: Attempt, deadline: Deadline) -> Result<(), Rejection> {
+        let Some(late_consumer) = self.record_start(address, attempt)? else { return Ok(()) };
+
+        let lost = self.report_working(address, late_consumer, [attempt].into(), deadline).await?;
+        if lost.is_empty() {
+            return Ok(());
+        }
+        let (task, attempt) = attempt;
+        let message = format!(
+            "task: the hold time of attempt {attempt} of {task} ended before its start; skip the work, and requeue it to \
+             free the consumer's credit"
+        );
+        Err(Rejection::new(ErrorCode::TaskUnknown, message))
+    }
+
+    /// Returns the attempt's consumer if half the hold time has passed since the delivery, so that it may have lost the task.
+    fn record_start(&self, address: &QueueAddress, (task, attempt): Attempt) -> Result<Option<ConsumerId>, Rejection> {
         let mut feeds = self.feeds();
         let mut consumers = feeds.get_mut(address).into_iter().flat_map(|feed| &mut feed.consumers);
         let holder = consumers.find_map(|(id, local)| Some((*id, local.open_attempt(task, attempt)?, local)));
@@ -51,7 +67,9 @@ impl Tasks {
             let (tasks, address) = (self.clone(), address.clone());
             self.spawn("task-starts", async move { tasks.report_starts(&address, consumer).await });
         }
-        Ok(())
+
+        let is_late = hold_ms > 0 && delivered.delivered_at.elapsed() >= Duration::from_millis(hold_ms / 2);
+        Ok(is_late.then_some(consumer))
     }
 
     /// Reports a consumer's starts as they become due, until none is left or the consumer has ended.
@@ -91,7 +109,7 @@ impl Tasks {
             Some(self.report_working(address, *consumer, due.take()?, deadline))
         });
         let reports: Vec<_> = reports.collect();
-        join_all(reports).await.into_iter().collect::<Result<(), _>>()?;
+        join_all(reports).await.into_iter().collect::<Result<Vec<_>, _>>()?;
 
         let mut heartbeat = Heartbeat::default();
         for (address, consumer, _) in &tagged {
@@ -103,20 +121,21 @@ impl Tasks {
         Ok(heartbeat)
     }
 
+    /// Reports started attempts to the partition, and returns the lost ones.
     async fn report_working(
         &self,
         address: &QueueAddress,
         consumer: ConsumerId,
         attempts: BTreeSet<Attempt>,
         deadline: Deadline,
-    ) -> Result<(), Rejection> {
+    ) -> Result<Vec<Attempt>, Rejection> {
         let sent_ms = self.0.env.clock.monotonic_ms();
         let command = address.command(QueueOp::Working { consumer, attempts: attempts.clone() });
         let (_, reply) = self.0.router.write_as(None, &address.partition, command, deadline).await?;
         let Reply::LostAttempts(lost) = reply else { return Err(unexpected_reply("reporting started tasks")) };
 
         self.with_started(address, consumer, |started| started.record_reply(&attempts, &lost, sent_ms));
-        Ok(())
+        Ok(lost)
     }
 
     /// Runs `change` on the started attempts of a consumer, unless it has ended.

@@ -56,6 +56,15 @@ all_wires! {
         assert_eq!(a.heartbeat(&tag).await.expect("heartbeat").lost, []);
     }
 
+    async fn a_task_whose_hold_has_ended_cannot_be_started<W: Wire>() {
+        let ([a, b, _], queue) = create_queue::<W>().await;
+        let mut tasks = a.consume(&queue, 1).await.expect("consume");
+        submit(&b, &queue, 1, HOLD_MS).await;
+        let task = tasks.task().await;
+        wait_for_queue(&b, &queue, "the hold ends", |counts| counts.dead == 1).await;
+        a.start(&queue, &task).await.expect_err("too late").assert_rejects("task_unknown", "task", &["hold time"]);
+    }
+
     async fn a_retry_policy_ends_with_a_dead_letter_that_has_the_last_error<W: Wire>() {
         let ([a, b, _], queue) = create_queue::<W>().await;
         let policy = v1::RetryPolicy { first_pause_ms: Some(0), max_attempts: 2, ..v1::RetryPolicy::default() };

@@ -136,7 +136,7 @@ impl Ops {
         self.run("start_task", call, OperationClass::Upkeep, async |caller| {
             let v1::StartRequest { group, partition_group, queue, task, attempt } = request;
             let address = self.locate_queue(&group, &partition_group, &queue, &caller).await?;
-            self.backend().tasks.start(&address, held_task(task, attempt)?, attempt)?;
+            self.backend().tasks.start(&address, (held_task(task, attempt)?, attempt), caller.deadline).await?;
             Ok(v1::StartResponse {})
         })
         .await
