@@ -36,19 +36,15 @@ func (r *RateLimiter) TryAcquire(ctx context.Context, n int64) (bool, error) {
 	return err == nil, err
 }
 
-// Acquire takes n permits, and waits for a window that has them until the context ends. Waiters are served in order,
-// except those of a [Map.Fenced] handle.
+// Acquire takes n permits, and waits for a window that has them until the context ends. Waiters are served in order.
 func (r *RateLimiter) Acquire(ctx context.Context, n int64) error {
 	if err := r.validate(n); err != nil {
 		return err
 	}
-	entries := r.taken.entries
-	if entries.fence != nil { // only an addition carries a fence
-		return r.acquireByWatching(ctx, n)
-	}
 
+	entries := r.taken.entries
 	request := &wire.TakePermitsRequest{
-		Map: entries.name, PartitionGroup: entries.partitionGroup, Key: r.taken.key,
+		Map: entries.name, PartitionGroup: entries.partitionGroup, Key: r.taken.key, Fence: entries.fence.wire(),
 		Permits: uint64(n), Limit: uint64(r.limit), PeriodMs: wireMilliseconds(r.period), WaitMs: waitMaxMs,
 	}
 	var last error

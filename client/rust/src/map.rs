@@ -94,7 +94,7 @@ impl Map {
         Self { fence: Some(fence), ..self.clone() }
     }
 
-    fn fence(&self) -> Option<v1::Fence> {
+    pub(crate) fn fence(&self) -> Option<v1::Fence> {
         self.fence.clone().map(|Fence(fence)| fence)
     }
 
@@ -222,10 +222,6 @@ impl Map {
     /// Sends a write that carries values of `bytes`, with this handle's request ID or a new one.
     async fn write(&self, request: Request, bytes: usize) -> Result<Response, Error> {
         self.handle.client.operations().write(request, self.handle.request, OperationClass::Call(bytes)).await
-    }
-
-    pub(crate) fn is_fenced(&self) -> bool {
-        self.fence.is_some()
     }
 
     /// Gives each further write a new request ID.

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::command::{
-    Command, Condition, EntryChange, Envelope, MapOp, Query, QueryResult, Transaction, number_in,
+    self, Command, Condition, EntryChange, Envelope, Fence, MapOp, Query, QueryResult, Transaction, number_in,
 };
 use coterie_core::limits::{DEADLINE_MS_DEFAULT, ENTRY_TTL_MS_MAX, ENTRY_TTL_MS_MIN};
 use coterie_core::{ErrorCode, MapName, MemberName, PartitionId, Rejection, validate};
@@ -29,8 +29,7 @@ use crate::transport::client::{Peers, rejection_of, to_wire};
 
 mod queue;
 
-pub use queue::Rate;
-use queue::{Grant, Ticket, WaiterQueue};
+use queue::{AdditionOptions, Grant, Ticket, WaiterQueue};
 
 /// The rate limiters that this sidecar's applications wait for, and those whose partitions it leads. Cheap to clone.
 #[derive(Clone)]
@@ -64,10 +63,10 @@ pub struct LimiterAddress {
 }
 
 /// A valid request for permits.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct PermitRequest {
     permits: i64,
-    rate: Rate,
+    options: AdditionOptions,
 }
 
 impl PermitRequest {
@@ -79,7 +78,15 @@ impl PermitRequest {
         validate::in_range("limit", limit, 1..=i64::MAX.cast_unsigned(), " permits")?;
         validate::in_range("permits", permits, 1..=limit, ", which is the limit")?;
         validate::in_range("period_ms", period_ms, ENTRY_TTL_MS_MIN..=ENTRY_TTL_MS_MAX, " milliseconds")?;
-        Ok(Self { permits: permits.cast_signed(), rate: Rate { limit: limit.cast_signed(), period_ms } })
+        let options = AdditionOptions { limit: limit.cast_signed(), period_ms, fence: None };
+        Ok(Self { permits: permits.cast_signed(), options })
+    }
+
+    /// Sets the fence of the addition that grants the permits.
+    #[must_use]
+    pub fn fenced(mut self, fence: Option<Fence>) -> Self {
+        self.options.fence = fence;
+        self
     }
 }
 
@@ -131,7 +138,7 @@ impl RateLimiters {
     ///
     /// # Errors
     /// `overloaded`; any rejection of the addition.
-    pub async fn take(&self, address: &LimiterAddress, request: PermitRequest) -> Result<(), Rejection> {
+    pub async fn take(&self, address: &LimiterAddress, request: &PermitRequest) -> Result<(), Rejection> {
         let Inner { env, router, .. } = &*self.0;
         let arrived_ms = env.clock.monotonic_ms();
         let wait_at = |member: MemberName| async move {
@@ -148,7 +155,7 @@ impl RateLimiters {
         &self,
         member: &MemberName,
         address: &LimiterAddress,
-        PermitRequest { permits, rate }: PermitRequest,
+        PermitRequest { permits, options }: &PermitRequest,
         waited_ms: u64,
     ) -> Result<(), ProposeError> {
         let request = peer::TakePermitsRequest {
@@ -156,9 +163,10 @@ impl RateLimiters {
             map: address.map.to_string(),
             key: address.key.to_string(),
             permits: permits.cast_unsigned(),
-            limit: rate.limit.cast_unsigned(),
-            period_ms: rate.period_ms,
+            limit: options.limit.cast_unsigned(),
+            period_ms: options.period_ms,
             waited_ms,
+            fence: command::encode(&options.fence).into(),
         };
         let response = self.0.peers.client(member)?.take_permits(request).await;
         match response.ok().and_then(|response| response.into_inner().result) {
@@ -175,7 +183,7 @@ impl RateLimiters {
     pub(crate) async fn take_here(
         &self,
         address: &LimiterAddress,
-        PermitRequest { permits, rate }: PermitRequest,
+        PermitRequest { permits, options }: &PermitRequest,
         waited_ms: u64,
     ) -> Result<(), ProposeError> {
         let local = self.0.partitions.get(&address.partition).ok_or(ProposeError::NotLeader(None))?;
@@ -198,7 +206,7 @@ impl RateLimiters {
                 self.0.env.spawn.spawn("rate-limiter", Box::pin(serving));
                 ServedQueue { waiters: WaiterQueue::new(), changed }
             });
-            queue.waiters.insert(ticket, permits, rate, responder);
+            queue.waiters.insert(ticket, *permits, options.clone(), responder);
             queue.changed.notify_one();
         }
 
@@ -252,13 +260,16 @@ impl RateLimiters {
 async fn add_permits(
     local: &Partition,
     address: &LimiterAddress,
-    Grant { tickets: _, permits, rate }: &Grant,
+    Grant { tickets: _, permits, options }: &Grant,
     is_over: bool,
 ) -> Result<(), ProposeError> {
-    let change = EntryChange::Add { by: *permits, min: i64::MIN, max: rate.limit, ttl_ms: rate.period_ms };
+    let change = EntryChange::Add { by: *permits, min: i64::MIN, max: options.limit, ttl_ms: options.period_ms };
     let op = MapOp::Transact(Box::new(Transaction::single(address.key.clone(), Condition::Always, change)));
-    let commands =
-        is_over.then_some(Command::ExpireEntries).into_iter().chain([Command::Map { name: address.map.clone(), op }]);
+    let addition = match options.fence.clone() {
+        Some(fence) => Command::FencedMap { name: address.map.clone(), fence, op },
+        None => Command::Map { name: address.map.clone(), op },
+    };
+    let commands = is_over.then_some(Command::ExpireEntries).into_iter().chain([addition]);
 
     let bodies = commands.map(|command| Envelope { request: None, command }.encode().into()).collect();
     let mut results = local.propose_all(bodies, Duration::from_millis(DEADLINE_MS_DEFAULT)).await;

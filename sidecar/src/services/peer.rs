@@ -28,6 +28,7 @@ use crate::applications::rate_limiters::{LimiterAddress, PermitRequest, RateLimi
 use crate::applications::sessions::ReleaseAck;
 use crate::applications::sessions::tracker::{KeepAlive, KeepAliveResult};
 use crate::base::limits;
+use crate::base::rejections::invalid;
 use crate::base::versions::WireVersions;
 use crate::cluster;
 use crate::cluster::context::ClusterContext;
@@ -199,10 +200,12 @@ impl Service {
     }
 
     async fn take_permits_here(&self, request: peer::TakePermitsRequest) -> Result<(), ProposeError> {
-        let peer::TakePermitsRequest { partition, map, key, permits, limit, period_ms, waited_ms } = request;
+        let peer::TakePermitsRequest { partition, map, key, permits, limit, period_ms, waited_ms, fence } = request;
         let (partition, _) = self.local(partition)?;
         let address = LimiterAddress { partition, map: map.as_str().into(), key: key.into() };
-        self.rate_limiters.take_here(&address, PermitRequest::new(permits, limit, period_ms)?, waited_ms).await
+        let fence = command::decode("fence", &fence).map_err(|error| invalid("fence", error))?;
+        let request = PermitRequest::new(permits, limit, period_ms)?.fenced(fence);
+        self.rate_limiters.take_here(&address, &request, waited_ms).await
     }
 
     async fn query_here(&self, request: peer::QueryRequest) -> peer::QueryResponse {

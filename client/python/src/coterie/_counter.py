@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import codecs
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from coterie import _released
@@ -78,17 +78,14 @@ class RateLimiter:
             limit=self.limit,
             period_ms=period_to_wire("period", self.period),
             wait_ms=WAIT_MS_MAX,
+            fence=entries._fence(),
         )
-        # Only an addition can carry a fence.
-        if entries.fence is None:
-            try:
-                await entries.connection.wait("Maps/TakePermits", message, v1.TakePermitsResponse)
-                return
-            except Error as error:
-                if error.code != "not_in_this_version":
-                    raise
-        # With the ID of a rejected request, the cluster would repeat its rejection.
-        await _released.take_permits(replace(self, _map=replace(entries, request=None)), permits)
+        try:
+            await entries.connection.wait("Maps/TakePermits", message, v1.TakePermitsResponse)
+        except Error as error:
+            if error.code != "not_in_this_version":
+                raise
+            await _released.take_permits(self, permits)
 
     def _check(self, permits: int) -> None:
         if not 1 <= permits <= self.limit:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from coterie import group_event
@@ -65,6 +66,8 @@ async def wait_for_number(counter: Counter, is_reached: Callable[[int], bool]) -
 
 
 async def take_permits(limiter: RateLimiter, permits: int) -> None:
+    # With the ID of a rejected request, the cluster would repeat its rejection.
+    limiter = replace(limiter, _map=replace(limiter._map, request=None))
     while not await limiter.try_acquire(permits):
         await wait_for_number(limiter._map.counter(limiter.key), lambda used: used + permits <= limiter.limit)
 

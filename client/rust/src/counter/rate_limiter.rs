@@ -49,8 +49,8 @@ impl RateLimiter {
     }
 
     /// Takes `permits`, and waits without a time limit for a window that has that many left. Waiters are served in
-    /// order, except those of a [fenced](Map::fenced) map. The wait survives broken connections, and dropping the future
-    /// withdraws it. Both may waste permits, but never exceed the limit.
+    /// order. The wait survives broken connections, and dropping the future withdraws it. Both may waste permits, but
+    /// never exceed the limit.
     ///
     /// # Errors
     /// The same as [`RateLimiter::try_acquire`].
@@ -66,16 +66,15 @@ impl RateLimiter {
             limit: self.limit.into(),
             period_ms: milliseconds(self.period),
             wait_ms: milliseconds(DURATION_MAX),
+            fence: map.fence(),
         };
 
-        // Only an add carries a fence.
-        if !map.is_fenced() {
-            match map.client().operations().wait(Request::TakePermits(request)).await {
-                Err(error) if released::is_needed_after(&error) => {}
-                ended => return ended,
+        match map.client().operations().wait(Request::TakePermits(request)).await {
+            Err(error) if released::is_needed_after(&error) => {
+                released::take_permits(map.clone(), key, permits.into(), self.limit.into()).await
             }
+            ended => ended,
         }
-        released::take_permits(map.clone(), key, permits.into(), self.limit.into()).await
     }
 
     fn check(&self, permits: u32) -> Result<(), Error> {

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-/// A limit on the permits of each period.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rate {
+use coterie_core::command::Fence;
+
+/// What the waiters that one addition serves have in common.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct AdditionOptions {
     /// The permits of one window.
-    pub limit: i64,
+    pub(super) limit: i64,
     /// The length of a window.
-    pub period_ms: u64,
+    pub(super) period_ms: u64,
+    pub(super) fence: Option<Fence>,
 }
 
 /// A waiter's position: when it began to wait, which may precede this process, and a number that breaks ties.
@@ -20,12 +23,12 @@ pub(super) struct Grant {
     pub(super) tickets: Vec<Ticket>,
     /// Their permits in total.
     pub(super) permits: i64,
-    pub(super) rate: Rate,
+    pub(super) options: AdditionOptions,
 }
 
 /// The waiters. `T` is what tells a waiter its result.
 pub(super) struct WaiterQueue<T> {
-    waiters: BTreeMap<Ticket, (i64, Rate, T)>,
+    waiters: BTreeMap<Ticket, (i64, AdditionOptions, T)>,
 }
 
 impl<T> WaiterQueue<T> {
@@ -37,8 +40,8 @@ impl<T> WaiterQueue<T> {
         self.waiters.is_empty()
     }
 
-    pub(super) fn insert(&mut self, ticket: Ticket, permits: i64, rate: Rate, responder: T) {
-        self.waiters.insert(ticket, (permits, rate, responder));
+    pub(super) fn insert(&mut self, ticket: Ticket, permits: i64, options: AdditionOptions, responder: T) {
+        self.waiters.insert(ticket, (permits, options, responder));
     }
 
     pub(super) fn remove(&mut self, ticket: &Ticket) -> Option<T> {
@@ -51,11 +54,11 @@ impl<T> WaiterQueue<T> {
 
     /// Returns the waiters that fit a window of which so many permits are `taken`. Nobody overtakes one that does not fit.
     pub(super) fn next_grant(&self, taken: i64) -> Option<Grant> {
-        let (_, rate, _) = self.waiters.values().next()?;
-        let mut grant = Grant { tickets: Vec::new(), permits: 0, rate: *rate };
-        for (ticket, (permits, rate, _)) in &self.waiters {
+        let (_, first, _) = self.waiters.values().next()?;
+        let mut grant = Grant { tickets: Vec::new(), permits: 0, options: first.clone() };
+        for (ticket, (permits, options, _)) in &self.waiters {
             let total = grant.permits.checked_add(*permits);
-            let fits = |total: &i64| *rate == grant.rate && i128::from(taken) + i128::from(*total) <= rate.limit.into();
+            let fits = |total: &i64| options == first && i128::from(taken) + i128::from(*total) <= first.limit.into();
             let Some(total) = total.filter(fits) else { break };
             grant.permits = total;
             grant.tickets.push(*ticket);
@@ -68,12 +71,14 @@ impl<T> WaiterQueue<T> {
 mod tests {
     use super::*;
 
-    const TEN_A_SECOND: Rate = Rate { limit: 10, period_ms: 1_000 };
+    const TEN_A_SECOND: AdditionOptions = AdditionOptions { limit: 10, period_ms: 1_000, fence: None };
 
     /// Returns a queue whose waiters arrived one a millisecond.
-    fn queue(waiters: &[(i64, Rate)]) -> WaiterQueue<()> {
+    fn queue(waiters: &[(i64, AdditionOptions)]) -> WaiterQueue<()> {
         let mut queue = WaiterQueue::new();
-        (0..).zip(waiters).for_each(|(arrived_ms, (permits, rate))| queue.insert((arrived_ms, 0), *permits, *rate, ()));
+        for (arrived_ms, (permits, options)) in (0..).zip(waiters) {
+            queue.insert((arrived_ms, 0), *permits, options.clone(), ());
+        }
         queue
     }
 
@@ -99,13 +104,14 @@ mod tests {
 
     #[test]
     fn a_waiter_with_another_rate_gets_an_addition_of_its_own() {
-        assert_eq!(granted(&queue(&[(1, TEN_A_SECOND), (1, Rate { limit: 20, ..TEN_A_SECOND })]), 0), Some((1, 1)));
+        let other = AdditionOptions { limit: 20, ..TEN_A_SECOND };
+        assert_eq!(granted(&queue(&[(1, TEN_A_SECOND), (1, other)]), 0), Some((1, 1)));
     }
 
     #[test]
     fn the_largest_numbers_do_not_overflow() {
-        let largest = Rate { limit: i64::MAX, ..TEN_A_SECOND };
-        let queue = queue(&[(i64::MAX, largest); 2]);
+        let largest = AdditionOptions { limit: i64::MAX, ..TEN_A_SECOND };
+        let queue = queue(&[(i64::MAX, largest.clone()), (i64::MAX, largest)]);
         assert_eq!(
             [i64::MIN, 0, i64::MAX].map(|taken| granted(&queue, taken)),
             [Some((1, i64::MAX)), Some((1, i64::MAX)), None]

@@ -69,6 +69,19 @@ all_wires! {
         assert!(taken.is_ok() && deleted.is_ok(), "deleting the entry opens a window: {taken:?}");
     }
 
+    async fn a_waiter_with_a_stale_fence_gets_no_permits<W: Wire>() {
+        let (wires, map) = (clients::<W>().await, unique_name("limits"));
+        let fenced = |token| {
+            let fence = v1::Fence { lock: map.clone(), token, ..v1::Fence::default() };
+            v1::TakePermitsRequest { fence: Some(fence), ..take(&map, 1, 4, HOUR_MS) }
+        };
+        for wire in &wires {
+            wire.take_permits(fenced(2)).await.expect("take");
+            assert_eq!(wire.take_permits(fenced(1)).await.expect_err("a former holder").code, "stale_term");
+        }
+        assert_eq!(wires[0].wait_for_number(at_least(&map, 0)).await.expect("the count"), 3);
+    }
+
     async fn a_wait_with_a_mistake_is_rejected_by_name<W: Wire>() {
         let ([a, ..], map) = (clients::<W>().await, unique_name("limits"));
         for (request, field) in [(take(&map, 1, 0, 100), "limit"), (take(&map, 3, 2, 100), "permits"), (take(&map, 1, 2, 0), "period_ms")] {

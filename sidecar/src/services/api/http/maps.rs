@@ -34,9 +34,11 @@ pub(super) static ROUTES: &[Route] = &[
     DELETE_ENTRY.at("/v1/maps/{map}/entry", "deleteEntryByQuery"),
     TOUCH_ENTRY.at("/v1/maps/{map}/entry/touch", "touchEntryByQuery"),
     ADD_TO_ENTRY.at("/v1/maps/{map}/entry/add", "addToEntryByQuery"),
-    Route::new("POST", "/v1/maps/{map}/entry/take", "takePermits", "Maps.TakePermits", unary!(take_permits))
+    Route::new("POST", "/v1/maps/{map}/entry/take", "takePermits", "Maps.TakePermits", unary!(take_permits, decode_take))
         .json_body("Nothing", &[])
-        .nonzero(&["permits"]),
+        .nonzero(&["permits"])
+        .skip(&["fence"])
+        .extra_parameters(FENCE),
     Route::new("GET", "/v1/maps/{map}/entry/wait", "waitForNumber", "Maps.WaitForNumber", unary!(wait_for_number)),
     Route::new("POST", "/v1/maps/{map}/transaction", "transact", "Maps.Transact", unary!(transact, decode_transact))
         .json_body("Transaction", &["conditions", "changes"])
@@ -145,6 +147,11 @@ fn decode_touch(request: &HttpRequest) -> Result<v1::TouchRequest, Rejection> {
 fn decode_add(request: &HttpRequest) -> Result<v1::AddRequest, Rejection> {
     let message = request.decode()?;
     Ok(v1::AddRequest { fence: decode_fence(request)?, ..message })
+}
+
+fn decode_take(request: &HttpRequest) -> Result<v1::TakePermitsRequest, Rejection> {
+    let message = request.decode()?;
+    Ok(v1::TakePermitsRequest { fence: decode_fence(request)?, ..message })
 }
 
 fn decode_transact(request: &HttpRequest) -> Result<v1::TransactRequest, Rejection> {

@@ -73,23 +73,39 @@ impl Ops {
 
 /// Rejects a fence on a map that may lose it.
 pub(super) fn check_fence(location: &PrimitiveLocation, command: Command) -> Result<Command> {
-    if location.is_asynchronous && matches!(command, Command::FencedMap { .. }) {
+    if matches!(command, Command::FencedMap { .. }) {
+        require_synchronous(location)?;
+    }
+    Ok(command)
+}
+
+/// Returns a fence that [`Ops::resolve_fence`] has completed, unless the map may lose it.
+pub(super) fn checked_fence(location: &PrimitiveLocation, fence: v1::Fence) -> Result<Fence> {
+    require_synchronous(location).map(|()| machine_fence(fence))
+}
+
+fn require_synchronous(location: &PrimitiveLocation) -> Result<()> {
+    if location.is_asynchronous {
         let problem = "has no effect, because the map is replicated asynchronously and may lose the newest fence; \
                        leave it out, or use a synchronous map";
         return Err(invalid("fence", problem));
     }
-    Ok(command)
+    Ok(())
 }
 
 /// Returns the command for `op`, with a fence that [`Ops::resolve_fence`] has completed.
 pub(super) fn map_command(location: &PrimitiveLocation, fence: Option<v1::Fence>, op: MapOp) -> Command {
     let name = location.map_name();
-    let Some(v1::Fence { group, lock, partition_group, token, task }) = fence else {
-        return Command::Map { name, op };
-    };
+    match fence {
+        Some(fence) => Command::FencedMap { name, fence: machine_fence(fence), op },
+        None => Command::Map { name, op },
+    }
+}
+
+fn machine_fence(v1::Fence { group, lock, partition_group, token, task }: v1::Fence) -> Fence {
     let (kind, source) = if lock.is_empty() { (PrimitiveKind::Group, group) } else { (PrimitiveKind::Lock, lock) };
     let primitive = Primitive { kind, name: source.into() };
     let task = Some(TaskId(task)).filter(|task| task.0 != 0);
     let source = FenceSource { partition_group: partition_group.as_str().into(), primitive, task };
-    Command::FencedMap { name, fence: Fence { source, token }, op }
+    Fence { source, token }
 }

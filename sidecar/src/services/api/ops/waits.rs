@@ -8,6 +8,7 @@ use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revis
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 
+use super::fences::checked_fence;
 use super::{OperationClass, Ops, Result, unexpected_reply};
 use crate::applications::rate_limiters::{LimiterAddress, PermitRequest};
 use crate::applications::sessions::client::shutting_down;
@@ -35,16 +36,19 @@ impl Ops {
         call: ParsedMetadata,
         request: v1::TakePermitsRequest,
     ) -> Result<v1::TakePermitsResponse> {
-        let v1::TakePermitsRequest { map, partition_group, key, permits, limit, period_ms, wait_ms } = request;
+        let v1::TakePermitsRequest { map, partition_group, key, permits, limit, period_ms, wait_ms, mut fence } =
+            request;
         self.run_wait("take_permits", call, wait_ms, "no window had the permits in time", async |ops, deadline| {
             let location = ops.locate(PrimitiveKind::Map, &map, &partition_group)?;
             validate::key("key", &key)?;
             let request = PermitRequest::new(permits.max(1), limit, period_ms)?;
             ops.require_version("a wait for permits", version::V9)?;
+            ops.resolve_fence(&mut fence, deadline).await?;
 
             let location = ops.backend().router.record(location, deadline).await?;
+            let request = request.fenced(fence.map(|fence| checked_fence(&location, fence)).transpose()?);
             let address = LimiterAddress { map: location.map_name(), partition: location.partition, key: key.into() };
-            ops.backend().rate_limiters.take(&address, request).await?;
+            ops.backend().rate_limiters.take(&address, &request).await?;
             Ok(v1::TakePermitsResponse {})
         })
         .await

@@ -101,13 +101,15 @@ impl Primitives for Http {
     }
 
     async fn take_permits(&self, request: v1::TakePermitsRequest) -> CallResult<()> {
-        let v1::TakePermitsRequest { map, partition_group: _, key, permits, limit, period_ms, wait_ms } = request;
+        let v1::TakePermitsRequest { map, partition_group: _, key, permits, limit, period_ms, wait_ms, fence } =
+            request;
         let parameters = [
             ("key", Some(key)),
             unless_default("permits", permits),
             unless_default("limit", limit),
             unless_default("period-ms", period_ms),
             unless_default("wait-ms", wait_ms),
+            fenced(fence),
         ];
         let path = format!("maps/{}/entry/take{}", segment(&map), query(&parameters));
         self.call(self.request(Method::POST, &path)).await.map(|_| ())
