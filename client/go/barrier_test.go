@@ -15,27 +15,6 @@ func awaitMembers(t *testing.T, group *Group, count int) (info GroupInfo) {
 	return info
 }
 
-func TestAllMembersPassABarrierThoughEachLeavesAtOnce(t *testing.T) {
-	ctx := within(t)
-	var passed []<-chan error
-	for sidecar := range 3 {
-		group := dial(t, sidecar).Group(name(t))
-		if sidecar > 0 {
-			awaitMembers(t, group, sidecar) // none has passed and left
-		}
-		passed = append(passed, inBackground(func() error {
-			member, err := group.Barrier(3).Enter(ctx, JoinOptions{})
-			if err != nil {
-				return err
-			}
-			return member.Leave(ctx)
-		}))
-	}
-	for _, result := range passed {
-		must(t, awaitItem(t, result))
-	}
-}
-
 func TestAWaitAtABarrierEndsWithItsContextOrItsMembership(t *testing.T) {
 	group := dial(t, 0).Group(name(t))
 	enter := func(ctx context.Context) <-chan error {

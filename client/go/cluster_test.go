@@ -315,5 +315,3 @@ func briefly(t *testing.T) context.Context {
 
 // errorOf drops the result of a call.
 func errorOf[T any](_ T, err error) error { return err }
-
-func pointerTo[T any](value T) *T { return &value }

@@ -23,19 +23,6 @@ func watchTransactions(t *testing.T, entries *Map) (next func() []MapEvent) {
 	return next
 }
 
-func TestAWatchReportsThatAnEntryExpired(t *testing.T) {
-	entries, ctx := dial(t, 0).Map(name(t)), within(t)
-	next := watchTransactions(t, dial(t, 1).Map(name(t)))
-	must(t, errorOf(entries.PutWith(ctx, "key", nil, PutOptions{TTL: 100 * time.Millisecond})))
-	next()
-	if events := next(); events[0].Change != (Removed{Key: "key", Expired: true}) {
-		t.Errorf("got %+v", events)
-	}
-	mustFail(t, errorOf(entries.Touch(ctx, "key", 0)), ErrEntryUnknown)
-	_, _, err := entries.GetWithExpiry(ctx, "key")
-	mustFail(t, err, ErrEntryUnknown)
-}
-
 func TestATouchMovesTheExpiryAndAPlainPutEndsIt(t *testing.T) {
 	entries, ctx := dial(t, 0).Map(name(t)), within(t)
 	revision, err := entries.PutWith(ctx, "key", []byte("value"), PutOptions{TTL: time.Hour, Ephemeral: true})

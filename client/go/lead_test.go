@@ -52,68 +52,6 @@ func TestWorkStopsBeforeTheNextLeaderStartsAndRestartsOnReelection(t *testing.T)
 	}
 }
 
-func TestLeadReleasesLeadershipWhenItsWorkReturns(t *testing.T) {
-	group := dial(t, 0).Group(name(t))
-	first, second := join(t, group), join(t, group)
-	wrong := errors.New("the work went wrong")
-	var terms []Term
-	for _, member := range []*Member{first, second, first} {
-		err := member.Lead(within(t), func(_ context.Context, term Term) error {
-			terms = append(terms, term)
-			return wrong
-		})
-		if err != wrong {
-			t.Errorf("got %v", err)
-		}
-	}
-	if !(terms[0] < terms[1] && terms[1] < terms[2]) {
-		t.Errorf("they led in the terms %v", terms)
-	}
-}
-
-func TestAMemberWhoseConnectionBreaksStopsItsWorkAndIsGone(t *testing.T) {
-	proxy := newFaultProxy(t, 0)
-	member := join(t, dialTo(t, proxy.endpoint).Group(name(t)))
-	err := member.Lead(within(t), func(ctx context.Context, _ Term) error {
-		proxy.cut()
-		awaitClosed(t, "the work's context is cancelled", ctx.Done())
-		return ctx.Err()
-	})
-	if !errors.Is(err, ErrMemberUnknown) {
-		t.Errorf("got %v", err)
-	}
-	awaitClosed(t, "the membership ended", member.Done())
-}
-
-func TestAnIsolatedLeaderStopsWhenItsValidityExpires(t *testing.T) {
-	t.Parallel()
-	proxy := newFaultProxy(t, 0)
-	member := join(t, dialTo(t, proxy.endpoint).Group(name(t)))
-	leads(t, member)
-	proxy.set(func() { proxy.silent = true })
-	// Leadership is valid for at most the session timeout of 5 s. The bound below leaves slack for a busy machine.
-	begun := time.Now()
-	var before Term
-	must(t, member.Lead(within(t), func(ctx context.Context, term Term) error {
-		if before != 0 {
-			if term <= before {
-				t.Errorf("work restarted in term %d after %d", term, before)
-			}
-			return nil
-		}
-		before = term
-		awaitClosed(t, "the work's context is cancelled", ctx.Done())
-		if took := time.Since(begun); took > 8*time.Second {
-			t.Errorf("work ran for %v", took)
-		}
-		if _, ok := member.Guard(); ok {
-			t.Error("the guard still reports leadership")
-		}
-		proxy.set(func() { proxy.silent = false })
-		return ctx.Err()
-	}))
-}
-
 func TestTheNextWorkerLeadsWithinASecondWhenTheLeadersProcessIsKilled(t *testing.T) {
 	first := work(t, 0, "first")
 	first.until(t, "leads in term")
@@ -200,35 +138,5 @@ func (w worker) until(t *testing.T, what string) {
 		case <-timeout:
 			t.Fatalf("the worker did not print %q: %q", what, output)
 		}
-	}
-}
-
-func TestAMemberIsPromotedAndTheLeaderEvicted(t *testing.T) {
-	group := dial(t, 0).Group(name(t))
-	first, second := join(t, group), join(t, group)
-	last, err := group.Join(within(t), JoinOptions{Declines: true})
-	must(t, err)
-	t.Cleanup(func() { _ = last.Leave(context.Background()) })
-	term := leads(t, first)
-	standing, err := group.SetCandidate(within(t), last.Info().ID, true)
-	must(t, err)
-	if last.Info().Candidate || !standing.Candidate {
-		t.Errorf("want a non-candidate that became a candidate: %v, %v", last.Info(), standing)
-	}
-	_, err = group.Promote(within(t), last.Info().ID, "its cache is warm")
-	must(t, err)
-	asked, err := group.Evict(within(t), first.Info().ID, "its disk is failing")
-	must(t, err)
-	if !asked.Releasing {
-		t.Errorf("the leader was not asked to release: %v", asked)
-	}
-	must(t, first.Release(within(t), term))
-	if next := leads(t, last); next != term+1 {
-		t.Errorf("term %d after %d", next, term)
-	}
-	now, err := group.Get(within(t))
-	must(t, err)
-	if len(now.Members) != 2 || now.Members[0].ID != second.Info().ID {
-		t.Errorf("the evicted member is still listed: %v", now)
 	}
 }

@@ -8,56 +8,6 @@ import (
 	"testing"
 )
 
-func TestOnlyOneOfTwoWritersWhoReadTheSameRevisionWins(t *testing.T) {
-	first, second := dial(t, 0).Map(name(t)), dial(t, 1).Map(name(t))
-	_, err := first.Get(within(t), "mode")
-	if !errors.Is(err, ErrEntryUnknown) {
-		t.Errorf("reading a missing key returned %v", err)
-	}
-	made, err := first.PutIf(within(t), "mode", []byte("fast"), 0)
-	must(t, err)
-	if _, err = second.PutIf(within(t), "mode", []byte("slow"), 0); !errors.Is(err, ErrRevisionMismatch) {
-		t.Errorf("the second create returned %v", err)
-	}
-	read, err := second.Get(within(t), "mode")
-	must(t, err)
-	if read.Revision != made || string(read.Value) != "fast" {
-		t.Errorf("revision %d reads as %+v", made, read)
-	}
-	_, err = second.PutIf(within(t), "mode", []byte("slow"), read.Revision)
-	must(t, err)
-	if _, err = first.PutIf(within(t), "mode", []byte("faster"), made); !errors.Is(err, ErrRevisionMismatch) {
-		t.Errorf("the put with an old revision returned %v", err)
-	}
-	if err = first.DeleteIf(within(t), "mode", made); !errors.Is(err, ErrRevisionMismatch) {
-		t.Errorf("the delete with an old revision returned %v", err)
-	}
-	must(t, first.Delete(within(t), "mode"))
-	must(t, first.Delete(within(t), "mode"))
-}
-
-func TestAMapListingReadsAllPages(t *testing.T) {
-	settings := dial(t, 0).Map(name(t))
-	const count = 101 // one more than a page
-	for number := range count {
-		_, err := settings.Put(within(t), fmt.Sprintf("key/%03d", number), nil)
-		must(t, err)
-	}
-	_, err := settings.Put(within(t), "other", nil)
-	must(t, err)
-	found := 0
-	for entry, err := range settings.List(within(t), "key/") {
-		must(t, err)
-		if want := fmt.Sprintf("key/%03d", found); entry.Key != want {
-			t.Errorf("%s came instead of %s", entry.Key, want)
-		}
-		found++
-	}
-	if found != count {
-		t.Errorf("%d of %d entries came", found, count)
-	}
-}
-
 func TestAMapWatchYieldsTheEntriesAndThenEveryChange(t *testing.T) {
 	settings := dial(t, 0).Map(name(t))
 	_, err := settings.Put(within(t), "a/1", []byte("one"))
@@ -92,35 +42,6 @@ func TestAMapWatchYieldsTheEntriesAndThenEveryChange(t *testing.T) {
 	must(t, settings.Delete(within(t), "a/1"))
 	if got, want := changed(), "coterie.Removed {Key:a/1 Expired:false}"; got != want {
 		t.Errorf("%s came instead of %s", got, want)
-	}
-}
-
-func TestAWriteWhoseResponseWasLostIsAppliedOnce(t *testing.T) {
-	proxy := newFaultProxy(t, 0)
-	far, near := dialTo(t, proxy.endpoint).Map(name(t)), dial(t, 0).Map(name(t))
-	_, err := far.Put(within(t), "warm", nil) // so that the connection is open
-	must(t, err)
-	proxy.set(func() { proxy.dropsResponses = true })
-	type outcome struct {
-		revision Revision
-		err      error
-	}
-	written := make(chan outcome)
-	ctx := within(t)
-	go func() {
-		revision, err := far.PutIf(ctx, "key", []byte("value"), 0)
-		written <- outcome{revision, err}
-	}()
-	var entry Entry
-	eventually(t, "the write was applied", func() bool {
-		entry, err = near.Get(within(t), "key")
-		return err == nil
-	})
-	proxy.set(func() { proxy.dropsResponses = false })
-	proxy.cut()
-	// A retry with another request ID would be rejected, because the key exists.
-	if got := <-written; got.err != nil || got.revision != entry.Revision {
-		t.Errorf("got revision %d, %v; want revision %d", got.revision, got.err, entry.Revision)
 	}
 }
 

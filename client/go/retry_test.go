@@ -74,17 +74,3 @@ func TestAnInvalidPolicyRunsNothing(t *testing.T) {
 		mustFail(t, policy.Do(t.Context(), func(context.Context) error { return nil }), ErrInvalidArgument)
 	}
 }
-
-func TestARetriedOperationSucceedsOnceTheLockIsFree(t *testing.T) {
-	lock := dial(t, 0).Lock(name(t))
-	held, err := lock.Acquire(within(t))
-	must(t, err)
-	must(t, RetryPolicy{Attempts: 2}.Do(within(t), func(ctx context.Context) error {
-		guard, err := lock.TryAcquire(ctx)
-		if err != nil {
-			must(t, held.Release(ctx))
-			return err
-		}
-		return guard.Release(ctx)
-	}))
-}

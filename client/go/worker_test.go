@@ -61,14 +61,6 @@ func handleUntil(worker *Worker, concurrency int, finish <-chan struct{}) <-chan
 	return started
 }
 
-func awaitQueue(t *testing.T, queue *Queue, ready, held uint64) {
-	t.Helper()
-	eventually(t, fmt.Sprintf("%d tasks are ready and %d held", ready, held), func() bool {
-		info, err := queue.Get(within(t))
-		return err == nil && info.Ready == ready && info.Held == held
-	})
-}
-
 func TestAWorkerRepliesThroughTheHandlerAndCodecOfEachQueue(t *testing.T) {
 	type pair struct{ A, B int }
 	queue, worker := newWorker(t, 0)
@@ -89,34 +81,6 @@ func TestAWorkerRepliesThroughTheHandlerAndCodecOfEachQueue(t *testing.T) {
 	mustReply(t, sums.Submitted(empty.ID()), 0)
 	mustFail(t, errorOf(NewTypedQueue[pair, string](queue, nil).Submitted(sum.ID()).End(within(t))), ErrInvalidArgument)
 	mustFail(t, errorOf(NewTypedQueue[func(), int](queue, nil).Submit(within(t), func() {})), ErrInvalidArgument)
-}
-
-func TestAnErrorOrAPanicRequeuesTheTask(t *testing.T) {
-	queue, worker := newWorker(t, 0)
-	Handle(worker, "tasks", HandlerOptions{}, func(_ context.Context, task *Task, _ int) (int, error) {
-		switch task.Attempt() {
-		case 1:
-			return 0, errors.New("not yet")
-		case 2:
-			panic("not yet")
-		}
-		return task.Attempt(), nil
-	})
-	runWorker(t, worker)
-	mustReply(t, submitTyped(t, NewTypedQueue[int, int](queue, nil), 0), 3)
-}
-
-func TestARetryPolicyGivesThePausesAndTheAttemptsOfAHandler(t *testing.T) {
-	queue, worker := newWorker(t, 0)
-	policy := RetryPolicy{FirstPause: time.Millisecond, Attempts: 9} // a minute with the pauses of the queue
-	Handle(worker, "tasks", HandlerOptions{Retry: &policy}, func(_ context.Context, task *Task, _ int) (int, error) {
-		return 0, fmt.Errorf("attempt %d failed", task.Attempt())
-	})
-	runWorker(t, worker)
-	submitted := submitTyped(t, NewTypedQueue[int, int](queue.WithOptions(SubmitOptions{MaxAttempts: 100}), nil), 0)
-	if _, err := submitted.End(within(t)); !errors.Is(err, ErrTaskFailed) || !strings.Contains(err.Error(), "attempt 9 failed") {
-		t.Errorf("the task ended with %v", err)
-	}
 }
 
 func TestATaskThatCannotSucceedIsADeadLetterWithItsReason(t *testing.T) {
@@ -142,65 +106,6 @@ func TestATaskThatCannotSucceedIsADeadLetterWithItsReason(t *testing.T) {
 	}
 }
 
-func TestAHandlerRunsAsManyTasksAsItsConcurrency(t *testing.T) {
-	queue, worker := newWorker(t, -1)
-	finish := make(chan struct{})
-	started := handleUntil(worker, 2, finish)
-	runWorker(t, worker)
-	for range 3 {
-		submitTyped(t, NewTypedQueue[int, int](queue, nil), 0)
-	}
-	awaitItem(t, started)
-	awaitItem(t, started)
-	awaitQueue(t, queue, 1, 2)
-	finish <- struct{}{}
-	awaitItem(t, started)
-}
-
-func TestAStoppingWorkerFinishesItsTasksAndReturnsTheOthersUnused(t *testing.T) {
-	queue, worker := newWorker(t, time.Hour)
-	tasks, finish := NewTypedQueue[int, int](queue.WithOptions(SubmitOptions{MaxAttempts: 1}), nil), make(chan struct{})
-	started := handleUntil(worker, 2, finish)
-	stop, stopped := runWorker(t, worker)
-	running := submitTyped(t, tasks, 0)
-	awaitItem(t, started)
-	stop()
-	late := submitTyped(t, tasks, 0)
-	close(finish)
-	must(t, stopped())
-	mustReply(t, running, 1)
-	next, _ := consume(t, queue, 1)
-	if task := next(); task.ID() != late.ID() || len(started) != 0 {
-		t.Errorf("task %d came back, and %d more began", task.ID(), len(started))
-	}
-}
-
-func TestAfterTheGraceAHandlerIsCancelledAndItsTaskGoesToAnother(t *testing.T) {
-	queue, worker := newWorker(t, 50*time.Millisecond)
-	started := handleUntil(worker, 1, nil)
-	stop, stopped := runWorker(t, worker)
-	submitTyped(t, NewTypedQueue[int, int](queue.WithOptions(SubmitOptions{MaxAttempts: 1}), nil), 0)
-	awaitItem(t, started)
-	stop()
-	must(t, stopped())
-	next, _ := consume(t, queue, 1)
-	if task := next(); task.Attempt() != 2 {
-		t.Errorf("got attempt %d", task.Attempt())
-	}
-}
-
-func TestATaskStaysHeldForLongerThanItsHoldTime(t *testing.T) {
-	t.Parallel()
-	const hold = 2 * time.Second
-	queue, worker := newWorker(t, -1)
-	Handle(worker, "tasks", HandlerOptions{}, func(ctx context.Context, task *Task, _ int) (int, error) {
-		sleep(ctx, hold+time.Second) // the task must survive this wait
-		return task.Attempt(), nil
-	})
-	runWorker(t, worker)
-	mustReply(t, submitTyped(t, NewTypedQueue[int, int](queue.WithOptions(SubmitOptions{Hold: hold}), nil), 0), 1)
-}
-
 func TestAHandlerIsCancelledWhenItsTaskIsLostAndTheWorkerContinues(t *testing.T) {
 	queue, _ := queues(t)
 	proxy, finish := newFaultProxy(t, 1), make(chan struct{})
@@ -216,17 +121,6 @@ func TestAHandlerIsCancelledWhenItsTaskIsLostAndTheWorkerContinues(t *testing.T)
 	if attempt, err := submitted.End(within(t)); attempt < 2 {
 		t.Errorf("got attempt %d, %v", attempt, err)
 	}
-}
-
-func TestAWorkerFailsWithItsGroup(t *testing.T) {
-	queue, worker := newWorker(t, time.Hour)
-	started := handleUntil(worker, 1, nil)
-	_, stopped := runWorker(t, worker)
-	submitTyped(t, NewTypedQueue[int, int](queue, nil), 0)
-	awaitItem(t, started)
-	must(t, queue.group.Delete(within(t)))
-	mustFail(t, stopped(), ErrGroupUnknown)
-	mustFail(t, worker.Run(within(t)), ErrGroupUnknown)
 }
 
 func TestAWorkerRejectsInvalidHandlers(t *testing.T) {

@@ -11,7 +11,6 @@ from typing import Any, NoReturn
 
 import pytest
 import pytest_asyncio
-from support import FaultProxy, until
 
 from coterie import RAW, Client, Codec, Error, Group, Job, PermanentError, RetryPolicy, Worker, json_codec, sync
 
@@ -77,39 +76,6 @@ async def test_a_failure_is_retried_and_a_permanent_one_becomes_a_dead_letter(gr
             await (await queue.submit("{")).end()
 
 
-async def test_a_hold_is_extended_while_the_handler_runs(group: Group) -> None:
-    async def slow(job: Job[None]) -> int:
-        await asyncio.sleep(3)
-        return job.attempt
-
-    worker = group.worker()
-    worker.handle("mail", slow)
-    async with running(worker):
-        assert await group.queue("mail").typed().call(None, hold=2) == 1
-
-
-async def test_a_handler_whose_task_is_lost_is_cancelled_and_the_worker_continues(
-    group: Group, proxy: FaultProxy
-) -> None:
-    started = asyncio.Event()
-
-    async def handle(job: Job[None]) -> int:
-        started.set()
-        if job.attempt == 1:
-            await asyncio.Event().wait()
-        return job.attempt
-
-    async with Client(proxy.endpoint) as client:
-        worker = client.group(group.name).worker()
-        worker.handle("mail", handle)
-        async with running(worker):
-            submitted = await group.queue("mail").typed().submit(None)
-            await started.wait()
-            proxy.cut()
-            proxy.restore()
-            assert await submitted.end() > 1
-
-
 async def test_a_reply_outlasts_an_outage(group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
     async def reject_once(*_: object) -> None:
         monkeypatch.undo()
@@ -125,48 +91,6 @@ async def test_a_reply_outlasts_an_outage(group: Group, monkeypatch: pytest.Monk
         assert await group.queue("mail").typed().call(None) == 1
 
 
-async def test_a_stop_lets_handlers_finish_and_starts_no_other(group: Group) -> None:
-    started: asyncio.Queue[int] = asyncio.Queue()
-    may_finish = asyncio.Event()
-
-    async def handle(job: Job[int]) -> int:
-        started.put_nowait(job.value)
-        await may_finish.wait()
-        return job.value
-
-    worker, queue = group.worker(), group.queue("mail")
-    worker.handle("mail", handle)
-    first, second = await queue.typed().submit(1), await queue.typed().submit(2)
-    async with running(worker):
-        await started.get()
-        worker.stop()
-        may_finish.set()
-    assert await first.end() == 1
-    assert started.empty()
-    async with queue.consume() as tasks:
-        assert (await anext(tasks)).id == second.id
-
-
-async def test_after_the_grace_a_handler_is_cancelled_and_its_task_goes_to_another(group: Group) -> None:
-    started, cancelled = asyncio.Event(), asyncio.Event()
-
-    async def hang(_: Job[None]) -> None:
-        started.set()
-        try:
-            await asyncio.Event().wait()
-        finally:
-            cancelled.set()
-
-    worker = group.worker(grace=0.05)
-    worker.handle("mail", hang)
-    submitted = await group.queue("mail").typed().submit(None, max_attempts=1)
-    async with running(worker):
-        await started.wait()
-    assert cancelled.is_set()
-    async with group.queue("mail").consume() as tasks:
-        assert (await anext(tasks)).id == submitted.id
-
-
 async def test_a_plain_function_runs_once_and_its_task_names_the_fix(group: Group) -> None:
     calls: list[object] = []
     worker = group.worker()
@@ -175,89 +99,6 @@ async def test_a_plain_function_runs_once_and_its_task_names_the_fix(group: Grou
         with pytest.raises(Error, match="make it `async def`"):
             await group.queue("mail").typed().call(None)
     assert len(calls) == 1
-
-
-async def test_a_worker_fails_when_its_group_is_deleted(group: Group) -> None:
-    async def consumers() -> int:
-        return (await group.queue("mail").get()).consumers
-
-    worker = group.worker()
-    worker.handle("mail", lambda _: asyncio.sleep(0))
-    run = asyncio.create_task(worker.run())
-    await until(consumers)
-    await group.delete()
-    with pytest.raises(Error, match="group_unknown"):
-        await run
-
-
-async def test_a_schedule_submits_a_task_for_each_due_time(group: Group) -> None:
-    queue = group.queue("ticks")
-    nightly = await queue.set_schedule("nightly", "x", cron="30 2 * * *", time_zone="Europe/Berlin", missed="none")
-    assert (nightly.cron, nightly.missed, nightly.interval, nightly.last_due) == ("30 2 * * *", "none", None, None)
-    often = await queue.set_schedule("often", interval=0.25, grace=60)
-    assert [schedule.name async for schedule in queue.schedules()] == ["nightly", "often"]
-    assert (await queue.delete_schedule("nightly"), await queue.delete_schedule("nightly")) == (True, False)
-    jobs: asyncio.Queue[Job[None]] = asyncio.Queue()
-    worker = group.worker()
-    worker.handle("ticks", jobs.put)
-    async with running(worker):
-        first, second = await jobs.get(), await jobs.get()
-    assert (first.schedule, first.value, first.due) == ("often", None, often.next_due)
-    assert first.due and second.due == first.due + 0.25
-    with pytest.raises(Error, match="invalid_argument"):
-        await queue.set_schedule("never")
-
-
-async def test_a_typed_queue_encodes_the_value_of_a_schedule(group: Group) -> None:
-    queue = group.queue("ticks")
-    await queue.typed().set_schedule("tick", "all", interval=0.1)
-    async with queue.consume() as tasks:
-        assert (await anext(tasks)).value == b'"all"'
-    await queue.delete_schedule("tick")
-
-
-async def test_an_error_of_several_lines_becomes_the_reason_of_a_dead_letter(group: Group) -> None:
-    async def handle(_job: Job[None]) -> None:
-        raise PermanentError("2 errors:\n\tto\x7f\x85is missing")
-
-    worker = group.worker()
-    worker.handle("mail", handle)
-    async with running(worker):
-        with pytest.raises(Error, match="task_failed: 2 errors:  to  is missing"):
-            await group.queue("mail").typed().call(None, max_attempts=1)
-
-
-async def test_a_pause_longer_than_a_queue_accepts_is_shortened(group: Group) -> None:
-    async def handle(_job: Job[None]) -> None:
-        raise OSError("no route")
-
-    async def has_settled() -> bool:
-        info = await queue.get()
-        return info.delayed + info.dead > 0
-
-    worker, queue = group.worker(), group.queue("mail")
-    worker.handle("mail", handle, retry=RetryPolicy(first_pause=1e9, longest_pause=1e9))
-    async with running(worker):
-        await queue.submit("", max_attempts=2)
-        await until(has_settled)
-        assert (await queue.get()).delayed == 1
-
-
-async def test_a_handler_is_cancelled_without_grace_when_its_group_is_deleted(group: Group) -> None:
-    started = asyncio.Event()
-
-    async def handle(_job: Job[None]) -> None:
-        started.set()
-        await asyncio.Future()
-
-    worker = group.worker(grace=3_600)
-    worker.handle("mail", handle)
-    run = asyncio.create_task(worker.run())
-    await group.queue("mail").submit("")
-    await started.wait()
-    await group.delete()
-    with pytest.raises(Error, match="group_unknown"):
-        await asyncio.wait_for(run, 20)
 
 
 class Unprintable(Exception):

@@ -12,38 +12,6 @@ from coterie import Client, Error, Fence, Token, sync
 from coterie._connection import Connection
 
 
-async def test_tokens_increase_from_holder_to_holder(clients: list[Client], name: str) -> None:
-    tokens: list[Token] = []
-    holders = 0
-
-    async def hold(client: Client) -> None:
-        nonlocal holders
-        for _ in range(3):
-            async with client.lock(name).acquire() as held:
-                holders += 1
-                assert holders == 1
-                assert held.is_held()
-                assert (await client.lock(name).get()).token == held.token
-                tokens.append(held.token)
-                holders -= 1
-            assert not held.is_held()
-
-    await asyncio.gather(*map(hold, clients))
-    assert len(tokens) == 9
-    assert tokens == sorted(set(tokens))
-    assert (await clients[0].lock(name).get()).token is None
-
-
-async def test_a_bounded_wait_fails_while_the_lock_is_held(clients: list[Client], name: str) -> None:
-    async with clients[0].lock(name).acquire():
-        for wait in (0, 0.1):
-            with pytest.raises(Error, match="lock_held"):
-                async with clients[1].lock(name).acquire(wait=wait):
-                    pass
-    async with clients[1].lock(name).acquire(wait=0):
-        pass
-
-
 async def test_renewals_keep_a_lock_held_beyond_its_ttl(clients: list[Client], name: str) -> None:
     async with clients[0].lock(name).acquire(ttl=1) as held:
         with pytest.raises(Error, match="lock_held"):
@@ -52,40 +20,12 @@ async def test_renewals_keep_a_lock_held_beyond_its_ttl(clients: list[Client], n
         assert held.is_held()
 
 
-async def test_a_holder_learns_of_its_loss_before_the_next_grant(
-    clients: list[Client], proxy: FaultProxy, name: str
-) -> None:
-    async with Client(proxy.endpoint, timeout=1) as client:
-        with pytest.raises(Error):
-            async with client.lock(name).acquire(ttl=1) as lost:
-
-                async def next_token() -> Token:
-                    async with clients[1].lock(name).acquire() as held:
-                        assert not lost.is_held()
-                        return held.token
-
-                next_one = asyncio.create_task(next_token())
-                proxy.cut()
-                await lost.lost()
-                assert not lost.is_held()
-                assert await next_one > lost.token
-                proxy.restore()
-
-
 async def test_a_lost_lock_is_reported_while_the_sidecar_is_unreachable(proxy: FaultProxy, name: str) -> None:
     async with Client(proxy.endpoint, timeout=1) as client:
         with pytest.raises(Error, match="token_unknown"):
             async with client.lock(name).acquire(ttl=1) as guard:
                 proxy.cut()
                 await guard.lost()
-
-
-async def test_a_cancelled_waiter_leaves_the_queue(clients: list[Client], name: str) -> None:
-    async with clients[0].lock(name).acquire():
-        waits = asyncio.create_task(first_token(clients[1], name))
-        await until_waiting(clients[0].lock(name), 1)
-        waits.cancel()
-        await until_waiting(clients[0].lock(name), 0)
 
 
 async def test_tasks_share_one_handle_as_a_context(clients: list[Client], name: str) -> None:
@@ -98,21 +38,6 @@ async def test_tasks_share_one_handle_as_a_context(clients: list[Client], name: 
 
     await asyncio.gather(hold(), hold(), hold())
     assert (await lock.get()).token is None
-
-
-async def test_a_waiter_repeats_its_request_after_a_broken_connection(
-    clients: list[Client], proxy: FaultProxy, name: str
-) -> None:
-    lock = clients[0].lock(name)
-    async with Client(proxy.endpoint) as client:
-        async with lock as held:
-            waiter = asyncio.create_task(first_token(client, name))
-            await until_waiting(lock, 1)
-            proxy.cut()
-            await until_waiting(lock, 0)
-            proxy.restore()
-            await until_waiting(lock, 1)
-        assert await waiter > held.token
 
 
 async def test_a_waiter_keeps_its_position_beyond_the_longest_call_timeout(

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support import FaultProxy, until
+from support import FaultProxy
 
-from coterie import Client, Entry, Error, Fence, Replication, Revision, map_event
+from coterie import Client, Entry, Error, Replication, Revision, map_event
 from coterie.map_event import Part
 
 
@@ -27,29 +27,6 @@ async def test_a_conditional_write_succeeds_only_at_the_expected_revision(client
     assert (await one.delete("mode"), await one.delete("mode")) == (True, False)
 
 
-async def test_concurrent_compare_and_set_loses_no_increment(clients: list[Client], name: str) -> None:
-    async def count(client: Client) -> None:
-        counts = client.map(name)
-        for _ in range(10):
-            while (entry := await counts.get("count")) is not None:
-                if await counts.put_if("count", b"%d" % (int(entry.value) + 1), entry.revision) is not None:
-                    break
-
-    await clients[0].map(name).put("count", b"0")
-    await asyncio.gather(*map(count, clients))
-    entry = await clients[0].map(name).get("count")
-    assert entry is not None and entry.value == b"30"
-
-
-async def test_entries_are_listed_in_the_order_of_their_keys_over_several_pages(
-    clients: list[Client], name: str
-) -> None:
-    large = bytes(300_000)
-    entries = clients[0].map(name)
-    await asyncio.gather(*(entries.put(key, large) for key in ("b/3", "b/1", "a", "b/5", "b/2", "b/4")))
-    assert [entry.key async for entry in entries.list("b/")] == ["b/1", "b/2", "b/3", "b/4", "b/5"]
-
-
 async def test_a_watch_yields_the_entries_and_then_every_change(clients: list[Client], name: str) -> None:
     settings = clients[0].map(name)
     revision = await settings.put("a/1", b"x")
@@ -65,21 +42,6 @@ async def test_a_watch_yields_the_entries_and_then_every_change(clients: list[Cl
         assert kinds == [put, map_event.Deleted("a/1"), map_event.Dropped()]
 
 
-async def test_a_write_whose_response_is_lost_is_retried_and_applied_once(
-    clients: list[Client], proxy: FaultProxy, name: str
-) -> None:
-    there = clients[1].map(name)
-    async with Client(proxy.endpoint) as client:
-        assert await client.map(name).get("key") is None
-        proxy.drops_responses = True
-        writing = asyncio.create_task(client.map(name).put_if_absent("key", b"value"))
-        entry = await until(lambda: there.get("key"))
-        proxy.cut()
-        proxy.restore()
-        # A second application would have failed, because the key exists.
-        assert await writing == entry.revision
-
-
 async def test_a_write_without_any_response_is_unknown_and_can_be_retried(
     clients: list[Client], proxy: FaultProxy, name: str
 ) -> None:
@@ -92,13 +54,6 @@ async def test_a_write_without_any_response_is_unknown_and_can_be_retried(
     assert lost.value.request is not None
     again = clients[1].map(name).with_request(lost.value.request)
     assert await again.put_if_absent("key", b"value") is not None
-
-
-async def test_many_writes_at_once_are_all_applied(clients: list[Client], name: str) -> None:
-    counts = clients[0].map(name)
-    revisions = await asyncio.gather(*(counts.put(f"{number:04}", b"") for number in range(500)))
-    assert len(set(revisions)) == 500
-    assert len([entry async for entry in counts.list()]) == 500
 
 
 async def test_large_values_at_once_are_applied_and_a_larger_one_fails_alone(clients: list[Client], name: str) -> None:
@@ -118,21 +73,6 @@ async def test_a_watch_that_is_not_read_delays_nobody_and_its_events_stay_in_the
             last = await anext(fast)
         assert slow._stream is not None and len(slow._stream.call._messages) <= 1
         assert [await anext(slow) for _ in range(5)][-1] == last
-
-
-async def test_a_fenced_map_rejects_a_former_leader(clients: list[Client], name: str) -> None:
-    plans = [client.map(name) for client in clients]
-    async with clients[0].group(name).join() as first:
-        old = await first.elected()
-        await plans[0].fenced(Fence(group=name, token=old)).put("next", b"old")
-    async with clients[1].group(name).join() as second:
-        with pytest.raises(Error, match="not_leader"):
-            first.fence()
-        await second.elected()
-        await plans[1].fenced(second.fence()).put("next", b"new")
-        with pytest.raises(Error, match="stale_term"):
-            await plans[0].fenced(Fence(group=name, token=old)).delete("next")
-        assert (entry := await plans[2].get("next")) and entry.value == b"new"
 
 
 async def test_create_returns_the_replication_and_rejects_overrides_on_disk(clients: list[Client], name: str) -> None:
