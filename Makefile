@@ -14,6 +14,7 @@ ifeq ($(filter yes no,$(PGO)),)
 $(error PGO is `$(PGO)`; choose yes or no)
 endif
 FIRST_RELEASE := c794394
+LAST_RELEASE := 74ec68a
 # The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=74ec68a
 # test-upgrade also takes the last commits of machine versions 2 and 3, which are 07f4f18 and 4a58996.
 RELEASED := c794394 74ec68a
@@ -160,10 +161,13 @@ ifneq ($(SHORT),yes)
 endif
 
 # The test `rules` brings the crate that evaluates CEL.
-test-released: needs-cargo needs-go ## each release's SDKs, programs, configuration files and manifests against this tree
+test-released: needs-cargo needs-go $(filter %/$(LAST_RELEASE)/coterie-sidecar,$(RELEASED_SIDECARS)) ## each release's SDKs, programs, configuration files and manifests against this tree
 	mkdir -p target/test-released
 	$(BUILD) --test rules --message-format json-render-diagnostics >target/test-released/crates.json
 	for commit in $(RELEASED); do tests/released/run.sh $$commit; done
+ifneq ($(filter $(LAST_RELEASE),$(RELEASED)),)
+	$(sdk_suite) --released=$(CURDIR)/target/released/$(LAST_RELEASE)/coterie-sidecar
+endif
 
 # Builds all programs of the first release, and prints their directory.
 released: $(addprefix target/released/$(FIRST_RELEASE)/,coterie coterie-sidecar coterie-operator coterie-worker)

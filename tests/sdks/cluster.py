@@ -72,12 +72,12 @@ class Sidecar:
 
 
 class Cluster:
-    def __init__(self, programs: Path, *, with_clients: bool) -> None:
+    def __init__(self, coterie: Path, sidecar: Path, *, with_clients: bool) -> None:
         self._command = [
-            f"{programs / 'coterie'}",
+            str(coterie),
             "up",
             "--json",
-            f"--sidecar={programs / 'coterie-sidecar'}",
+            f"--sidecar={sidecar}",
             f"--members={SIDECARS}",
             f"--clients={SIDECARS if with_clients else 0}",
             "--api-port=0",

@@ -21,7 +21,7 @@ KINDS = ["members", "clients"]
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--language", action="append", choices=list(LANGUAGES), help="an SDK to test; default: all")
     parser.addoption("--sidecars", action="append", choices=KINDS, help="the sidecars that it calls; default: both")
-    parser.addoption("--released", type=Path, help="the absolute path of a release's coterie and coterie-sidecar")
+    parser.addoption("--released", type=Path, help="the absolute path of a release's sidecar")
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -47,9 +47,10 @@ def language(request: pytest.FixtureRequest) -> Language:
 
 @pytest.fixture(scope="session")
 async def cluster(pytestconfig: pytest.Config) -> AsyncIterator[Cluster]:
-    programs = pytestconfig.getoption("released") or BIN
-    require(programs / "coterie")
-    async with Cluster(programs, with_clients="clients" in (pytestconfig.getoption("sidecars") or KINDS)) as running:
+    require(BIN / "coterie")
+    sidecar = pytestconfig.getoption("released") or BIN / "coterie-sidecar"
+    with_clients = "clients" in (pytestconfig.getoption("sidecars") or KINDS)
+    async with Cluster(BIN / "coterie", sidecar, with_clients=with_clients) as running:
         yield running
 
 
