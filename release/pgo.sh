@@ -50,6 +50,7 @@ say 'recording the profile'
 train --tls off
 train --tls on --in-flight 64 --only write --only request_reply
 train --tls off --in-flight 64 --only write --kept memory
+train --tls off --in-flight 64 --client rust --client unary --client http
 "$profdata" merge --output "$directory/all.profdata" "$directory/raw"
 
 say 'building the optimized sidecar'
