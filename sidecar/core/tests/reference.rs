@@ -39,6 +39,7 @@ const SIDECAR_LIMITS: &[(&str, &str, &str)] = &[
         "`overloaded`",
     ),
     ("WAITING_ACQUIRES_MAX", "The acquires with `wait_ms`, which count against none of these.", "`overloaded`"),
+    ("WAITS_MAX", "The waits for permits, latches and barriers, which count against none either.", "`overloaded`"),
     ("CONNECTIONS_MAX", "The calls cancelled in one burst on one HTTP/2 connection.", "it is closed"),
     ("DRAINED_TAGS_KEPT", "The drained consumer tags that a sidecar remembers.", "the oldest is forgotten"),
     ("MESSAGES_SENT_MAX", "The sent messages that wait for a reply.", "`overloaded`"),

@@ -24,7 +24,7 @@ mod tokens;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use coterie_core::command::{Command, LockOp, LockRequestState, LockRequestView, Reply, Share};
@@ -120,6 +120,24 @@ struct Lease {
     /// Compared with the clock only while [`Locks::tokens`] is locked, so an expired lease is never extended.
     until_ms: AtomicU64,
     ended: CancellationToken,
+    /// Set if the lease ends with its streams.
+    owner: Option<Weak<LeaseOwner>>,
+}
+
+/// Ends a lease when it is dropped. A request that is repeated on a second stream shares it with the first.
+pub struct LeaseOwner(CancellationToken);
+
+impl LeaseOwner {
+    /// Returns whether the lease has not ended in another way.
+    pub fn is_active(&self) -> bool {
+        !self.0.is_cancelled()
+    }
+}
+
+impl Drop for LeaseOwner {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
 }
 
 impl Lease {
@@ -331,12 +349,17 @@ impl Locks {
         Ok(LockGuard { locks: self.clone(), key, revision, request })
     }
 
-    /// Hands a granted lock over to a lease. Returns for how many milliseconds the lock is promised, and a token that is
-    /// cancelled when the lease ends. Cancelling it ends the lease.
+    /// Hands a granted lock over to a lease. Returns for how many milliseconds the lock is promised, and the lease's owner
+    /// if it `ends_with_stream`.
     ///
     /// # Errors
     /// As [`Locks::renew_lease`].
-    pub fn start_lease(&self, guard: LockGuard, ttl_ms: u64) -> Result<(u64, CancellationToken), Rejection> {
+    pub fn start_lease(
+        &self,
+        guard: LockGuard,
+        ttl_ms: u64,
+        ends_with_stream: bool,
+    ) -> Result<(u64, Option<Arc<LeaseOwner>>), Rejection> {
         let mut tokens = self.tokens();
         let now_ms = self.0.env.clock.monotonic_ms();
         let entry = tokens.get_mut(&guard.key).ok_or_else(|| guard.key.token_unknown())?;
@@ -345,10 +368,13 @@ impl Locks {
         }
         let guaranteed_ms = entry.promise(&guard.key, ttl_ms, now_ms, self.0.promise_limit.get())?;
         if let Some(lease) = &entry.lease {
-            return Ok((guaranteed_ms, lease.ended.clone()));
+            let owner = lease.owner.as_ref().map(|owner| owner.upgrade().ok_or_else(|| guard.key.token_unknown()));
+            return Ok((guaranteed_ms, owner.transpose()?));
         }
-        let ended = CancellationToken::new();
-        let lease = Arc::new(Lease { ttl_ms, until_ms: AtomicU64::new(now_ms + ttl_ms), ended: ended.clone() });
+
+        let (ended, until_ms) = (CancellationToken::new(), AtomicU64::new(now_ms + ttl_ms));
+        let owner = ends_with_stream.then(|| Arc::new(LeaseOwner(ended.clone())));
+        let lease = Arc::new(Lease { ttl_ms, until_ms, ended, owner: owner.as_ref().map(Arc::downgrade) });
         entry.lease = Some(Arc::clone(&lease));
         let session = entry.session.clone();
         drop(tokens);
@@ -357,7 +383,7 @@ impl Locks {
             this.hold_until_lease_expires(guard, &lease, &session).await;
             lease.ended.cancel();
         });
-        Ok((guaranteed_ms, ended))
+        Ok((guaranteed_ms, owner))
     }
 
     /// Keeps the guard until the lease expires or the lock is released.

@@ -137,8 +137,13 @@ impl RateLimiters {
     /// Takes permits, and waits for them without limit. Cancelling the call leaves the queue.
     ///
     /// # Errors
-    /// `overloaded`; any rejection of the addition.
-    pub async fn take(&self, address: &LimiterAddress, request: &PermitRequest) -> Result<(), Rejection> {
+    /// `no_quorum` if the partition has no leader for `patience`; `overloaded`; any rejection of the addition.
+    pub async fn take(
+        &self,
+        address: &LimiterAddress,
+        request: &PermitRequest,
+        patience: Duration,
+    ) -> Result<(), Rejection> {
         let Inner { env, router, .. } = &*self.0;
         let arrived_ms = env.clock.monotonic_ms();
         let wait_at = |member: MemberName| async move {
@@ -148,7 +153,7 @@ impl RateLimiters {
                 false => Box::pin(self.take_at(&member, address, request, waited_ms)).await,
             }
         };
-        router.wait_at_leader(&address.partition, wait_at).await
+        router.wait_at_leader(&address.partition, patience, wait_at).await
     }
 
     async fn take_at(
@@ -168,6 +173,7 @@ impl RateLimiters {
             waited_ms,
             fence: command::encode(&options.fence).into(),
         };
+        let _listening = self.0.peers.listen_to(member);
         let response = self.0.peers.client(member)?.take_permits(request).await;
         match response.ok().and_then(|response| response.into_inner().result) {
             Some(PeerResult::Taken(_)) => Ok(()),

@@ -154,6 +154,8 @@ pub const REQUESTS_MAX: usize = 1_024;
 pub const UPKEEP_REQUESTS_MAX: usize = 1_024;
 /// Acquires that may wait for their lock. They count neither as requests nor as operations.
 pub const WAITING_ACQUIRES_MAX: usize = 8_192;
+/// Calls that wait for permits, a latch or a barrier. They have their own limit too.
+pub const WAITS_MAX: usize = 10_000;
 /// Those of them whose command is in flight to one partition. The others take turns.
 pub const WAITERS_ENTERING_MAX: usize = 1_024;
 /// Held locks that a sidecar without a replica watches. Each takes a member's memory, so further ones are checked at
@@ -194,7 +196,7 @@ pub const STREAM_LOCATIONS_MAX: usize = 16;
 pub const CACHED_RECORDS_MAX: usize = 32_768;
 /// Application connections, and calls on one HTTP/2 connection. Every call that a sidecar admits can have its own, so
 /// those that wait leave room for the others.
-pub const CONNECTIONS_MAX: usize = 22_000;
+pub const CONNECTIONS_MAX: usize = 32_000;
 /// How long connections may take to close when the process stops.
 pub const CONNECTION_END_MS_MAX: u64 = 1_000;
 /// How long a start waits for the lock on its data directory: the time that a killed process needs to exit.
@@ -219,7 +221,8 @@ const _: () = assert!(
         < coterie_core::limits::RESULTS_PER_CLIENT_MAX
 );
 const _: () = assert!(
-    coterie_core::limits::WATCHES_MAX + WAITING_ACQUIRES_MAX + REQUESTS_MAX + UPKEEP_REQUESTS_MAX < CONNECTIONS_MAX
+    coterie_core::limits::WATCHES_MAX + WAITING_ACQUIRES_MAX + WAITS_MAX + REQUESTS_MAX + UPKEEP_REQUESTS_MAX
+        < CONNECTIONS_MAX
 );
 const _: () = assert!(2 * coterie_core::limits::VALUE_BYTES_MAX < RESULT_BYTES_MAX);
 
@@ -237,6 +240,8 @@ pub const DRAINED_TAGS_KEPT: usize = 1_024;
 pub const START_REPORT_DELAY_MS: u64 = 100;
 /// The longest time for which heartbeats write nothing. A write is how a consumer learns that it has lost a task.
 pub const HEARTBEAT_WRITE_MS_MAX: u64 = 1_500;
+/// How long a heartbeat waits for its writes: a quarter of the shortest hold time.
+pub const HEARTBEAT_WAIT_MS_MAX: u64 = 250;
 /// The waiters of all rate limiters whose partitions this member leads.
 pub const PERMIT_WAITERS_MAX: usize = 65_536;
 /// How long the end of a consumer waits for the ends of others. A dying application ends all its consumers at once, and

@@ -1,5 +1,6 @@
 //! Keeps the cluster view of a client sidecar current. It subscribes to the topology at one member, and moves to the
-//! next when that one is silent or stale. Below machine version 8 it sends hellos and polls, as a member does.
+//! next when that one is silent or stale. With a capped machine version, or with older members, it sends hellos and polls,
+//! as a member does.
 
 use std::time::Duration;
 

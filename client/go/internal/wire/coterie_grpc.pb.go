@@ -887,8 +887,9 @@ type MapsClient interface {
 	// changes nothing.
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 	// Takes permits of a rate limiter, and waits for a window that has them. The waiters of all sidecars are served in
-	// order. Fails with `deadline_exceeded` if the wait ends first. It takes no request ID: a call that fails or is
-	// repeated may waste permits, but never exceeds the limit.
+	// order. Fails with `deadline_exceeded` if the wait ends first, and with `no_quorum` if the partition has no leader
+	// for the request's timeout. It takes no request ID: a call that fails or is repeated may waste permits, but never
+	// exceeds the limit.
 	TakePermits(ctx context.Context, in *TakePermitsRequest, opts ...grpc.CallOption) (*TakePermitsResponse, error)
 	// Waits until the number in an entry is within bounds, as a latch does. A missing entry counts as 0. Fails with
 	// `deadline_exceeded` if the wait ends first.
@@ -1075,8 +1076,9 @@ type MapsServer interface {
 	// changes nothing.
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	// Takes permits of a rate limiter, and waits for a window that has them. The waiters of all sidecars are served in
-	// order. Fails with `deadline_exceeded` if the wait ends first. It takes no request ID: a call that fails or is
-	// repeated may waste permits, but never exceeds the limit.
+	// order. Fails with `deadline_exceeded` if the wait ends first, and with `no_quorum` if the partition has no leader
+	// for the request's timeout. It takes no request ID: a call that fails or is repeated may waste permits, but never
+	// exceeds the limit.
 	TakePermits(context.Context, *TakePermitsRequest) (*TakePermitsResponse, error)
 	// Waits until the number in an entry is within bounds, as a latch does. A missing entry counts as 0. Fails with
 	// `deadline_exceeded` if the wait ends first.
@@ -1801,7 +1803,8 @@ type TasksClient interface {
 	// further task, and can still settle those that they hold. When their streams end, the unsettled tasks use no attempt.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
 	// Reports that a consumer begins a task. From its first report on, only the tasks that it starts use an attempt. Call
-	// it on the sidecar that delivered the task, and await the response before you begin.
+	// it on the sidecar that delivered the task, and await the response before you begin. After `task_unknown`, skip the
+	// work and requeue the task, which frees its credit.
 	Start(ctx context.Context, in *StartRequest, opts ...grpc.CallOption) (*StartResponse, error)
 	// Shows that the consumers with a tag are alive, which extends the holds of all tasks that they have started. Call it
 	// at least twice in each hold time, on the sidecar that serves the consumers. Most calls write nothing.
@@ -2087,7 +2090,8 @@ type TasksServer interface {
 	// further task, and can still settle those that they hold. When their streams end, the unsettled tasks use no attempt.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
 	// Reports that a consumer begins a task. From its first report on, only the tasks that it starts use an attempt. Call
-	// it on the sidecar that delivered the task, and await the response before you begin.
+	// it on the sidecar that delivered the task, and await the response before you begin. After `task_unknown`, skip the
+	// work and requeue the task, which frees its credit.
 	Start(context.Context, *StartRequest) (*StartResponse, error)
 	// Shows that the consumers with a tag are alive, which extends the holds of all tasks that they have started. Call it
 	// at least twice in each hold time, on the sidecar that serves the consumers. Most calls write nothing.

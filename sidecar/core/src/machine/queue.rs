@@ -319,7 +319,7 @@ impl Queue {
         let task = self.tasks.remove(&task_id)?;
         self.bytes -= task.value.len();
         self.due_times.remove(&task_id);
-        self.take_last_error(task_id);
+        self.forget_last_error(task_id);
         Some(task)
     }
 
@@ -436,7 +436,7 @@ impl Queue {
 
     /// Turns a task that no consumer holds into a dead letter.
     fn dead_letter(&mut self, context: &mut ApplyContext, id: &QueueId, task_id: TaskId, reason: String) {
-        self.take_last_error(task_id);
+        self.forget_last_error(task_id);
         self.set_state(task_id, TaskState::Dead(reason.clone()));
         let task = self.tasks.get_mut(&task_id).expect("a dead letter is kept");
         let (awaits, member) = (task.awaits, task.member);

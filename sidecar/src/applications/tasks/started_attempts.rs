@@ -13,7 +13,7 @@ use coterie_core::TaskId;
 use crate::base::limits::{DELIVERIES_KEPT, HEARTBEAT_WRITE_MS_MAX, START_REPORT_DELAY_MS};
 
 /// A task and its attempt number.
-pub type Attempt = (TaskId, u32);
+pub(super) type Attempt = (TaskId, u32);
 
 /// What the partition knows of a started attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use coterie_core::command::{QueueOp, Reply};
 use coterie_core::{ConsumerId, ErrorCode, QueueId, Rejection, TaskId};
-use futures_util::future::join_all;
+use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::started_attempts::{Attempt, StartedAttempts};
 use super::{QueueAddress, Tasks};
 use crate::base::deadline::Deadline;
-use crate::base::limits::START_REPORT_DELAY_MS;
+use crate::base::limits::{HEARTBEAT_WAIT_MS_MAX, START_REPORT_DELAY_MS};
 use crate::base::rejections::unexpected_reply;
 
 /// What a heartbeat finds.
@@ -32,8 +32,8 @@ impl Tasks {
     pub async fn start(&self, address: &QueueAddress, attempt: Attempt, deadline: Deadline) -> Result<(), Rejection> {
         let Some(late_consumer) = self.record_start(address, attempt)? else { return Ok(()) };
 
-        let lost = self.report_working(address, late_consumer, [attempt].into(), deadline).await?;
-        if lost.is_empty() {
+        let lost = self.report_working(address, late_consumer, [attempt].into(), deadline).await;
+        if lost.inspect_err(|_| self.forget_start(address, attempt))?.is_empty() {
             return Ok(());
         }
         let (task, attempt) = attempt;
@@ -42,6 +42,13 @@ impl Tasks {
              free the consumer's credit"
         );
         Err(Rejection::new(ErrorCode::TaskUnknown, message))
+    }
+
+    /// Stops extending an attempt whose start or settlement has failed, because its consumer may have given up on it.
+    pub fn forget_start(&self, address: &QueueAddress, attempt: Attempt) {
+        if let Some(feed) = self.feeds().get_mut(address) {
+            feed.consumers.values_mut().for_each(|consumer| consumer.started.settle(attempt));
+        }
     }
 
     /// Returns the attempt's consumer if half the hold time has passed since the delivery, so that it may have lost the task.
@@ -83,20 +90,15 @@ impl Tasks {
             });
             let Some((attempts, is_due)) = pending.flatten() else { return };
 
-            if is_due
-                && let Err(rejection) =
-                    self.report_working(address, consumer, attempts, Deadline::for_request(&self.0.env)).await
-            {
-                tracing::debug!(queue = %address.queue, %consumer, %rejection, "reporting started tasks failed");
+            if is_due {
+                self.try_report(address, consumer, attempts).await;
             }
         }
     }
 
-    /// Extends the holds of the attempts that the consumers with this tag have started, where that is due.
-    ///
-    /// # Errors
-    /// Any rejection from a partition.
-    pub async fn heartbeat(&self, tag: Uuid, deadline: Deadline) -> Result<Heartbeat, Rejection> {
+    /// Extends the holds of the attempts that the consumers with this tag have started, where that is due. It waits only
+    /// briefly for that, so that an unavailable partition does not delay the next heartbeat for the others.
+    pub async fn heartbeat(&self, tag: Uuid) -> Heartbeat {
         let now_ms = self.0.env.clock.monotonic_ms();
         let mut tagged = Vec::new();
         for (address, feed) in self.feeds().iter() {
@@ -105,11 +107,15 @@ impl Tasks {
             }
         }
 
-        let reports = tagged.iter_mut().filter_map(|(address, consumer, due)| {
-            Some(self.report_working(address, *consumer, due.take()?, deadline))
-        });
-        let reports: Vec<_> = reports.collect();
-        join_all(reports).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let reports = TaskTracker::new();
+        for (address, consumer, due) in &mut tagged {
+            let Some(attempts) = due.take() else { continue };
+            let (tasks, address, consumer) = (self.clone(), address.clone(), *consumer);
+            let report = async move { tasks.try_report(&address, consumer, attempts).await };
+            self.spawn("task-heartbeat", reports.track_future(report));
+        }
+        reports.close();
+        let _ = tokio::time::timeout(Duration::from_millis(HEARTBEAT_WAIT_MS_MAX), reports.wait()).await;
 
         let mut heartbeat = Heartbeat::default();
         for (address, consumer, _) in &tagged {
@@ -118,7 +124,15 @@ impl Tasks {
                 heartbeat.lost.extend(started.lost().map(|(task, attempt)| (address.queue.clone(), task, attempt)));
             });
         }
-        Ok(heartbeat)
+        heartbeat
+    }
+
+    /// Makes a report that stays due if it fails.
+    async fn try_report(&self, address: &QueueAddress, consumer: ConsumerId, attempts: BTreeSet<Attempt>) {
+        let deadline = Deadline::for_request(&self.0.env);
+        if let Err(rejection) = self.report_working(address, consumer, attempts, deadline).await {
+            tracing::debug!(queue = %address.queue, %consumer, %rejection, "reporting started tasks failed");
+        }
     }
 
     /// Reports started attempts to the partition, and returns the lost ones.

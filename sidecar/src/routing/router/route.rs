@@ -1,5 +1,6 @@
 //! Sends a batch of requests to the leader of their partition, retries, and tracks which may have been applied.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -165,25 +166,36 @@ impl Router {
     }
 
     /// Runs a call that may wait without limit at a partition's leader, and repeats it at each new leader. The call must be
-    /// safe to repeat.
+    /// safe to repeat. It fails with `no_quorum` if no leader takes it for `patience`.
     pub(crate) async fn wait_at_leader<R>(
         &self,
         partition: &PartitionId,
+        patience: Duration,
         wait_at: impl Fn(MemberName) -> R,
     ) -> Result<(), Rejection>
     where
         R: Future<Output = Result<(), ProposeError>>,
     {
-        let never = Deadline::after_ms(&self.0.env, u64::MAX);
+        // A leader does not confirm that a call waits. One that lasts long has been taken.
+        let was_taken = &AtomicBool::new(false);
         let attempt = |member: MemberName, _, _| {
-            let waiting = wait_at(member.clone());
+            let (waiting, started) = (wait_at(member.clone()), tokio::time::Instant::now());
             async move {
                 let waited = self.unless_deposed(partition, &member, waiting).await;
+                was_taken.fetch_or(started.elapsed() >= patience / 2, Ordering::Relaxed);
                 let waited = waited.unwrap_or_else(|leader| Err(ProposeError::NotLeader(Some(leader))));
                 vec![waited.map_or_else(|error| as_read_result(proposed(error)), AttemptResult::Done)]
             }
         };
-        self.route_all(partition, never, 1, attempt).await.pop().expect("one result for each request")
+
+        loop {
+            let deadline = Deadline::after_ms(&self.0.env, u64::try_from(patience.as_millis()).unwrap_or(u64::MAX));
+            match self.route_all(partition, deadline, 1, attempt).await.pop().expect("one result for each request") {
+                Err(rejection) if rejection.code == ErrorCode::NoQuorum && was_taken.swap(false, Ordering::Relaxed) => {
+                }
+                ended => return ended,
+            }
+        }
     }
 
     async fn call(

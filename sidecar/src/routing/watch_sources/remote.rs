@@ -225,6 +225,7 @@ impl UpstreamReader {
             token: if let WatchScope::Token(token) = scope { Some(token.0) } else { None },
             election: *scope == WatchScope::Election,
             wants_caught_up: true,
+            reads_details: true,
         };
 
         let (peers, member) = (&self.watches.0.peers, &self.request.member);

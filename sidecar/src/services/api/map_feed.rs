@@ -228,7 +228,7 @@ fn event_message(event: &Event, lineage: Lineage) -> v1::MapEvent {
 }
 
 /// Returns the position after all events that a view at `revision` includes.
-fn position_of(revision: Revision) -> EventId {
+pub(super) fn position_of(revision: Revision) -> EventId {
     EventId { revision, ordinal: u32::MAX }
 }
 

@@ -24,6 +24,7 @@ use super::{convert, look_alikes};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{
     ATTEMPT_MS_MAX, OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX,
+    WAITS_MAX,
 };
 use crate::base::rejections::invalid;
 use crate::base::state::SidecarState;
@@ -62,6 +63,7 @@ struct Inner {
     upkeep_requests: Arc<Semaphore>,
     renewals: Arc<Semaphore>,
     waiting_acquires: Arc<Semaphore>,
+    waits: Arc<Semaphore>,
     watches: Arc<Semaphore>,
     fan_out: FanOut,
     operations: Arc<InFlightOperations>,
@@ -112,7 +114,7 @@ pub(super) enum OperationClass {
     WaitingAcquire,
     /// An ordinary operation that keeps or ends a claim, or that another call waits for. It has a reserve.
     Upkeep,
-    /// A wait for permits, a latch or a barrier. It counts as a watch.
+    /// A wait for permits, a latch or a barrier.
     Wait,
     /// The renewal of a lease. It needs no quorum, so it does not share a limit with calls that wait for one.
     Renewal,
@@ -150,6 +152,7 @@ impl Ops {
             upkeep_requests: Arc::new(Semaphore::new(UPKEEP_REQUESTS_MAX)),
             renewals: Arc::new(Semaphore::new(UPKEEP_REQUESTS_MAX)),
             waiting_acquires: Arc::new(Semaphore::new(WAITING_ACQUIRES_MAX)),
+            waits: Arc::new(Semaphore::new(WAITS_MAX)),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             operations: Arc::default(),
         };
@@ -161,12 +164,12 @@ impl Ops {
     /// # Errors
     /// `overloaded`.
     pub(super) fn admit_request(&self, class: OperationClass, timeout_ms: u64) -> Result<Arc<RequestPermit>> {
-        let Inner { requests, upkeep_requests, renewals, waiting_acquires, watches, .. } = &*self.inner;
+        let Inner { requests, upkeep_requests, renewals, waiting_acquires, waits, .. } = &*self.inner;
         let take = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned();
         let (permit, limit, calls) = match class {
             OperationClass::Ordinary | OperationClass::NewClaim => (take(requests), REQUESTS_MAX, "requests"),
             OperationClass::WaitingAcquire => (take(waiting_acquires), WAITING_ACQUIRES_MAX, "acquires with wait_ms"),
-            OperationClass::Wait => (take(watches), WATCHES_MAX, "watches and waits"),
+            OperationClass::Wait => (take(waits), WAITS_MAX, "waits"),
             OperationClass::Renewal => (take(renewals), UPKEEP_REQUESTS_MAX, "renewals"),
             OperationClass::Upkeep => {
                 (take(upkeep_requests).or_else(|_| take(requests)), REQUESTS_MAX + UPKEEP_REQUESTS_MAX, "requests")

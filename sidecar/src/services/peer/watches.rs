@@ -2,7 +2,7 @@
 //!
 //! A stream starts with a view or the replayed events, and the replica's staleness. After that it carries only changes.
 
-use coterie_core::command::{self, WatchScope};
+use coterie_core::command::{self, Event, EventKind, QueueEvent, WatchScope};
 use coterie_core::{EventId, MemberName, Primitive, PrimitiveKind, Token};
 use coterie_proto::peer;
 use coterie_replication::{Partition, WatchItem};
@@ -46,7 +46,8 @@ pub(super) fn serve(
     let mut watch = context.router().replica_watches().open(&local, &primitive, scope.clone(), after);
     let (items, revision) = watch.drain();
     let sidecar = Some(MemberName(request.watcher)).filter(|name| !name.0.is_empty());
-    let served = Box::new(ServedWatch { local, watch, scope, sidecar, fork, callers_fork: request.side });
+    let (reads_details, callers_fork) = (request.reads_details, request.side);
+    let served = Box::new(ServedWatch { local, watch, scope, sidecar, reads_details, fork, callers_fork });
     let caught_up = request.wants_caught_up.then_some(PeerWatchFrame::CaughtUp(revision));
     let first: Vec<_> = items.into_iter().flat_map(|item| served.frames(item)).chain(caught_up).collect();
 
@@ -72,6 +73,7 @@ struct ServedWatch {
     scope: WatchScope,
     /// The caller. The first release does not name itself.
     sidecar: Option<MemberName>,
+    reads_details: bool,
     fork: Fork,
     callers_fork: u64,
 }
@@ -87,12 +89,17 @@ impl ServedWatch {
 
     /// Returns the frames of an item; none for a task that is delivered on another sidecar.
     fn frames(&self, item: WatchItem) -> Vec<PeerWatchFrame> {
-        if let (WatchItem::Event(event), Some(sidecar)) = (&item, &self.sidecar)
-            && event.primitive.kind == PrimitiveKind::Queue
-            && self.local.with_machine(|machine| machine.is_delivered_elsewhere(event, sidecar))
-        {
-            return Vec::new();
+        match &item {
+            WatchItem::Event(event) if self.is_delivered_elsewhere(event) => Vec::new(),
+            _ => PeerWatchFrame::from_item(item, &self.scope),
         }
-        PeerWatchFrame::from_item(item, &self.scope)
+    }
+
+    fn is_delivered_elsewhere(&self, event: &Event) -> bool {
+        let EventKind::Queue(change) = &event.kind else { return false };
+        // An older sidecar may share its name with the one that has asked for details.
+        let is_unreadable = !self.reads_details && matches!(change, QueueEvent::DeliveredWithDetails(..));
+        let is_elsewhere = |sidecar| self.local.with_machine(|machine| machine.is_delivered_elsewhere(event, sidecar));
+        is_unreadable || self.sidecar.as_ref().is_some_and(is_elsewhere)
     }
 }

@@ -51,7 +51,11 @@ all_wires! {
 
         wait_for_queue(&b, &queue, "the hold ends without heartbeats", |counts| counts.dead == 1).await;
         let lost = v1::LostTask { group: queue.group.clone(), queue: queue.name.clone(), task: task.task, attempt: task.attempt };
-        assert_eq!(a.heartbeat(&tag).await.expect("heartbeat").lost, [lost]);
+        eventually("a heartbeat lists the lost task", || async {
+            let listed = a.heartbeat(&tag).await.expect("heartbeat").lost;
+            (listed == std::slice::from_ref(&lost)).then_some(()).ok_or(format!("{listed:?}"))
+        })
+        .await;
         assert_eq!(a.ack(&queue, &task, None).await.expect_err("too late").code, "task_unknown");
         assert_eq!(a.heartbeat(&tag).await.expect("heartbeat").lost, []);
     }

@@ -106,7 +106,8 @@ all_wires! {
 
         b.add(add(&map, "k", 2)).await.expect("add");
         assert_eq!(waiting.await.expect("wait"), 3);
-        assert_eq!(b.wait_for_number(at_least(&map, 3)).await.expect("wait"), 3);
+        let shortest = v1::WaitForNumberRequest { wait_ms: 1, ..at_least(&map, 3) };
+        assert_eq!(b.wait_for_number(shortest).await.expect("the first read is not cut short"), 3);
     }
 
     async fn an_observer_of_a_barrier_waits_for_a_group_that_does_not_exist_yet<W: Wire>() {

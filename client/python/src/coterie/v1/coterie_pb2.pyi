@@ -838,7 +838,7 @@ class AddResponse(_message.Message):
     def __init__(self, value: _Optional[int] = ..., revision: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
 
 class TakePermitsRequest(_message.Message):
-    __slots__ = ("map", "partition_group", "key", "permits", "limit", "period_ms", "wait_ms")
+    __slots__ = ("map", "partition_group", "key", "permits", "limit", "period_ms", "wait_ms", "fence")
     MAP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -846,6 +846,7 @@ class TakePermitsRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
     map: str
     partition_group: str
     key: str
@@ -853,7 +854,8 @@ class TakePermitsRequest(_message.Message):
     limit: int
     period_ms: int
     wait_ms: int
-    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., permits: _Optional[int] = ..., limit: _Optional[int] = ..., period_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    fence: Fence
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., permits: _Optional[int] = ..., limit: _Optional[int] = ..., period_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ...) -> None: ...
 
 class TakePermitsResponse(_message.Message):
     __slots__ = ()

@@ -122,15 +122,14 @@ impl Machine {
         }
     }
 
-    /// Returns whether an event delivers a task that does not concern this sidecar. Details go only to the sidecar that has
-    /// asked for them, even if their consumer is gone, because an older one cannot decode them.
+    /// Returns whether an event delivers a task that does not concern this sidecar.
     pub fn is_delivered_elsewhere(&self, event: &Event, sidecar: &MemberName) -> bool {
         let EventKind::Queue(change) = &event.kind else { return false };
         let Some((delivery, _)) = change.delivery() else { return false };
         let queue = QueueId::parse(&event.primitive.name).and_then(|id| self.queues.by_id.get(&id));
         let consumer = queue.and_then(|queue| queue.consumers.get(&delivery.consumer));
         let session = consumer.and_then(|consumer| self.sessions.live().get(&consumer.session));
-        session.map_or(matches!(change, QueueEvent::DeliveredWithDetails(..)), |session| session.member != *sidecar)
+        session.is_some_and(|session| session.member != *sidecar)
     }
 
     /// Returns an existing queue for writing.

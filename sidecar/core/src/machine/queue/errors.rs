@@ -31,7 +31,7 @@ impl Queue {
         let chance = context.revision.0.wrapping_mul(GOLDEN_RATIO) >> 8;
         let pause_ms = retry.map_or_else(|| task.backoff_ms(), |retry| retry.pause_ms(used, chance));
         if !reason.is_empty() {
-            self.take_last_error(task_id);
+            self.forget_last_error(task_id);
             self.bytes += reason.len();
             self.last_errors.insert(task_id, reason.clone());
         }
@@ -46,7 +46,7 @@ impl Queue {
         reason
     }
 
-    pub(super) fn take_last_error(&mut self, task_id: TaskId) {
+    pub(super) fn forget_last_error(&mut self, task_id: TaskId) {
         self.bytes -= self.last_errors.remove(&task_id).map_or(0, |error| error.len());
     }
 

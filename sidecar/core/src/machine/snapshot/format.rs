@@ -72,7 +72,7 @@ pub(super) enum Part<'a> {
     Schedule(Cow<'a, ScheduleId>, Box<Cow<'a, Schedule>>),
     /// This part and the next are of machine version 9.
     ConsumerMode(ConsumerId, ConsumerMode),
-    LastError(TaskId, Cow<'a, String>),
+    LastError(TaskId, Cow<'a, str>),
 }
 
 /// The scalar state of the machine.

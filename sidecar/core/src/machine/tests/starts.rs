@@ -167,16 +167,3 @@ fn pauses_grow_by_their_factor_up_to_the_longest_and_jitter_only_shortens_them()
     let pauses: BTreeSet<u64> = (0..100_000).step_by(500).map(|chance| jittered.pause_ms(1, chance)).collect();
     assert_eq!((pauses.first(), pauses.last()), (Some(&80), Some(&100)));
 }
-
-#[test]
-fn details_reach_no_other_sidecar_even_after_their_consumer_has_left() {
-    let mut fixture = Fixture::new(1, 5);
-    let error = AttemptError { reason: String::new(), retry: Some(RetryPolicy::fixed(0)) };
-    let events = fixture.partition.send(settle(&fixture.held[0], Settlement::Errored(Box::new(error)))).events;
-    let is_sent_to =
-        |partition: &Partition, sidecar: &str| !partition.machine.is_delivered_elsewhere(&events[0], &sidecar.into());
-    assert_eq!(["pod-1", "pod-2"].map(|sidecar| is_sent_to(&fixture.partition, sidecar)), [true, false]);
-
-    fixture.partition.ok(queue(QueueOp::Leave([fixture.consumer].into())));
-    assert!(!is_sent_to(&fixture.partition, "pod-2"));
-}

@@ -12,6 +12,7 @@ use coterie_core::limits::REQUEST_BYTES_MAX;
 use coterie_core::{ErrorCode, Rejection};
 use coterie_proto::reflect::{Reflect, Slot, Value};
 use futures_util::StreamExt as _;
+use percent_encoding::percent_decode_str;
 
 use super::route::{BodyFormat, Route, query_name};
 use crate::base::rejections::invalid;
@@ -46,9 +47,11 @@ impl HttpRequest {
         };
         let pairs: Query<Vec<(String, String)>> =
             Query::try_from_uri(&parts.uri).map_err(|error| invalid("query", error))?;
+        // Decoding replaces bytes that are not UTF-8, which would make different keys the same.
+        let is_utf8 = || percent_decode_str(parts.uri.query().unwrap_or_default()).decode_utf8().is_ok();
         let mut query = BTreeMap::new();
         for (name, value) in pairs.0 {
-            if has_replaced_bytes(&value, parts.uri.query().unwrap_or_default()) {
+            if value.contains(char::REPLACEMENT_CHARACTER) && !is_utf8() {
                 return Err(invalid(&name, "is not UTF-8; percent-encode its UTF-8 bytes"));
             }
             if query.insert(name.clone(), value).is_some() {
@@ -160,13 +163,6 @@ impl HttpRequest {
         }
         Ok(())
     }
-}
-
-/// Returns whether decoding a query has replaced bytes that are not UTF-8. Different keys would then be the same.
-fn has_replaced_bytes(value: &str, raw_query: &str) -> bool {
-    let is_meant =
-        || raw_query.contains(char::REPLACEMENT_CHARACTER) || raw_query.to_ascii_uppercase().contains("%EF%BF%BD");
-    value.contains(char::REPLACEMENT_CHARACTER) && !is_meant()
 }
 
 /// Parses the ID of a member, a task or a message in a path.

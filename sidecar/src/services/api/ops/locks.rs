@@ -1,14 +1,15 @@
 //! Operations on locks.
 
+use std::sync::Arc;
+
 use coterie_core::command::{Query, QueryResult, Share};
 use coterie_core::limits::{LOCK_WAIT_MS_MAX, SESSION_TTL_MS_DEFAULT};
 use coterie_core::{ErrorCode, PrimitiveKind, Rejection, Token, validate, version};
 use coterie_proto::v1;
-use tokio_util::sync::CancellationToken;
 
 use super::waits::cut_short;
 use super::{Caller, OperationClass, Ops, Result, read_kind, unexpected_reply};
-use crate::applications::locks::{LockGuard, LockRequest};
+use crate::applications::locks::{LeaseOwner, LockGuard, LockRequest};
 use crate::applications::sessions::claim::bind_request_id;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
@@ -55,17 +56,17 @@ impl Ops {
         .await
     }
 
-    /// Acquires a located lock with a lease. Cancelling the returned token ends the lease.
+    /// Acquires a located lock with a lease. Returns its owner too if it ends with a stream.
     pub(in crate::services::api) async fn acquire_with_lease(
         &self,
         caller: &Caller,
         location: &PrimitiveLocation,
         request: v1::AcquireRequest,
-    ) -> Result<(CancellationToken, v1::AcquireResponse)> {
+    ) -> Result<(Option<Arc<LeaseOwner>>, v1::AcquireResponse)> {
         validate::ttl_ms(request.ttl_ms)?;
         let (guard, response) = self.acquire_guard(caller, location, &request).await?;
-        let (ttl_ms, ended) = self.backend().locks.start_lease(guard, request.ttl_ms)?;
-        Ok((ended, v1::AcquireResponse { ttl_ms, ..response }))
+        let (ttl_ms, owner) = self.backend().locks.start_lease(guard, request.ttl_ms, request.ends_with_stream)?;
+        Ok((owner, v1::AcquireResponse { ttl_ms, ..response }))
     }
 
     /// Acquires a located lock. It is held until the guard is dropped. The response has no `ttl_ms` yet.

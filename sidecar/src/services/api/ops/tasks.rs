@@ -81,8 +81,8 @@ impl Ops {
         call: ParsedMetadata,
         request: v1::HeartbeatRequest,
     ) -> Result<v1::HeartbeatResponse> {
-        self.run_without_id("heartbeat", call, OperationClass::Upkeep, async |_, deadline| {
-            let Heartbeat { consumers, lost } = self.backend().tasks.heartbeat(tag(&request.tag)?, deadline).await?;
+        self.run_without_id("heartbeat", call, OperationClass::Upkeep, async |_, _| {
+            let Heartbeat { consumers, lost } = self.backend().tasks.heartbeat(tag(&request.tag)?).await;
             let lost = lost.into_iter().map(|(QueueId { group, queue }, task, attempt)| v1::LostTask {
                 group: group.to_string(),
                 queue: queue.to_string(),

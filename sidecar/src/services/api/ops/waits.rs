@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use coterie_core::command::{EventKind, GroupView, MapEvent, Query, WatchScope, number_in};
 use coterie_core::limits::{DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, LOCK_WAIT_MS_MAX};
-use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revision, validate, version};
+use coterie_core::{ErrorCode, MemberId, PrimitiveKind, Rejection, validate, version};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
+use tokio_util::sync::CancellationToken;
 
 use super::fences::checked_fence;
 use super::{OperationClass, Ops, Result, unexpected_reply};
@@ -18,6 +19,7 @@ use crate::base::retry::Backoff;
 use crate::routing::location::PrimitiveLocation;
 use crate::routing::watch::WatchUpdate;
 use crate::services::api::call::{ParsedMetadata, TIMEOUT_MS};
+use crate::services::api::map_feed::position_of;
 
 mod barrier;
 
@@ -29,6 +31,27 @@ pub(super) fn cut_short(Rejection { code, message, .. }: Rejection) -> Rejection
     Rejection::new(code, format!("{message}; the request's deadline ended the wait: {fix}"))
 }
 
+/// The state of one wait.
+struct Wait {
+    /// The deadline of its next read.
+    deadline: Deadline,
+    backoff: Backoff,
+    has_begun: CancellationToken,
+}
+
+impl Wait {
+    /// Lets `wait_ms` end the call. It does not end the first read, so that even a short wait finds an open latch.
+    fn begin(&self) {
+        self.has_begun.cancel();
+    }
+
+    /// Pauses before the next read.
+    async fn pause(&mut self, ops: &Ops) {
+        self.backoff.wait(&ops.backend().stopping).await;
+        self.deadline = self.deadline.reset(&ops.backend().env, DEADLINE_MS_DEFAULT);
+    }
+}
+
 impl Ops {
     /// Takes permits of a rate limiter.
     pub async fn take_permits(
@@ -38,7 +61,8 @@ impl Ops {
     ) -> Result<v1::TakePermitsResponse> {
         let v1::TakePermitsRequest { map, partition_group, key, permits, limit, period_ms, wait_ms, mut fence } =
             request;
-        self.run_wait("take_permits", call, wait_ms, "no window had the permits in time", async |ops, deadline| {
+        self.run_wait("take_permits", call, wait_ms, "no window had the permits in time", async |ops, wait| {
+            let (deadline, patience) = (wait.deadline, wait.deadline.remaining(&ops.backend().env));
             let location = ops.locate(PrimitiveKind::Map, &map, &partition_group)?;
             validate::key("key", &key)?;
             let request = PermitRequest::new(permits.max(1), limit, period_ms)?;
@@ -48,7 +72,8 @@ impl Ops {
             let location = ops.backend().router.record(location, deadline).await?;
             let request = request.fenced(fence.map(|fence| checked_fence(&location, fence)).transpose()?);
             let address = LimiterAddress { map: location.map_name(), partition: location.partition, key: key.into() };
-            ops.backend().rate_limiters.take(&address, &request).await?;
+            wait.begin();
+            ops.backend().rate_limiters.take(&address, &request, patience).await?;
             Ok(v1::TakePermitsResponse {})
         })
         .await
@@ -61,31 +86,23 @@ impl Ops {
         request: v1::WaitForNumberRequest,
     ) -> Result<v1::WaitForNumberResponse> {
         let v1::WaitForNumberRequest { map, partition_group, key, min, max, wait_ms } = request;
-        self.run_wait(
-            "wait_for_number",
-            call,
-            wait_ms,
-            "the number was not reached in time",
-            async |ops, mut deadline| {
-                validate::key("key", &key)?;
-                let bounds = min.unwrap_or(i64::MIN)..=max.unwrap_or(i64::MAX);
-                if min.or(max).is_none() || bounds.is_empty() {
-                    return Err(invalid("min", "give `min`, `max`, or both with `min` at most `max`"));
-                }
+        self.run_wait("wait_for_number", call, wait_ms, "the number was not reached in time", async |ops, mut wait| {
+            validate::key("key", &key)?;
+            let bounds = min.unwrap_or(i64::MIN)..=max.unwrap_or(i64::MAX);
+            if min.or(max).is_none() || bounds.is_empty() {
+                return Err(invalid("min", "give `min`, `max`, or both with `min` at most `max`"));
+            }
 
-                let mut backoff = Backoff::new();
-                loop {
-                    let location = ops.locate(PrimitiveKind::Map, &map, &partition_group)?;
-                    let location = ops.backend().router.confirm_location(location, deadline).await?;
-                    if let Some(value) =
-                        ops.follow_number(location, &key, |number| bounds.contains(&number), deadline).await?
-                    {
-                        return Ok(v1::WaitForNumberResponse { value });
-                    }
-                    deadline = ops.pause(&mut backoff, deadline).await?;
+            loop {
+                let location = ops.locate(PrimitiveKind::Map, &map, &partition_group)?;
+                let location = ops.backend().router.confirm_location(location, wait.deadline).await?;
+                if let Some(value) = ops.follow_number(location, &key, |number| bounds.contains(&number), &wait).await?
+                {
+                    return Ok(v1::WaitForNumberResponse { value });
                 }
-            },
-        )
+                wait.pause(ops).await;
+            }
+        })
         .await
     }
 
@@ -95,15 +112,16 @@ impl Ops {
         location: PrimitiveLocation,
         key: &str,
         is_awaited: impl Fn(i64) -> bool,
-        deadline: Deadline,
+        wait: &Wait,
     ) -> Result<Option<i64>> {
         let router = &self.backend().router;
         let query = Query::Entry { map: location.map_name(), key: key.into() };
-        let read = router.read(&location.partition, query, ReadKind::Linearizable, deadline).await?;
+        let read = router.read(&location.partition, query, ReadKind::Linearizable, wait.deadline).await?;
+        wait.begin();
         let (entry, _) = read.answer.into_entry().ok_or_else(unexpected_reply)?;
         let mut number = number_in(key, entry.as_ref())?;
 
-        let after = Some(end_of(read.revision));
+        let after = Some(position_of(read.revision));
         let mut watch = router.lazy_watch(&location.partition, &location.primitive, WatchScope::of_prefix(key), after);
         while !is_awaited(number) {
             let update = tokio::select! {
@@ -143,15 +161,16 @@ impl Ops {
     ) -> Result<v1::WaitForMembersResponse> {
         let v1::WaitForMembersRequest { group, partition_group, members, member, wait_ms } = request;
         let entrant = Some(MemberId(member)).filter(|member| member.0 != 0);
-        self.run_wait("wait_for_members", call, wait_ms, "too few members joined in time", async |ops, mut deadline| {
+        self.run_wait("wait_for_members", call, wait_ms, "too few members joined in time", async |ops, mut wait| {
             if members == 0 {
                 return Err(invalid("members", "is missing; give the number of members to wait for"));
             }
 
-            let mut backoff = Backoff::new();
             loop {
-                let location = ops.locate_group(&group, &partition_group, deadline).await?;
-                let state = match ops.read(&location, ReadKind::Linearizable, deadline).await {
+                let location = ops.locate_group(&group, &partition_group, wait.deadline).await?;
+                let read = ops.read(&location, ReadKind::Linearizable, wait.deadline).await;
+                wait.begin();
+                let state = match read {
                     Ok((view, _)) => ops.follow_barrier(&location, view, members, entrant).await,
                     Err(rejection) if rejection.code != ErrorCode::GroupUnknown => return Err(rejection),
                     Err(_) if entrant.is_some() => BarrierState::EntrantLeft,
@@ -159,7 +178,7 @@ impl Ops {
                 };
                 match state {
                     BarrierState::Open => return Ok(v1::WaitForMembersResponse {}),
-                    BarrierState::Closed => deadline = ops.pause(&mut backoff, deadline).await?,
+                    BarrierState::Closed => wait.pause(ops).await,
                     BarrierState::EntrantLeft => {
                         let message =
                             format!("member {member} left group `{group}` before it had {members} members: join again");
@@ -203,7 +222,7 @@ impl Ops {
         call: ParsedMetadata,
         wait_ms: u64,
         missed: &str,
-        wait: impl AsyncFnOnce(&Self, Deadline) -> Result<T>,
+        serve: impl AsyncFnOnce(&Self, Wait) -> Result<T>,
     ) -> Result<T> {
         // A waiter gives up the permit under which its HTTP body was read.
         self.permit = None;
@@ -212,28 +231,22 @@ impl Ops {
                 (deadline.remaining(&self.backend().env), Duration::from_millis(wait_ms.min(LOCK_WAIT_MS_MAX)));
             let ends_at_deadline = wait_ms == 0 || (!self.is_stream && wanted > left);
 
-            let waited =
-                tokio::time::timeout(if ends_at_deadline { left } else { wanted }, wait(&self, deadline)).await;
-            waited.unwrap_or_else(|_| {
-                let rejection = Rejection::new(ErrorCode::DeadlineExceeded, missed);
-                Err(if ends_at_deadline && !self.is_stream { cut_short(rejection) } else { rejection })
-            })
+            let has_begun = CancellationToken::new();
+            let wait = Wait { deadline, backoff: Backoff::new(), has_begun: has_begun.clone() };
+            let time_is_over = async {
+                tokio::time::sleep(if ends_at_deadline { left } else { wanted }).await;
+                has_begun.cancelled().await;
+            };
+            tokio::select! {
+                biased;
+                () = self.backend().stopping.cancelled() => Err(shutting_down()),
+                served = serve(&self, wait) => served,
+                () = time_is_over => {
+                    let rejection = Rejection::new(ErrorCode::DeadlineExceeded, missed);
+                    Err(if ends_at_deadline && !self.is_stream { cut_short(rejection) } else { rejection })
+                }
+            }
         })
         .await
     }
-
-    /// Pauses before a wait reads again, and returns the deadline of that read.
-    async fn pause(&self, backoff: &mut Backoff, deadline: Deadline) -> Result<Deadline> {
-        let backend = self.backend();
-        backoff.wait(&backend.stopping).await;
-        match backend.stopping.is_cancelled() {
-            true => Err(shutting_down()),
-            false => Ok(deadline.reset(&backend.env, DEADLINE_MS_DEFAULT)),
-        }
-    }
-}
-
-/// Returns the position after all events of a revision.
-fn end_of(revision: Revision) -> EventId {
-    EventId { revision, ordinal: u32::MAX }
 }

@@ -2,16 +2,17 @@
 //!
 //! An acquire that may wait leaves the window, because the release that it waits for may come over this same stream.
 
+use std::sync::Arc;
+
 use coterie_core::{PrimitiveKind, Rejection};
 use coterie_proto::v1;
 use coterie_proto::v1::result::Response;
 use futures_util::future::Either;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use super::encoding::response;
 use super::{OperationStream, Progress};
-use crate::applications::locks::LockGuard;
+use crate::applications::locks::{LeaseOwner, LockGuard};
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::RequestMetadata;
 use crate::services::api::ops::{Caller, OperationClass, Ops};
@@ -23,8 +24,7 @@ pub(super) type LockGrant = (Option<OwnedLock>, v1::AcquireResponse);
 pub(super) enum OwnedLock {
     /// The lock has no lease.
     Guard(LockGuard),
-    /// Cancelling the token ends the lock's lease.
-    Lease(CancellationToken),
+    Lease(Arc<LeaseOwner>),
 }
 
 impl OwnedLock {
@@ -32,15 +32,7 @@ impl OwnedLock {
     pub(super) fn is_active(&self) -> bool {
         match self {
             Self::Guard(guard) => guard.is_active(),
-            Self::Lease(ended) => !ended.is_cancelled(),
-        }
-    }
-}
-
-impl Drop for OwnedLock {
-    fn drop(&mut self) {
-        if let Self::Lease(ended) = self {
-            ended.cancel();
+            Self::Lease(owner) => owner.is_active(),
         }
     }
 }
@@ -154,9 +146,8 @@ async fn acquire(
     request: v1::AcquireRequest,
 ) -> Result<LockGrant, Rejection> {
     if request.ttl_ms > 0 {
-        let ends_with_stream = request.ends_with_stream;
-        let (ended, granted) = ops.acquire_with_lease(caller, location, request).await?;
-        return Ok((ends_with_stream.then(|| OwnedLock::Lease(ended)), granted));
+        let (owner, granted) = ops.acquire_with_lease(caller, location, request).await?;
+        return Ok((owner.map(OwnedLock::Lease), granted));
     }
     let (guard, granted) = ops.acquire_guard(caller, location, &request).await?;
     Ok((Some(OwnedLock::Guard(guard)), granted))

@@ -89,6 +89,20 @@ fn one_short_line(text: &str) -> String {
     text[..text.floor_char_boundary(NAME_BYTES_MAX)].replace(char::is_control, " ").trim_end().to_owned()
 }
 
+/// Returns the requeue for a cluster that keeps no reasons and applies no policies.
+fn without_reason(ops: &Ops, error: &AttemptError) -> Result<Settlement> {
+    match error.retry {
+        None => Ok(Settlement::Requeued),
+        Some(policy) if policy == RetryPolicy::fixed(policy.first_pause_ms) => {
+            Ok(Settlement::Delayed { delay_ms: policy.first_pause_ms })
+        }
+        Some(_) => {
+            ops.require_version("a requeue with a retry policy", version::V9)?;
+            Ok(Settlement::Errored(Box::new(error.clone())))
+        }
+    }
+}
+
 /// A settlement whose command is being written.
 pub(in crate::services::api) struct PendingSettlement {
     address: QueueAddress,
@@ -105,9 +119,12 @@ impl PendingSettlement {
     ) -> Result<(Command, Self)> {
         let (task, attempt, settlement) =
             (held_task(request.task, request.attempt)?, request.attempt, request.settlement?);
-        if matches!(settlement, Settlement::Errored(_)) {
-            ops.require_version("a requeue with a reason or a retry policy", version::V9)?;
-        }
+        let settlement = match settlement {
+            Settlement::Errored(error) if ops.backend().router.machine_version() < version::V9 => {
+                without_reason(ops, &error)?
+            }
+            other => other,
+        };
         let command = address.command(QueueOp::Settle { task, attempt, settlement });
         Ok((command, Self { address, task, attempt }))
     }
@@ -125,6 +142,8 @@ impl PendingSettlement {
         // The holder also stops working on a task that another consumer has taken over.
         if settled.as_ref().err().is_none_or(|rejection| rejection.code == ErrorCode::TaskUnknown) {
             ops.backend().tasks.mark_settled(&self.address, self.task, self.attempt);
+        } else {
+            ops.backend().tasks.forget_start(&self.address, (self.task, self.attempt));
         }
         settled
     }
