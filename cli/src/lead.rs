@@ -10,7 +10,7 @@
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
-use coterie_client::{Client, Group, JoinOptions, Member, Retry, Term};
+use coterie_client::{Client, Group, JoinOptions, Member, Retry, SessionState, Term};
 use rustix::process::Signal;
 use tokio::sync::watch;
 
@@ -94,9 +94,18 @@ pub async fn run(client: &Client, args: Args) -> anyhow::Result<u8> {
     let status = candidate.run(&mut membership, &mut shutdown).await;
     if let Some(member) = membership {
         // If this fails, the membership ends with the connection.
-        let _ = member.leave().await;
+        let _ = unless_lost(member.session(), member.leave()).await;
     }
     status
+}
+
+/// Runs a call of a member until its membership is lost. The call would go on waiting for a sidecar that is gone.
+async fn unless_lost<T>(mut session: watch::Receiver<SessionState>, call: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        result = call => Some(result),
+        Ok(_) = session.wait_for(|state| *state == SessionState::Lost) => None,
+    }
 }
 
 /// How the wait for leadership ended.
@@ -145,7 +154,7 @@ impl Candidate {
                 Some(Interruption::Release) => {
                     log(format_args!("asked to release {group} in term {term}; stopped the command"));
                     // If this fails, the release timeout ends the term.
-                    let _ = member.release(term).await;
+                    let _ = unless_lost(member.session(), member.release(term)).await;
                 }
                 Some(Interruption::Lost) => {
                     log(format_args!("lost leadership of {group} in term {term}; killed the command"));

@@ -224,6 +224,10 @@ impl Map {
         self.handle.client.operations().write(request, self.handle.request, OperationClass::Call(bytes)).await
     }
 
+    pub(crate) fn has_request(&self) -> bool {
+        self.handle.request.is_some()
+    }
+
     /// Gives each further write a new request ID.
     pub(crate) fn forget_request(&mut self) {
         self.handle.request = None;

@@ -257,6 +257,11 @@ impl Operations {
 
     /// Sends a wait without a time limit, and repeats it after each transient error. Dropping the future cancels it.
     pub(crate) async fn wait(&self, request: Request) -> Result<(), Error> {
+        self.wait_while_readable(request, None).await
+    }
+
+    /// Waits like [`Operations::wait`]. After a transient error it sends `read`, and fails if that does.
+    pub(crate) async fn wait_while_readable(&self, request: Request, read: Option<Request>) -> Result<(), Error> {
         check_size(&request)?;
         let mut backoff = Backoff::default();
         loop {
@@ -272,6 +277,9 @@ impl Operations {
                 Ok(_) => return Err(Error::Protocol { missing: "end of the wait" }),
                 Err(error) if error.retry() == Retry::Never => return Err(name_missing_feature(error, &request)),
                 Err(_) => backoff.wait().await,
+            }
+            if let Some(read) = &read {
+                self.read(read.clone()).await?;
             }
         }
     }

@@ -525,9 +525,6 @@ impl Task {
 
     /// Requeues like [`Task::requeue_because`]. The sidecar takes the pause and the last attempt from `policy`.
     pub(crate) async fn requeue_under(self, policy: Option<RetryPolicy>, mut reason: String) -> Result<(), Error> {
-        if self.is_from_older_release() {
-            return self.requeue().await;
-        }
         reason.truncate(reason.floor_char_boundary(REASON_SENT_BYTES_MAX));
         self.requeue_with(v1::RequeueRequest { reason, retry: policy.map(RetryPolicy::to_wire), ..Default::default() })
             .await

@@ -53,11 +53,22 @@ impl RateLimiter {
     /// never exceed the limit.
     ///
     /// # Errors
-    /// The same as [`RateLimiter::try_acquire`].
+    /// The same as [`RateLimiter::try_acquire`], also when an outage lasts longer than a call's timeout.
     pub async fn acquire(&self, permits: u32) -> Result<(), Error> {
         self.check(permits)?;
         let Counter { map, key, .. } = &self.used;
+        // Only an add is applied once for a request ID.
+        if map.has_request() && self.try_acquire(permits).await? {
+            return Ok(());
+        }
+
         let (name, partition_group) = map.address();
+        let entry = v1::GetEntryRequest {
+            map: name.clone(),
+            partition_group: partition_group.clone(),
+            key: key.clone(),
+            ..Default::default()
+        };
         let request = v1::TakePermitsRequest {
             map: name,
             partition_group,
@@ -69,7 +80,12 @@ impl RateLimiter {
             fence: map.fence(),
         };
 
-        match map.client().operations().wait(Request::TakePermits(request)).await {
+        match map
+            .client()
+            .operations()
+            .wait_while_readable(Request::TakePermits(request), Some(Request::Get(entry)))
+            .await
+        {
             Err(error) if released::is_needed_after(&error) => {
                 released::take_permits(map.clone(), key, permits.into(), self.limit.into()).await
             }

@@ -13,7 +13,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::clock::sidecar_timeout_ms;
-use crate::error::Error;
+use crate::error::{Error, Refusal, Retry};
 
 /// The most operations in one batch.
 const BATCH_MAX: usize = 1_024;
@@ -144,12 +144,21 @@ impl StreamState {
     pub(super) fn on_broken(&self, reason: &str, unreachable: Option<Error>) {
         // This comes first, so that lock guards are invalid before this side closes the stream.
         self.generation.send_modify(|generation| *generation += 1);
+        // A stream that the sidecar has rejected for good, as for a wrong token, has carried no operation.
+        let rejection = match &unreachable {
+            Some(Error::Refused(Refusal { code, message, retry: Retry::Never })) => {
+                Some(v1::Failure { code: code.clone(), message: message.clone(), retry: "never".to_owned() })
+            }
+            _ => None,
+        };
+
         let mut state = self.lock();
         state.unreachable = unreachable;
         // The operations that these cancellations refer to ended with the stream.
         state.queue.retain(|_, queued| !matches!(queued.operation.request, Some(Request::Cancel(_))));
         for (_, pending) in state.pending.extract_if(.., |_, pending| pending.sent) {
-            let _ = pending.sender.send(Err(StreamBroken(reason.to_owned())));
+            let rejected = rejection.clone().map(|failure| (Response::Failure(failure), 0));
+            let _ = pending.sender.send(rejected.ok_or_else(|| StreamBroken(reason.to_owned())));
         }
     }
 
