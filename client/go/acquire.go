@@ -36,11 +36,15 @@ func (l *Lock) acquire(ctx context.Context, claim lockClaim) (*lockLease, error)
 	}
 }
 
-// tryAcquire makes one request that does not wait.
+// tryAcquire asks without waiting.
 func (l *Lock) tryAcquire(ctx context.Context, claim lockClaim) (*lockLease, error) {
 	ctx, cancel := withTimeout(ctx)
 	defer cancel()
-	return l.request(ctx, claim, 0)
+	lease, err := l.request(ctx, claim, 0)
+	if errors.Is(err, ErrTokenUnknown) { // the grant has ended with a broken stream
+		return l.request(ctx, claim, 0)
+	}
+	return lease, err
 }
 
 // request makes one lock request that waits for at most the given time.

@@ -62,7 +62,7 @@ func (c *call) run(ctx context.Context) error {
 	}
 	if c.kind == deduplicated {
 		c.id = c.client.ids.mint()
-		defer func() { c.client.ids.finish(c.id) }()
+		defer c.client.ids.finish(c.id)
 	}
 
 	var uncertain, last *Error // why the call may have been applied, and the last attempt's error
@@ -81,8 +81,9 @@ func (c *call) run(ctx context.Context) error {
 		isUncertain := err.Code == ErrUnknown || err.Code == ErrDisconnected && sent
 		mayHaveWritten := uncertain != nil && c.kind == deduplicated
 		switch {
-		case c.kind == bestEffort, c.kind == atMostOnce && isUncertain:
+		case c.kind == bestEffort, c.kind == atMostOnce && (isUncertain || err.Code != ErrDisconnected):
 			return err
+		case isUncertain && ctx.Err() != nil && uncertain != nil: // the earlier attempt names the cause
 		case isUncertain:
 			uncertain = err
 		case isPassing(err):
@@ -96,11 +97,6 @@ func (c *call) run(ctx context.Context) error {
 			return err
 		}
 
-		if err.Code == ErrDisconnected && c.undo != nil {
-			// With the same ID, the response would be the grant that has ended with the broken stream.
-			c.client.ids.finish(c.id)
-			c.id = c.client.ids.mint()
-		}
 		if ctx.Err() == nil { // otherwise the error only reports the timeout
 			last = err
 		}

@@ -68,7 +68,8 @@ func (l *lockLease) streamBroke(cause *Error) {
 // IsHeld reports whether the lock is guaranteed to be held at this moment. Check it immediately before you act.
 //
 // While it returns true, no conflicting request is granted, provided that clocks run at about the same rate. If your
-// process is paused after the check, only the fencing token of a whole lock protects the resource.
+// process is paused after the check, only the fencing token of a whole lock protects the resource. The
+// same holds if something between you and the sidecar resets the connection, which frees the lock before you can see it.
 func (l *lockLease) IsHeld() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -201,7 +201,7 @@ func TestAResultThatIsTooLargeForTheStreamComesByAUnaryCallWithTheSameID(t *test
 	}
 }
 
-func TestAfterABrokenStreamAWriteKeepsItsIDAnAcquireDoesNotAndAMessageFails(t *testing.T) {
+func TestAfterABrokenStreamAWriteAndAnAcquireKeepTheirIDsAndAMessageFails(t *testing.T) {
 	ids := make(chan []byte, 2)
 	client, ctx := dialMock(t, func(server *grpc.Server) {
 		wire.RegisterOperationsServer(server, &mockOperations{serve: func(stream wire.Operations_StreamServer, batch []*wire.Operation) error {
@@ -213,8 +213,8 @@ func TestAfterABrokenStreamAWriteKeepsItsIDAnAcquireDoesNotAndAMessageFails(t *t
 	}), within(t)
 
 	mustFail(t, errorOf(client.Lock("lock").Acquire(ctx)), ErrStaleTerm)
-	if bytes.Equal(<-ids, <-ids) {
-		t.Error("the acquire kept its ID")
+	if !bytes.Equal(<-ids, <-ids) {
+		t.Error("the acquire got another ID")
 	}
 	mustFail(t, errorOf(client.Map("map").Put(ctx, "key", nil)), ErrStaleTerm)
 	if !bytes.Equal(<-ids, <-ids) {

@@ -37,6 +37,7 @@ func (r *RateLimiter) TryAcquire(ctx context.Context, n int64) (bool, error) {
 }
 
 // Acquire takes n permits, and waits for a window that has them until the context ends. Waiters are served in order.
+// In an outage it fails as any other call does.
 func (r *RateLimiter) Acquire(ctx context.Context, n int64) error {
 	if err := r.validate(n); err != nil {
 		return err
@@ -47,19 +48,20 @@ func (r *RateLimiter) Acquire(ctx context.Context, n int64) error {
 		Map: entries.name, PartitionGroup: entries.partitionGroup, Key: r.taken.key, Fence: entries.fence.wire(),
 		Permits: uint64(n), Limit: uint64(r.limit), PeriodMs: wireMilliseconds(r.period), WaitMs: waitMaxMs,
 	}
-	var last error
-	err := repeatWait(ctx, "the permits were not granted yet", func() error {
-		_, last = entries.client.maps.TakePermits(ctx, request)
-		return last
-	})
-	switch {
-	case errors.Is(last, ErrNotInThisVersion):
-		return r.acquireByWatching(ctx, n)
-	case errors.Is(last, ErrUnreachable): // the limit was not the cause
-		return last
-	default:
-		return err
+	for backoff := newBackoff(); ctx.Err() == nil; backoff.wait(ctx) {
+		_, err := entries.client.maps.TakePermits(ctx, request)
+		switch {
+		case errors.Is(err, ErrNotInThisVersion):
+			return r.acquireByWatching(ctx, n)
+		case err == nil || isPermanent(err):
+			return err
+		case ctx.Err() == nil:
+			if _, err := r.taken.Get(ctx); err != nil { // it fails if the outage lasts
+				return err
+			}
+		}
 	}
+	return contextError(ctx, "the permits were not granted yet")
 }
 
 func (r *RateLimiter) validate(n int64) error {

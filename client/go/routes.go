@@ -56,6 +56,7 @@ var (
 	messages    = callPolicy{kind: atMostOnce, timeout: defaultTimeout, attemptTimeout: timeoutMax, isCancellable: true}
 	acquires    = callPolicy{kind: deduplicated, attemptTimeout: timeoutMax, isCancellable: true}
 	waits       = callPolicy{kind: idempotent, attemptTimeout: defaultTimeout, isCancellable: true}
+	permitWaits = callPolicy{kind: bestEffort, attemptTimeout: defaultTimeout, isCancellable: true}
 )
 
 // route says where and how the calls of a method are sent.
@@ -94,7 +95,7 @@ var routes = map[string]route{
 	wire.Maps_List_FullMethodName:          {11, reads},
 	wire.Maps_ListMaps_FullMethodName:      {54, reads},
 	wire.Maps_Put_FullMethodName:           {8, writes},
-	wire.Maps_TakePermits_FullMethodName:   {66, waits},
+	wire.Maps_TakePermits_FullMethodName:   {66, permitWaits},
 	wire.Maps_Touch_FullMethodName:         {57, releases},
 	wire.Maps_Transact_FullMethodName:      {59, writes},
 	wire.Maps_WaitForNumber_FullMethodName: {67, waits},
