@@ -79,6 +79,12 @@ async def test_waits_continue_after_a_broken_connection(world: World, here: Clie
     await asyncio.gather(*waits)
 
 
+async def test_a_rate_limiter_fails_without_a_sidecar(world: World, name: str) -> None:
+    client = await world.connect(f"unix:/{name}/missing.sock", timeout_ms=500)
+    with fails("unreachable"):
+        await client.map(name).rate_limiter("key", limit=1, period_ms=HOUR_MS).acquire()
+
+
 async def test_a_rate_limiter_rejects_what_its_window_lacks(here: Client, name: str) -> None:
     limiter = here.map(name).rate_limiter("key", limit=4, period_ms=HOUR_MS)
     assert [await limiter.try_acquire(permits) for permits in (2, 3, 1)] == [True, False, True]

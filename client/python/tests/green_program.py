@@ -13,6 +13,7 @@ else:
     eventlet.monkey_patch()
 
 import asyncio  # noqa: E402
+import logging  # noqa: E402
 import threading  # noqa: E402
 import time  # noqa: E402
 
@@ -46,3 +47,25 @@ running.start()
 print("greenlet" if group.queue("threads").typed().call(None) == threading.get_native_id() else "thread")
 worker.stop()
 running.join()
+
+
+class SlowHandler(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.name == "coterie":
+            logged.set()
+        else:
+            # The SDK's thread logs the failure while this greenlet has the handler's lock.
+            group.queue("failing").typed().submit(None)
+            time.sleep(0.3)
+
+
+logged, worker = threading.Event(), group.worker()
+logging.getLogger().addHandler(SlowHandler())
+worker.handle("failing", lambda _: 1 / 0)
+running = threading.Thread(target=worker.run)
+running.start()
+logging.warning("slow")
+logged.wait()
+worker.stop()
+running.join()
+print("logged")

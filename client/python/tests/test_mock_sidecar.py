@@ -195,6 +195,7 @@ async def test_each_call_ends_at_its_own_deadline(client: Client, mock: MockSide
 async def test_a_wait_is_repeated_after_a_transient_error_and_cancelled_with_its_caller(
     client: Client, mock: MockSidecar
 ) -> None:
+    mock.respond["get"] = lambda _: v1.Result(get=v1.GetEntryResponse())
     results = iter([failure("no_quorum", retry="later"), None])
     mock.respond["take_permits"] = lambda _: next(results)
     waiting = asyncio.create_task(client.map("limits").rate_limiter("key", 1, 1).acquire())

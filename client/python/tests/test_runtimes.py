@@ -33,6 +33,7 @@ SERVERS = [
     pytest.param(f"{GUNICORN} -k uvicorn.workers.UvicornWorker --preload web_app:asgi", id="uvicorn preloaded"),
     pytest.param(f"{UWSGI} --threads 2 --lazy-apps", id="uwsgi"),
     pytest.param(f"{UWSGI} --processes 2", id="uwsgi preloaded"),
+    pytest.param(f"{UWSGI} --processes 2 --py-call-uwsgi-fork-hooks", id="uwsgi preloaded with hooks"),
 ]
 
 
@@ -75,7 +76,9 @@ async def test_requests_wait_for_a_lock_side_by_side(clients: list[Client], name
 def test_a_call_blocks_only_its_greenlet(endpoints: list[str], name: str, library: str) -> None:
     command = [sys.executable, str(HERE / "green_program.py"), library, endpoints[0], name]
     ran = subprocess.run(command, capture_output=True, text=True, timeout=50, check=False)
-    assert (ran.returncode, ran.stdout.split()) == (0, ["timeout", "yields", "renewed", "greenlet"]), ran.stderr
+    assert (ran.returncode, ran.stdout.split()) == (0, ["timeout", "yields", "renewed", "greenlet", "logged"]), (
+        ran.stderr
+    )
 
 
 @pytest.mark.parametrize(

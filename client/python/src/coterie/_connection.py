@@ -165,8 +165,10 @@ class Connection:
                     raise
             await asyncio.sleep(delay)
 
-    async def wait(self, method: str, message: Message, answer: type[A]) -> A:
-        """Sends a wait that has no deadline, and repeats it after every error that may pass."""
+    async def wait(
+        self, method: str, message: Message, answer: type[A], check: Callable[[], Awaitable[object]] | None = None
+    ) -> A:
+        """Sends a wait that has no deadline, and repeats it after every error that may pass, unless `check` fails."""
         backoff = pauses(STREAM_BACKOFF)
         while True:
             try:
@@ -175,6 +177,8 @@ class Connection:
                 if error.retry == "never":
                     raise
             await asyncio.sleep(next(backoff))
+            if check is not None:
+                await check()
 
     def open(
         self, method: str, message: Message, answer: type[A], *, within: float | None = None, span: Span = UNTRACED

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import codecs
-import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from coterie import _released
 from coterie._connection import WAIT_MS_MAX
 from coterie._error import Error
+from coterie._number import number_in
 from coterie._types import period_to_wire
-from coterie.map_event import Entry
 from coterie.v1 import coterie_pb2 as v1
 
 if TYPE_CHECKING:
@@ -33,7 +31,7 @@ class Counter:
 
     async def get(self) -> int:
         """Reads the counter."""
-        return _number(await self._map.get(self.key))
+        return number_in(await self._map.get(self.key))
 
     async def reserve(self, count: int) -> range:
         """Adds `count`, and returns the numbers that it took, which no other call gets. A new counter starts with 1."""
@@ -67,9 +65,16 @@ class RateLimiter:
         return await _add_up_to(self._map, self.key, permits, self.limit, self.period) is not None
 
     async def acquire(self, permits: int = 1) -> None:
-        """Waits for a window that has the permits, and takes them. The waiters of all processes are served in order."""
+        """Waits for a window that has the permits, and takes them. The waiters of all processes are served in order.
+
+        It fails as a read does if an outage lasts longer than the client's timeout.
+        """
         self._check(permits)
         entries = self._map
+        # Only an addition is applied once for a request ID.
+        if entries.request is not None and await self.try_acquire(permits):
+            return
+
         message = v1.TakePermitsRequest(
             map=entries.name,
             partition_group=entries.partition_group,
@@ -81,7 +86,9 @@ class RateLimiter:
             fence=entries._fence(),
         )
         try:
-            await entries.connection.wait("Maps/TakePermits", message, v1.TakePermitsResponse)
+            await entries.connection.wait(
+                "Maps/TakePermits", message, v1.TakePermitsResponse, entries.counter(self.key).get
+            )
         except Error as error:
             if error.code != "not_in_this_version":
                 raise
@@ -118,7 +125,7 @@ class Latch:
 
     async def remaining(self) -> int:
         """Reads how many events are missing."""
-        return max(self.count - _number(await self._map.get(self.key)), 0)
+        return max(self.count - number_in(await self._map.get(self.key)), 0)
 
     async def wait(self) -> None:
         """Waits until the latch is open."""
@@ -131,7 +138,7 @@ class Latch:
         except Error as error:
             if error.code != "not_in_this_version":
                 raise
-            await _released.wait_for_number(entries.counter(self.key), lambda counted: counted >= self.count)
+            await _released.wait_for_number(entries, self.key, lambda counted: counted >= self.count)
 
 
 def check_positive(field: str, number: int) -> None:
@@ -147,12 +154,3 @@ async def _add_up_to(map: Map, key: str, by: int, limit: int, ttl: float | None)
         if error.code == "out_of_range":
             return None
         raise
-
-
-def _number(entry: Entry | None) -> int:
-    """Reads a number. As the sidecar does, it accepts what shells and editors add."""
-    if entry is None or not (text := entry.value.removeprefix(codecs.BOM_UTF8).strip()):
-        return 0
-    if not re.fullmatch(rb"[+-]?[0-9]{1,19}", text):
-        raise Error("invalid_argument", f"the value of {entry.key!r} is not a decimal number")
-    return int(text)

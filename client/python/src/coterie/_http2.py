@@ -76,6 +76,10 @@ class Call:
         """Returns whether the call lasts, and with it what it holds. Any thread may ask."""
         return not self.is_ended and not self.is_inherited()
 
+    def is_connected(self) -> bool:
+        """Works like `is_open`, and also asks the socket, because the event loop may be blocked."""
+        return self.is_open() and not self.channel._transport.is_hung_up()
+
     def is_inherited(self) -> bool:
         """Returns whether the call belongs to the process from which this one was forked."""
         return self.channel.process is not _fork.current()

@@ -36,9 +36,10 @@ class Lease:
         """Returns whether the lock is guaranteed to be held at this moment. Check it immediately before you act.
 
         While this returns true, what you hold is granted to no other process, provided that clocks run at about the
-        same rate. If your process is paused *after* the check, only a fencing token protects the resource.
+        same rate. If your process is paused *after* the check, only a fencing token protects the resource. The same
+        holds if something between you and the sidecar resets the connection, which frees the lock at once.
         """
-        return not self._lost.is_set() and now() < self._until and self._stream.is_open()
+        return not self._lost.is_set() and now() < self._until and self._stream.is_connected()
 
     async def lost(self) -> None:
         """Waits until the lock is lost."""
@@ -76,7 +77,7 @@ class Lease:
     async def release(self) -> None:
         """Releases the lock before its block ends. Fails with `token_unknown` if the lock was already lost."""
         self._check_process()
-        was_open = self._stream.is_open()
+        was_open = self._stream.is_connected()
         is_lost = 0 < self._until <= now() or not was_open
         self._until, self._is_releasing = 0, True
         self._stream.on_end.discard(self._lost.set)

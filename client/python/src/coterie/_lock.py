@@ -7,7 +7,7 @@ import math
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Generic, TypeVar
@@ -157,7 +157,7 @@ class Acquisition(ABC, Generic[G]):
             await guard.release()
 
     async def _acquire(self, until: float, ttl: float) -> G:
-        own = self.lock.request
+        own, is_first = self.lock.request, True
         while True:
             try:
                 return await self._request(own, until, ttl)
@@ -165,11 +165,12 @@ class Acquisition(ABC, Generic[G]):
                 # An older sidecar ends a wait after an hour. After the last three codes, the lock request has ended
                 # with the connection or the sidecar's session.
                 is_retryable = error.code in ("lock_held", "token_unknown", "session_unknown", "expired")
-                if not is_retryable or time.monotonic() >= until:
+                has_time = time.monotonic() < until or (is_first and error.code == "token_unknown")
+                if not (is_retryable and has_time):
                     raise
                 if error.code != "lock_held":
                     await asyncio.sleep(CALL_BACKOFF.longest_pause)
-            own = None
+            own, is_first = None, False
 
     async def _request(self, own: RequestId | None, until: float, ttl: float) -> G:
         """Acquires the lock, across broken connections."""
@@ -178,25 +179,16 @@ class Acquisition(ABC, Generic[G]):
         def time_left() -> float:
             return min(until - time.monotonic() + connection.timeout, TIMEOUT_MAX)
 
-        with ExitStack() as identities:
-            ids = identities.enter_context(connection.identity(own))
+        async def attempt(within: float) -> tuple[v1.AcquireResponse, Call] | Error:
+            try:
+                return await self._attempt(ids, until, ttl, within)
+            except Error as error:
+                # This outcome is final, even after an attempt with an unknown one.
+                if error.code == "lock_held":
+                    return error
+                raise
 
-            async def attempt(within: float) -> tuple[v1.AcquireResponse, Call] | Error:
-                nonlocal ids
-                try:
-                    return await self._attempt(ids, until, ttl, within)
-                except _Withdrawn as withdrawn:
-                    failure = for_request(withdrawn, ids)
-                    # The request has ended, and the cluster would repeat that outcome for its ID.
-                    identities.close()
-                    ids = identities.enter_context(connection.identity(None))
-                    raise failure from None
-                except Error as error:
-                    # This outcome is final, even after an attempt with an unknown one.
-                    if error.code == "lock_held":
-                        return error
-                    raise
-
+        with connection.identity(own) as ids:
             granted = await connection.persist(attempt, time_left(), after_wait=time_left)
         if isinstance(granted, Error):
             raise granted
@@ -251,14 +243,10 @@ class Acquisition(ABC, Generic[G]):
             await withdraw()
             if not operation.id:
                 raise stream.call.channel.unreachable("it does not respond")
-            raise _Withdrawn("unknown", reason, "later")
+            raise for_request(Error("unknown", reason, "later"), ids)
 
     async def _release_late_grant(self, result: Awaitable[v1.AcquireResponse], stream: Call) -> None:
         await Lease(self.lock, await result, 0, stream).release()
-
-
-class _Withdrawn(Error):
-    """A request was sent, and has ended without a result."""
 
 
 class LockAcquisition(Acquisition[LockGuard]):

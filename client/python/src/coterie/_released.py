@@ -6,20 +6,23 @@ Such a sidecar delivers tasks with `max_attempts` 0, and rejects a wait with `no
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from coterie import group_event
+from coterie import group_event, map_event
 from coterie._error import TASK_LOST, Error
 from coterie._follow import follow
+from coterie._number import number_in
 from coterie._stream import detach
 from coterie.v1 import coterie_pb2 as v1
 
 if TYPE_CHECKING:
-    from coterie._counter import Counter, RateLimiter
+    from coterie._counter import RateLimiter
     from coterie._group import Group
+    from coterie._map import Map
     from coterie._member import Member
     from coterie._queue import Task
     from coterie._retry import RetryPolicy
@@ -30,8 +33,6 @@ EXTEND_INTERVAL_MIN = 0.25
 """Seconds until a hold is first extended, and the least between two extensions. The shortest hold is 1 s."""
 DELAY_MAX = 366 * 24 * 3_600
 """The longest delay of a requeue that a sidecar accepts, in seconds."""
-POLL_INTERVAL = 0.05
-"""Seconds between two reads of a number."""
 
 
 async def extend(task: Task, on_lost: Callable[[], None]) -> None:
@@ -54,31 +55,43 @@ def pause_after(task: Task, policy: RetryPolicy) -> float | None:
     return None if policy.attempts and used >= policy.attempts else min(policy.pause(used), DELAY_MAX)
 
 
-async def wait_for_number(counter: Counter, is_reached: Callable[[int], bool]) -> None:
+async def wait_for_number(entries: Map, key: str, is_reached: Callable[[int], bool]) -> None:
+    # A watch ends when its map is dropped.
     while True:
-        try:
-            if is_reached(await counter.get()):
-                return
-        except Error as error:
-            if error.retry == "never":
-                raise
-        await asyncio.sleep(POLL_INTERVAL)
+        async with entries.watch(key) as watch:
+            async for event in watch:
+                match event.kind:
+                    # The watch also reports longer keys. In a snapshot, this key sorts before them.
+                    case map_event.Snapshot(part) | map_event.Resync(part) if part.first:
+                        found = next((entry for entry in part.entries if entry.key == key), None)
+                    case map_event.Put(entry) if entry.key == key:
+                        found = entry
+                    case map_event.Deleted(deleted) if deleted == key:
+                        found = None
+                    case map_event.Dropped():
+                        found = None
+                    case _:
+                        continue
+                if is_reached(number_in(found)):
+                    return
 
 
 async def take_permits(limiter: RateLimiter, permits: int) -> None:
     # With the ID of a rejected request, the cluster would repeat its rejection.
     limiter = replace(limiter, _map=replace(limiter._map, request=None))
     while not await limiter.try_acquire(permits):
-        await wait_for_number(limiter._map.counter(limiter.key), lambda used: used + permits <= limiter.limit)
+        await wait_for_number(limiter._map, limiter.key, lambda used: used + permits <= limiter.limit)
 
 
 async def lacks_barriers(group: Group) -> bool:
     """An entrant must know this before it joins: a later watch could miss members that have passed and left."""
     probe = v1.WaitForMembersRequest(group=group.name, partition_group=group.partition_group, members=1, wait_ms=1)
+    deadline = time.monotonic() + group.connection.timeout
     try:
         await group.connection.read("Groups/WaitForMembers", probe, v1.WaitForMembersResponse)
     except Error as error:
-        if error.code not in ("deadline_exceeded", "not_in_this_version"):
+        # The client's own timeout has the same code as the end of the wait.
+        if error.code not in ("deadline_exceeded", "not_in_this_version") or time.monotonic() >= deadline:
             raise
         return error.code == "not_in_this_version"
     return False

@@ -10,13 +10,14 @@ import asyncio
 import contextvars
 import errno
 import os
+import select
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
 from coterie import _fork
-from coterie._unpatched import start_thread
+from coterie._unpatched import original, start_thread
 
 Address = str | tuple[str, int]
 """The path of a Unix socket, or a host and a port."""
@@ -71,6 +72,14 @@ class Transport:
             self._on_data(data)
         else:
             self._on_lost("the sidecar closed the connection")
+
+    def is_hung_up(self) -> bool:
+        """Returns whether the connection has ended, even if the event loop has not seen that. Any thread may ask."""
+        if (socket := self._socket) is None or (descriptor := socket.fileno()) < 0:
+            return True
+        poll = original("select", "poll")()
+        poll.register(descriptor, getattr(select, "POLLRDHUP", 0))
+        return bool(poll.poll(0))
 
     def close(self) -> None:
         self._is_closed, self._is_writable = True, False

@@ -246,8 +246,7 @@ class _QueueRunner(Generic[T, R]):
                 result = Raised(cancelled)
 
         if not isinstance(result, Raised):
-            # A task that was lost takes up credit until it is settled.
-            return task.requeue if result is None else partial(self._reply, task, result)
+            return result
         error = result.error
         if isinstance(error, PermanentError):
             return partial(self._fail, task, text_of(error) or type(error).__name__)
@@ -259,13 +258,14 @@ class _QueueRunner(Generic[T, R]):
         log.warning(message, self.queue.name, task.id, task.attempt, exc_info=error)
         return partial(self._requeue, task, describe(error))
 
-    async def _call(self, task: Task) -> bytes | None:
-        """Returns the handler's reply, or `None` if the start was not accepted."""
+    async def _call(self, task: Task) -> Callable[[], Awaitable[None]]:
+        """Starts the task, calls the handler, and returns the call that settles the task."""
         try:
             await _through_outage(task.start)
         except Error as error:
             log.warning("start rejected, skipping the task queue=%s task=%d error=%s", self.queue.name, task.id, error)
-            return None
+            # A task that was lost takes up credit until it is settled.
+            return task.requeue
 
         try:
             value = self.codec.decode(task.value)
@@ -279,9 +279,19 @@ class _QueueRunner(Generic[T, R]):
         result = await called
 
         try:
-            return encode_reply(self.reply_codec, result)
+            reply = encode_reply(self.reply_codec, result)
         except Exception as error:
             raise PermanentError(f"cannot encode the reply: {text_of(error)}") from error
+        return partial(self._ack if result is None else self._reply, task, reply)
+
+    async def _ack(self, task: Task, empty_reply: bytes) -> None:
+        """Sends no reply unless the producer waits for one."""
+        try:
+            await task.ack()
+        except Error as error:
+            if error.code != "invalid_argument":
+                raise
+            await self._reply(task, empty_reply)
 
     async def _reply(self, task: Task, reply: bytes) -> None:
         try:

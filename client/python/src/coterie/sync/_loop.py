@@ -7,6 +7,7 @@ and Django would refuse their queries. It would also stop renewing leases whenev
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import select
 import selectors
@@ -17,7 +18,8 @@ from typing import Any, TypeVar
 
 from coterie import _fork
 from coterie._error import Error
-from coterie._unpatched import original, start_thread
+from coterie._unpatched import has_eventlet_patches, original, start_thread
+from coterie.sync._inbox import Inbox, new_inbox
 
 T = TypeVar("T")
 
@@ -63,6 +65,8 @@ class LoopThread:
         self._tasks: set[asyncio.Task[Any]] = set()
         # The exit of a forked child destroys the parent's pending tasks, which is no error.
         self.loop.set_exception_handler(lambda loop, context: self.is_own() and loop.default_exception_handler(context))
+        if has_eventlet_patches():
+            _log_in_a_greenlet(self.loop)
         start_thread(self._run)
 
     def _run(self) -> None:
@@ -83,6 +87,24 @@ class LoopThread:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
+
+
+def _log_in_a_greenlet(loop: asyncio.AbstractEventLoop) -> None:
+    """Hands the log records of a loop to a greenlet. With eventlet, a thread would hang on a handler lock."""
+    log = logging.getLogger("coterie")
+    records: Inbox[logging.LogRecord] = new_inbox()
+
+    def hand_over(record: logging.LogRecord) -> bool:
+        if is_own := asyncio._get_running_loop() is loop:
+            records.put(record)
+        return not is_own
+
+    def emit() -> None:
+        while True:
+            log.handle(records.get())
+
+    log.addFilter(hand_over)
+    sys.modules["eventlet"].spawn_n(emit)
 
 
 _threads: dict[_fork.Process, LoopThread] = {}
