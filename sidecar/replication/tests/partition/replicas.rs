@@ -348,14 +348,22 @@ async fn a_replica_whose_disk_fails_reports_it_and_ends_its_watches_while_the_ot
     let replica = cluster.replica(broken);
     let mut watcher = replica.watch(&(&GroupName::from("a")).into(), None);
     cluster.fail_disk(broken);
-    let code = code(replica.propose(body(None, create("b")), DEADLINE).await);
-    assert!([ErrorCode::Unknown, ErrorCode::Internal].contains(&code), "{code:?}");
+    // The leader flushes while it sends, so the followers can commit the entry before the flush fails.
+    let outcome = replica.propose(body(None, create("b")), DEADLINE).await;
+    let is_acknowledged = outcome.is_ok();
+    if !is_acknowledged {
+        let code = code(outcome);
+        assert!([ErrorCode::Unknown, ErrorCode::Internal].contains(&code), "{code:?}");
+    }
     assert!(matches!(within(watcher.next()).await, Some(WatchItem::Snapshot(_))));
     assert_eq!(within(watcher.next()).await, None);
     assert!(replica.failure().is_some());
     let others: Vec<_> = cluster.nodes().into_iter().filter(|node| *node != broken).collect();
-    cluster.leader_among(&others).await;
+    let next = cluster.leader_among(&others).await;
     cluster.commit(create("c")).await;
+    if is_acknowledged {
+        cluster.replica(next).read(&group("b"), ReadKind::Linearizable, DEADLINE).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
