@@ -21,6 +21,7 @@ use crate::cluster::context::ClusterContext;
 use crate::cluster::readiness::Probes;
 use crate::cluster::status;
 use crate::services::api::counters::RequestCounters;
+use crate::services::api::gate::Gate;
 use crate::services::api::serve::tcp;
 use crate::transport::tls::Tls;
 
@@ -37,7 +38,7 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// always succeeds.
 pub(crate) fn serve(sources: Sources, listeners: Vec<Box<dyn Listener>>, shutdown: &Shutdown) {
     let env = sources.context.env().clone();
-    tcp(&env, listeners, &routes(sources), shutdown);
+    tcp(&env, listeners, &Gate::open(routes(sources)), shutdown);
 }
 
 /// What the probes and the metrics read.

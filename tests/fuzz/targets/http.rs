@@ -8,7 +8,6 @@
 
 use std::cell::OnceCell;
 
-use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, Method, Request};
 use coterie_core::config::{Config, Overrides};
@@ -16,15 +15,15 @@ use coterie_env::mem::MemDisk;
 use coterie_fuzz::{DIR, Input, framed, inert_env};
 use coterie_sidecar::node::{Node, Options};
 use coterie_sidecar::services::api::counters::RequestCounters;
+use coterie_sidecar::services::api::gate::Gate;
 use coterie_sidecar::services::api::ops::Ops;
-use coterie_sidecar::services::api::{error, grpc, http};
+use coterie_sidecar::services::api::{grpc, http};
 use tokio::runtime::{Builder, Runtime};
-use tower::ServiceExt as _;
 
 const METHODS: [Method; 6] = [Method::GET, Method::PUT, Method::POST, Method::DELETE, Method::PATCH, Method::HEAD];
 
 thread_local! {
-    static WORLD: OnceCell<(Runtime, Router)> = const { OnceCell::new() };
+    static WORLD: OnceCell<(Runtime, Gate)> = const { OnceCell::new() };
 }
 
 coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
@@ -32,7 +31,7 @@ coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
     WORLD.with(|world| {
         let (runtime, routes) = world.get_or_init(start_sidecar);
         runtime.block_on(async {
-            let answer = routes.clone().oneshot(request).await.expect("the router is infallible");
+            let answer = routes.clone().respond(request).await;
             let (status, grpc) = (answer.status(), answer.headers().get("grpc-status").is_some());
             assert!(status.as_u16() != 500 || grpc, "an internal error: {answer:?}");
         });
@@ -54,7 +53,7 @@ fn request(bytes: &[u8]) -> Option<Request<Body>> {
 }
 
 /// Starts a sidecar whose cluster is unreachable, and returns its runtime and routes.
-fn start_sidecar() -> (Runtime, Router) {
+fn start_sidecar() -> (Runtime, Gate) {
     let runtime = Builder::new_current_thread().enable_time().build().expect("build a runtime");
     let text = "cluster: {local-member: {name: a}, members: {b: {type: persistent, address: 'localhost:1'}}}\n\
                 profiles: [client]\n";
@@ -69,7 +68,7 @@ fn start_sidecar() -> (Runtime, Router) {
     let routes = runtime.block_on(async {
         let node = Node::start(options).await.expect("start in memory");
         let ops = Ops::new(node.api_backend(), RequestCounters::default());
-        grpc::add(http::router(ops.clone()), &ops).layer(axum::middleware::map_response(error::annotate_tonic_error))
+        Gate::open(grpc::add(http::router(ops.clone()), &ops))
     });
     (runtime, routes)
 }

@@ -98,7 +98,7 @@ pub fn grpc_unimplemented(rejection: &Rejection) -> Response {
 
 /// Adds the code and the retry advice to errors that tonic produces itself: a malformed or oversized message, or an
 /// unknown method.
-pub async fn annotate_tonic_error(mut response: Response) -> Response {
+pub(super) fn annotate_tonic_error(mut response: Response) -> Response {
     let headers = response.headers_mut();
     if headers.contains_key(CODE) {
         return response;
@@ -150,20 +150,20 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn an_oversized_grpc_message_gets_the_code_too_large() {
+    #[test]
+    fn an_oversized_grpc_message_gets_the_code_too_large() {
         let mut response = Response::new(axum::body::Body::empty());
         response.headers_mut().insert(GRPC_STATUS, HeaderValue::from_static("11"));
-        let response = annotate_tonic_error(response).await;
+        let response = annotate_tonic_error(response);
         assert_eq!(response.headers()[CODE], "too_large");
         assert_eq!(response.headers()[RETRY], "never");
     }
 
-    #[tokio::test]
-    async fn a_response_that_has_a_code_keeps_it() {
+    #[test]
+    fn a_response_that_has_a_code_keeps_it() {
         let mut response = Response::new(axum::body::Body::empty());
         response.headers_mut().insert(GRPC_STATUS, HeaderValue::from_static("5"));
         response.headers_mut().insert(CODE, HeaderValue::from_static("group_unknown"));
-        assert_eq!(annotate_tonic_error(response).await.headers()[CODE], "group_unknown");
+        assert_eq!(annotate_tonic_error(response).headers()[CODE], "group_unknown");
     }
 }

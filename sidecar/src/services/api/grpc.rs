@@ -22,7 +22,7 @@ use super::stream::OperationStream;
 use crate::base::limits::BATCH_BYTES_MAX;
 use crate::base::state::SidecarState;
 
-mod first_frame;
+pub(super) mod first_frame;
 mod reflection;
 
 /// The services that health checks and reflection list.
@@ -39,7 +39,7 @@ const SERVICES: [&str; 7] = [
 /// The size limit of a message that carries a value: the largest value, plus its key and names.
 const MESSAGE_BYTES_MAX: usize = VALUE_BYTES_MAX + 8 * 1024;
 
-/// Adds the gRPC services to the routes of the HTTP API.
+/// Adds the gRPC services to the routes of the HTTP API. Serve them through a [`Gate`](super::gate::Gate).
 pub fn add(router: axum::Router, ops: &Ops) -> axum::Router {
     let (reporter, health) = tonic_health::server::health_reporter();
     report_health(ops, reporter);
@@ -63,7 +63,6 @@ pub fn add(router: axum::Router, ops: &Ops) -> axum::Router {
         .add_service(cluster)
         .add_service(health)
         .into_axum_router()
-        .layer(axum::middleware::map_response(first_frame::prepend))
 }
 
 /// Keeps the gRPC health service up to date: it reports `SERVING` only in the state `Running`.

@@ -7,7 +7,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`serve`](mod@serve), `origin`, `token` | accept connections; reject cross-site requests and missing tokens |
+//! | [`serve`](mod@serve), [`gate`], `origin`, `token` | accept connections; reject cross-site requests and missing tokens |
 //! | [`grpc`], [`http`] | turn requests into protobuf messages, and messages into responses |
 //! | [`json`], [`sse`], `openapi` | the JSON form of messages, server-sent events, the OpenAPI generator |
 //! | `page` | the status page for browsers |
@@ -27,7 +27,6 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use coterie_core::config::Config;
 use coterie_env::Listener;
@@ -41,6 +40,7 @@ pub mod counters;
 pub mod error;
 pub mod fan_out;
 pub mod feed;
+pub mod gate;
 pub mod grpc;
 pub mod http;
 pub mod json;
@@ -58,9 +58,9 @@ mod token;
 
 use backend::Backend;
 use counters::RequestCounters;
+use gate::Gate;
 use ops::Ops;
 use origin::OriginPolicy;
-use token::Token;
 
 /// Serves the application API on bound listeners, and on a Unix socket if there is a path, until the process stops. The API
 /// responds in every state of the node. If there is a token, every request must have it. Returns the request counters.
@@ -78,19 +78,14 @@ pub fn serve(
     let counters = RequestCounters::default();
     let env = backend.env.clone();
     let (hosts, origins) = (config.api_allowed_hosts.clone(), config.api_allowed_origins.clone());
-    let policy = Arc::new(OriginPolicy { hosts, origins, counters: counters.clone() });
+    let policy = OriginPolicy { hosts, origins, counters: counters.clone() };
     let ops = Ops::new(backend, counters.clone());
-    let routes =
-        grpc::add(http::router(ops.clone()), &ops).layer(axum::middleware::map_response(error::annotate_tonic_error));
-    let routes = match token {
-        Some(token) => routes.layer(axum::middleware::from_fn_with_state(Token::new(token), token::check)),
-        None => routes,
-    };
-    // The origin check comes before the token check, because a CORS preflight carries no token. No browser reaches the Unix socket.
-    let guarded = routes.clone().layer(axum::middleware::from_fn_with_state(policy, origin::guard));
-    serve::tcp(&env, listeners, &guarded, shutdown);
+    let gate = Gate::open(grpc::add(http::router(ops.clone()), &ops)).with_token(token);
+
+    serve::tcp(&env, listeners, &gate.clone().with_origins(policy), shutdown);
     if let Some(path) = socket {
-        serve::socket(&env, &path, &routes, shutdown)?;
+        // No browser reaches the Unix socket.
+        serve::socket(&env, &path, &gate, shutdown)?;
     }
     Ok(counters)
 }

@@ -9,12 +9,10 @@
 //! gRPC may name any host: browsers do not speak HTTP/2 without TLS, and gRPC clients derive the authority in many ways.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Version, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use coterie_core::{ErrorCode, Rejection};
 
@@ -58,35 +56,43 @@ impl OriginPolicy {
             if origin == "null" { "serve the page from http://localhost" } else { "add it to `api.allowed-origins`" };
         Err(format!("Origin: `{origin}` is not allowed; {fix}"))
     }
+
+    /// Rejects a cross-site request. Returns the request's origin if it is a configured one.
+    pub(super) fn admit(&self, request: &Request) -> Result<Option<AllowedOrigin>, Rejection> {
+        if let Err(message) = self.check(request) {
+            let rejection = Rejection::new(ErrorCode::Forbidden, message);
+            self.counters.count::<()>("none", None, &Err(rejection.clone()));
+            return Err(rejection);
+        }
+        let is_configured =
+            |origin: &&HeaderValue| origin.to_str().is_ok_and(|origin| is_listed(&self.origins, origin));
+        Ok(request.headers().get(header::ORIGIN).filter(is_configured).cloned().map(AllowedOrigin))
+    }
 }
 
-/// Rejects cross-site requests, and adds CORS headers for the configured origins.
-pub(super) async fn guard(State(policy): State<Arc<OriginPolicy>>, request: Request, next: Next) -> Response {
-    if let Err(message) = policy.check(&request) {
-        let rejection = Rejection::new(ErrorCode::Forbidden, message);
-        policy.counters.count::<()>("none", None, &Err(rejection.clone()));
-        return error::reject(request.headers(), rejection);
-    }
-    let is_configured = |origin: &&HeaderValue| origin.to_str().is_ok_and(|origin| is_listed(&policy.origins, origin));
-    let Some(origin) = request.headers().get(header::ORIGIN).filter(is_configured).cloned() else {
-        return next.run(request).await;
-    };
-    let mut response =
-        if request.method() == Method::OPTIONS { preflight(request.headers()) } else { next.run(request).await };
-    let headers = response.headers_mut();
-    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
-    headers.append(header::VARY, HeaderValue::from_static("origin"));
-    response
-}
+/// A configured origin, whose pages may read responses (CORS).
+pub(super) struct AllowedOrigin(HeaderValue);
 
-fn preflight(request: &HeaderMap) -> Response {
-    let mut headers = HeaderMap::new();
-    headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, PUT, POST, PATCH, DELETE"));
-    if let Some(names) = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
-        headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
+impl AllowedOrigin {
+    /// Returns the response to a preflight, or `None` for any other request.
+    pub(super) fn preflight(&self, request: &Request) -> Option<Response> {
+        if request.method() != Method::OPTIONS {
+            return None;
+        }
+        let mut headers = HeaderMap::new();
+        headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, PUT, POST, PATCH, DELETE"));
+        if let Some(names) = request.headers().get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
+            headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
+        }
+        Some((StatusCode::NO_CONTENT, headers).into_response())
     }
-    (StatusCode::NO_CONTENT, headers).into_response()
+
+    /// Adds the CORS headers to a response.
+    pub(super) fn allow(self, headers: &mut HeaderMap) {
+        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, self.0);
+        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
+        headers.append(header::VARY, HeaderValue::from_static("origin"));
+    }
 }
 
 /// Returns the host in lower case, without port and final dot. The port does not matter, since port forwarding changes it.
@@ -109,18 +115,17 @@ fn is_listed(allowed: &[String], value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
-    use tower::ServiceExt as _;
 
     use super::*;
+    use crate::services::api::gate::Gate;
 
     async fn send(method: Method, version: Version, headers: &[(&str, &str)]) -> Response {
         let (hosts, origins) = (vec!["proxy.test".to_owned()], vec!["https://ui.test".to_owned()]);
-        let policy = Arc::new(OriginPolicy { hosts, origins, counters: RequestCounters::default() });
-        let routes =
-            axum::Router::new().fallback(async || "").layer(axum::middleware::from_fn_with_state(policy, guard));
+        let policy = OriginPolicy { hosts, origins, counters: RequestCounters::default() };
+        let gate = Gate::open(axum::Router::new().fallback(async || "")).with_origins(policy);
         let request = Request::builder().method(method).version(version);
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-        routes.oneshot(request.body(Body::empty()).unwrap()).await.unwrap()
+        gate.respond(request.body(Body::empty()).unwrap()).await
     }
 
     #[tokio::test]

@@ -1,13 +1,16 @@
 //! Listeners and connections: HTTP/1.1 and HTTP/2 without TLS (by prior knowledge) on one port.
 
+use std::convert::Infallible;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use axum::body::Body;
+use axum::http::Request;
 use coterie_env::{Env, Listener};
+use futures_util::FutureExt as _;
 
 #[cfg(not(feature = "sim"))]
 use hyper_util::rt::TokioExecutor as Executor;
@@ -18,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::gate::Gate;
 use crate::base::limits::{BACKOFF_MS_MAX, CONNECTION_END_MS_MAX, CONNECTIONS_MAX};
 use crate::base::shutdown::Shutdown;
 
@@ -31,7 +35,7 @@ const WINDOW_BYTES_PER_STREAM: u32 = 512;
 #[derive(Clone)]
 struct Server {
     env: Env,
-    routes: Router,
+    gate: Gate,
     shutdown: Shutdown,
     connections: Arc<Semaphore>,
 }
@@ -56,8 +60,8 @@ impl<F: Future<Output: Send> + Send + 'static> hyper::rt::Executor<F> for Execut
 }
 
 /// Serves connections on these listeners until the process stops.
-pub(crate) fn tcp(env: &Env, listeners: Vec<Box<dyn Listener>>, routes: &Router, shutdown: &Shutdown) {
-    let server = Server::new(env, routes, shutdown);
+pub(crate) fn tcp(env: &Env, listeners: Vec<Box<dyn Listener>>, gate: &Gate, shutdown: &Shutdown) {
+    let server = Server::new(env, gate, shutdown);
     for listener in listeners {
         env.spawn.spawn("listen-tcp", Box::pin(accept(server.clone(), listener)));
     }
@@ -68,7 +72,7 @@ pub(crate) fn tcp(env: &Env, listeners: Vec<Box<dyn Listener>>, routes: &Router,
 /// # Errors
 /// `AddrInUse` if another process serves the socket, or an error of the file system. A path that is too long for a socket
 /// is only logged, because the loopback port serves the same API.
-pub(crate) fn socket(env: &Env, path: &Path, routes: &Router, shutdown: &Shutdown) -> io::Result<()> {
+pub(crate) fn socket(env: &Env, path: &Path, gate: &Gate, shutdown: &Shutdown) -> io::Result<()> {
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
         let message = format!("another process serves the socket {}", path.display());
         return Err(io::Error::new(io::ErrorKind::AddrInUse, message));
@@ -87,14 +91,14 @@ pub(crate) fn socket(env: &Env, path: &Path, routes: &Router, shutdown: &Shutdow
         Err(error) => return Err(error),
     };
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(SOCKET_MODE))?;
-    env.spawn.spawn("listen-socket", Box::pin(accept(Server::new(env, routes, shutdown), listener)));
+    env.spawn.spawn("listen-socket", Box::pin(accept(Server::new(env, gate, shutdown), listener)));
     Ok(())
 }
 
 impl Server {
-    fn new(env: &Env, routes: &Router, shutdown: &Shutdown) -> Self {
+    fn new(env: &Env, gate: &Gate, shutdown: &Shutdown) -> Self {
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        Self { env: env.clone(), routes: routes.clone(), shutdown: shutdown.clone(), connections }
+        Self { env: env.clone(), gate: gate.clone(), shutdown: shutdown.clone(), connections }
     }
 
     /// Waits for a permit for one more connection. Returns `None` when the process stops.
@@ -176,7 +180,9 @@ where
         .max_pending_accept_reset_streams(CONNECTIONS_MAX)
         .max_local_error_reset_streams(None)
         .initial_connection_window_size(streams.saturating_mul(WINDOW_BYTES_PER_STREAM));
-    let service = TowerToHyperService::new(server.routes.clone());
+    let gate = server.gate.clone();
+    let respond = move |request: Request<_>| gate.clone().respond(request.map(Body::new)).map(Ok::<_, Infallible>);
+    let service = TowerToHyperService::new(tower::service_fn(respond));
     let served = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(served);
     let ended = tokio::select! {
@@ -194,10 +200,10 @@ where
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
     use std::sync::Mutex;
 
-    use axum::body::{Body, Bytes};
+    use axum::Router;
+    use axum::body::Bytes;
     use axum::routing::get;
     use futures_util::StreamExt as _;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -216,7 +222,7 @@ mod tests {
     }
 
     /// Returns a route whose response never ends, and a receiver that completes when the response is dropped.
-    fn endless() -> (Router, oneshot::Receiver<()>) {
+    fn endless() -> (Gate, oneshot::Receiver<()>) {
         let (sender, ended) = oneshot::channel();
         let signal = Arc::new(Mutex::new(Some(DropSignal(Some(sender)))));
         let handler = move || {
@@ -230,7 +236,7 @@ mod tests {
                 Body::from_stream(first.chain(rest))
             }
         };
-        (Router::new().route("/", get(handler)), ended)
+        (Gate::open(Router::new().route("/", get(handler))), ended)
     }
 
     #[tokio::test]
@@ -291,7 +297,7 @@ mod tests {
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
         let env = coterie_env::real::real();
         let shutdown = Shutdown::default();
-        let routes = Router::new().route("/", get(|| async { "here" }));
+        let routes = Gate::open(Router::new().route("/", get(|| async { "here" })));
         socket(&env, &path, &routes, &shutdown).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, SOCKET_MODE);
         let mut client = UnixStream::connect(&path).await.unwrap();

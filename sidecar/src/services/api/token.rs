@@ -3,10 +3,9 @@
 //! Every process in the pod reaches the API, and so does an attacker who can make an application there fetch a URL. Only
 //! a caller that was given the token can send it.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};
-use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use coterie_core::{ErrorCode, Rejection};
 use ring::digest::{Digest, SHA256, digest};
@@ -31,18 +30,18 @@ impl Token {
             scheme.eq_ignore_ascii_case(SCHEME) && digest(&SHA256, token.trim_ascii()).as_ref() == self.0.as_ref()
         })
     }
-}
 
-/// Rejects a request that does not have the token.
-pub(super) async fn check(State(token): State<Token>, request: Request, next: Next) -> Response {
-    if token.matches(request.headers()) {
-        return next.run(request).await;
+    /// Returns the response to a request that does not have the token, or `None` if it has.
+    pub(super) fn reject(&self, request: &Request) -> Option<Response> {
+        if self.matches(request.headers()) {
+            return None;
+        }
+        // An address bar cannot send the token. The page holds no data, and asks for it.
+        if page::is_requested(request) {
+            return Some((StatusCode::FORBIDDEN, page::response()).into_response());
+        }
+        let message = "this sidecar requires its API token: set COTERIE_TOKEN, which the SDKs and `coterie` \
+                       send, or send the header `authorization: Bearer TOKEN`";
+        Some(error::reject(request.headers(), Rejection::new(ErrorCode::Forbidden, message)))
     }
-    // An address bar cannot send the token. The page holds no data, and asks for it.
-    if page::is_requested(&request) {
-        return (StatusCode::FORBIDDEN, page::response()).into_response();
-    }
-    let message = "this sidecar requires its API token: set COTERIE_TOKEN, which the SDKs and `coterie` \
-                   send, or send the header `authorization: Bearer TOKEN`";
-    error::reject(request.headers(), Rejection::new(ErrorCode::Forbidden, message))
 }

@@ -39,7 +39,7 @@ pub(super) fn respond<T: prost::Message + 'static>(
 }
 
 /// Puts the message that [`respond`] encoded before the response body.
-pub(super) async fn prepend(mut response: axum::response::Response) -> axum::response::Response {
+pub(in crate::services::api) fn prepend(mut response: axum::response::Response) -> axum::response::Response {
     match response.extensions_mut().remove::<FirstFrame>() {
         None => response,
         first => response.map(|rest| Body::new(PrefixedBody { first, rest })),
