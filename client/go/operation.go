@@ -25,6 +25,19 @@ const (
 	fieldCancel      = 18
 )
 
+// batchCodec passes encoded batches to and from gRPC, as *[]byte.
+type batchCodec struct{}
+
+func (batchCodec) Name() string { return "proto" }
+
+func (batchCodec) Marshal(batch any) ([]byte, error) { return *batch.(*[]byte), nil }
+
+// Unmarshal keeps the bytes. gRPC gives a codec of this interface a copy.
+func (batchCodec) Unmarshal(encoded []byte, batch any) error {
+	*batch.(*[]byte) = encoded
+	return nil
+}
+
 // operation is one attempt of a call on an [operationStream].
 type operation struct {
 	encoded  []byte        // the fields of the message Operation, without the ID and the timeout

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"coterie.dev/client/go/internal/wire"
 )
@@ -154,7 +153,7 @@ func (s *operationStream) wakeSender() {
 
 // run opens the stream, and receives results until it breaks.
 func (s *operationStream) run(connection *grpc.ClientConn) {
-	stream, err := wire.NewOperationsClient(connection).Stream(s.lifetime)
+	stream, err := wire.NewOperationsClient(connection).Stream(s.lifetime, grpc.ForceCodec(batchCodec{}))
 	if err != nil {
 		s.fail(fromOpening(err))
 		return
@@ -162,12 +161,12 @@ func (s *operationStream) run(connection *grpc.ClientConn) {
 	go s.send(stream)
 
 	for {
-		var batch emptypb.Empty // keeps all fields encoded, because it knows none
+		var batch []byte
 		if err := stream.RecvMsg(&batch); err != nil {
 			s.fail(whyBroken(stream, err))
 			return
 		}
-		if !s.deliver(batch.ProtoReflect().GetUnknown()) {
+		if !s.deliver(batch) {
 			s.fail(&Error{Code: ErrDisconnected, Message: "the sidecar sent malformed results", Retry: RetryLater})
 			return
 		}
@@ -198,12 +197,8 @@ func (s *operationStream) send(stream grpc.ClientStream) {
 			runtime.Gosched()
 		}
 
-		if encoded := s.takeBatch(); len(encoded) > 0 {
-			var batch emptypb.Empty
-			batch.ProtoReflect().SetUnknown(encoded)
-			if stream.SendMsg(&batch) != nil {
-				return // the receiver gets the cause
-			}
+		if batch := s.takeBatch(); len(batch) > 0 && stream.SendMsg(&batch) != nil {
+			return // the receiver gets the cause
 		}
 	}
 }

@@ -26,6 +26,8 @@ pub enum Client {
     Stream,
     /// The Rust SDK.
     Rust,
+    /// The operation stream with grpc-go, without an SDK: what Go and its gRPC library alone cost.
+    GoStream,
     /// The Go SDK.
     Go,
     /// The Python SDK, with asyncio.
@@ -44,6 +46,7 @@ impl Client {
         match self {
             Self::Stream => "stream",
             Self::Rust => "rust",
+            Self::GoStream => "go_stream",
             Self::Go => "go",
             Self::Python => "python",
             Self::Unary => "unary",
@@ -196,6 +199,8 @@ async fn drive(client: Client, endpoint: String, share: LoadShare) -> Result<Sam
         Client::Rust => share.run(slots::sdk(&endpoint, share.slots.len())?).await,
         Client::Unary => share.run(slots::unary(endpoint, share.slots.len()).await?).await,
         Client::Http => share.run(slots::http(&endpoint, share.slots.len()).await?).await,
-        Client::Go | Client::Python | Client::EtcdGo => bail!("the generator of {} was not built", client.label()),
+        Client::GoStream | Client::Go | Client::Python | Client::EtcdGo => {
+            bail!("the generator of {} was not built", client.label())
+        }
     }
 }

@@ -1,4 +1,4 @@
-// Generator puts the benchmark's load on Coterie through its Go SDK, or on etcd through its Go client.
+// Generator puts the benchmark's load on Coterie, with its Go SDK or without, or on etcd through its Go client.
 //
 // It opens one connection for each endpoint among its arguments, prints "ready", warms up, measures, and prints the
 // latency of each measured operation in nanoseconds, one on a line. The first failed operation ends it with status 1.
@@ -29,7 +29,7 @@ const (
 )
 
 var (
-	system    = flag.String("system", "coterie", "coterie or etcd")
+	client    = flag.String("client", "go", "go, go_stream or etcd_go")
 	operation = flag.String("operation", "write", "write or read_linearizable")
 	inFlight  = flag.Int("in-flight", 64, "the operations in flight, spread over the connections")
 	warmUp    = flag.Float64("warm-up", 1, "the seconds before the measurement")
@@ -142,7 +142,8 @@ func randomValues() [][]byte {
 
 func main() {
 	flag.Parse()
-	connect := map[string]func(string) (connection, error){"coterie": connectCoterie, "etcd": connectEtcd}[*system]
+	clients := map[string]func(string) (connection, error){"go": connectCoterie, "go_stream": connectStream, "etcd_go": connectEtcd}
+	connect := clients[*client]
 	if connect == nil || flag.NArg() == 0 || (*operation != "write" && *operation != "read_linearizable") {
 		log.Fatal("usage: generator [OPTION…] ENDPOINT…; -help lists the options")
 	}

@@ -38,7 +38,7 @@ impl Programs {
         for caller @ Caller { client, is_baseline, .. } in options.callers() {
             let build = match client {
                 _ if programs.contains_key(&(client, is_baseline)) => continue,
-                Client::Go | Client::EtcdGo => build_go,
+                Client::GoStream | Client::Go | Client::EtcdGo => build_go,
                 Client::Python => install_python,
                 Client::Stream | Client::Rust | Client::Unary | Client::Http => continue,
             };
@@ -66,13 +66,13 @@ impl Programs {
 fn build_go(client: Client, tree: &Path, directory: &Path) -> Result<Program> {
     let module = directory.join("go");
     std::fs::create_dir_all(&module).with_context(|| format!("create {}", module.display()))?;
-    for file in ["go.mod", "go.sum", "main.go"] {
+    for file in ["go.mod", "go.sum", "main.go", "stream.go"] {
         std::fs::copy(format!("{GENERATORS}/go/{file}"), module.join(file)).with_context(|| format!("copy {file}"))?;
     }
 
     go(&module, &["mod", "edit", "-replace", &format!("coterie.dev/client/go={}/client/go", tree.display())])?;
     go(&module, &["build", "-mod=mod", "-buildvcs=false", "-o", "generator", "."])?;
-    Ok(Program { path: module.join("generator"), arguments: ["--system", client.system().label()].map(OsString::from) })
+    Ok(Program { path: module.join("generator"), arguments: ["--client", client.label()].map(OsString::from) })
 }
 
 /// Installs the SDK into a virtual environment. pip installs a directory again even if its version is the same.
