@@ -5,6 +5,7 @@ import multiprocessing
 import signal
 import sys
 import time
+from concurrent.futures import ProcessPoolExecutor
 
 import coterie
 from coterie import sync
@@ -18,11 +19,20 @@ def count_and_hang() -> None:
     time.sleep(3_600)
 
 
+def read_count() -> int:
+    return client.map(NAME).counter("count").get()
+
+
 def convert(job: sync.Job[int]) -> int:
-    with multiprocessing.get_context(METHOD).Pool(1) as pool:
+    context = multiprocessing.get_context(METHOD)
+    with context.Pool(1) as pool:
         pool.apply_async(count_and_hang)
         client.map(NAME).latch("count", job.value).wait()
-    return job.value
+    with ProcessPoolExecutor(1, context) as executor:
+        # The child starts in this block, and must not inherit its end.
+        with sync.timeout(0):
+            count = executor.submit(read_count)
+        return count.result()
 
 
 async def run_async() -> None:

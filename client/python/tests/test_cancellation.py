@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager, ExitStack, suppress
 
 import pytest
 from support import FaultProxy, until, until_waiting
 
-from coterie import Client, Queue, Term
+from coterie import Client, Queue, Term, sync
 
 
 async def stay_in(context: AbstractAsyncContextManager[object]) -> None:
@@ -89,6 +89,33 @@ async def test_a_grant_that_arrives_after_the_cancellation_is_released_before_th
         proxy.delivers_responses.set()
     async with lock.acquire(wait=20):
         pass
+
+
+@pytest.mark.parametrize("blocks", [False, True])
+async def test_a_block_that_times_out_does_not_wait_for_a_silent_sidecar(
+    clients: list[Client], proxy: FaultProxy, name: str, blocks: bool
+) -> None:
+    loop = asyncio.get_running_loop()
+    client, blocking = Client(proxy.endpoint, timeout=60), sync.Client(proxy.endpoint, timeout=60)
+
+    async def hold() -> None:
+        async with asyncio.timeout(None) as limit, client.lock(name):
+            proxy.delivers_responses.clear()
+            limit.reschedule(0)
+            await asyncio.Event().wait()
+
+    def hold_blocking() -> None:
+        with ExitStack() as limit, blocking.lock(name):
+            loop.call_soon_threadsafe(proxy.delivers_responses.clear)
+            limit.enter_context(sync.timeout(0))
+            sync.sleep(1)
+
+    holding = asyncio.create_task(asyncio.to_thread(hold_blocking) if blocks else hold())
+    await asyncio.wait([holding], timeout=20)
+    assert isinstance(holding.exception(), TimeoutError)
+    proxy.delivers_responses.set()
+    async with clients[0].lock(name).acquire(wait=20):
+        await client.close()
 
 
 async def test_a_lead_that_is_cancelled_twice_releases_once_its_work_has_stopped(

@@ -127,9 +127,12 @@ RAISED: list[Callable[[], BaseException]] = [
 async def test_nothing_that_a_handler_raises_stalls_its_worker(
     group: Group, clients: list[Client], blocks: bool
 ) -> None:
+    # On the main thread, KeyboardInterrupt is Ctrl-C, and ends the program.
+    raised = [*RAISED, KeyboardInterrupt] if blocks else RAISED
+
     def handle(job: Job[int]) -> str:
-        if job.value < len(RAISED):
-            raise RAISED[job.value]()
+        if job.value < len(raised):
+            raise raised[job.value]()
         return "works"
 
     async def handle_async(job: Job[int]) -> str:
@@ -140,10 +143,10 @@ async def test_nothing_that_a_handler_raises_stalls_its_worker(
     blocking.handle("mail", handle)
     run = asyncio.create_task(asyncio.to_thread(blocking.run) if blocks else worker.run())
     try:
-        for number in range(len(RAISED)):
+        for number in range(len(raised)):
             with pytest.raises(Error, match="task_failed"):
                 await group.queue("mail").typed().call(number, max_attempts=1)
-        assert await group.queue("mail").typed().call(len(RAISED)) == "works"
+        assert await group.queue("mail").typed().call(len(raised)) == "works"
     finally:
         worker.stop()
         blocking.stop()
@@ -187,6 +190,7 @@ async def test_an_empty_result_is_a_reply(group: Group) -> None:
     async with running(worker):
         for queue, reply in (("json", b"null"), ("raw", b"")):
             assert await (await group.queue(queue).submit("", complete_when="replied")).end() == reply
+        assert await (await group.queue("json").submit("null", complete_when="acknowledged")).end() is None
 
 
 async def test_a_raw_consumer_starts_a_task_and_requeues_it_with_a_reason(group: Group) -> None:

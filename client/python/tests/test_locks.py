@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from typing import Any
 
 import pytest
@@ -93,6 +94,17 @@ async def test_a_broken_connection_frees_a_lock_at_once_and_its_holder_knows(
                 proxy.restore()
                 await held.lost()
                 assert await first_token(clients[1], name) > held.token
+
+
+async def test_a_holder_that_blocks_its_loop_sees_a_broken_connection(clients: list[Client], name: str) -> None:
+    async with Client(clients[0].endpoint) as client:
+        with pytest.raises(Error, match="token_unknown"):
+            async with client.lock(name).acquire(ttl=3_600) as held:
+                assert held.is_held()
+                transport = client._connection.link().channel()._transport
+                assert transport._socket is not None
+                transport._socket.shutdown(socket.SHUT_RDWR)
+                assert not held.is_held()
 
 
 async def test_an_acquire_without_a_block_cannot_pass_for_success(name: str) -> None:

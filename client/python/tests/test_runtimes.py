@@ -81,6 +81,15 @@ def test_a_call_blocks_only_its_greenlet(endpoints: list[str], name: str, librar
     )
 
 
+def test_without_patches_a_call_in_the_main_greenlet_lets_the_others_run(endpoints: list[str], name: str) -> None:
+    program = (
+        "import gevent, sys; from coterie import sync\n"
+        "latch = sync.Client(sys.argv[1]).map(sys.argv[2]).latch('open', 1)\n"
+        "gevent.spawn(latch.count_down); latch.wait()"
+    )
+    subprocess.run([sys.executable, "-c", program, endpoints[0], name], timeout=50, check=True)
+
+
 @pytest.mark.parametrize(
     ("style", "method"), [("sync", "fork"), ("asyncio", "fork"), ("sync", "spawn"), ("sync", "forkserver")]
 )

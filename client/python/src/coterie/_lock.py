@@ -145,6 +145,10 @@ class Acquisition(ABC, Generic[G]):
         renewing = create_untraced_task(self.lock.connection.tracer, guard.keep())
         try:
             yield guard
+        except asyncio.CancelledError:
+            renewing.cancel()
+            await self.lock.connection.undo(guard.release())
+            raise
         except BaseException:
             renewing.cancel()
             # If the release fails, the lease expires.

@@ -15,6 +15,7 @@ import asyncio
 import contextvars
 import inspect
 import math
+import os
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -58,12 +59,21 @@ _deadline = contextvars.ContextVar("coterie_deadline", default=math.inf)
 _caller: contextvars.ContextVar[_Call[Any]] = contextvars.ContextVar("coterie_caller")
 
 
+def _leave_blocks() -> None:
+    """A child of a pool never leaves the timeout or the callback in which it was forked."""
+    _scope.set(None)
+    _deadline.set(math.inf)
+
+
+os.register_at_fork(after_in_child=_leave_blocks)
+
+
 @contextmanager
 def timeout(seconds: float | None) -> Iterator[None]:
     """Limits the SDK's blocking calls in a `with` block to `seconds` in total, like `asyncio.timeout`.
 
-    A call that is not done by then is cancelled, and raises `TimeoutError`. Other code is not interrupted, and neither
-    are calls that release or close something. With 0, a call only returns what has already arrived.
+    A call that is not done by then is cancelled, and raises `TimeoutError`. Other code is not interrupted. A call that
+    releases or closes something gets a second even after that. With 0, a call only returns what has already arrived.
     """
     token = _deadline.set(min(_deadline.get(), math.inf if seconds is None else time.monotonic() + seconds))
     try:
@@ -95,8 +105,8 @@ def run(work: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[object]]
 
 
 def run_cleanup(work: Callable[[], Awaitable[T]]) -> T:
-    """Runs `work()` like `run`, even after the caller's timeout or cancellation."""
-    return _Call(work, None, math.inf, None).run()
+    """Runs `work()` like `run`, even after the caller's cancellation, and briefly after its timeout."""
+    return _Call(work, None, max(_deadline.get(), time.monotonic() + INTERRUPT_WAIT), None).run()
 
 
 class _Call(Generic[T]):

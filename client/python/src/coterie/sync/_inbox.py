@@ -28,16 +28,17 @@ class Inbox(Protocol[T]):
 
 def new_inbox() -> Inbox[T]:
     """Returns an inbox that only the calling thread or greenlet may read."""
-    if has_gevent_patches() or _is_in_gevent_greenlet():
+    if has_gevent_patches() or _has_gevent_hub():
         return _GeventInbox()
     if has_eventlet_patches():
         return _EventletInbox()
     return _queue.SimpleQueue()
 
 
-def _is_in_gevent_greenlet() -> bool:
-    greenlets = sys.modules.get("gevent.greenlet")
-    return greenlets is not None and isinstance(sys.modules["greenlet"].getcurrent(), greenlets.Greenlet)
+def _has_gevent_hub() -> bool:
+    """Returns whether this thread runs greenlets, as it may without patches. `gevent.get_hub` would create a hub."""
+    hubs = sys.modules.get("gevent._hub_local")
+    return hubs is not None and hubs.get_hub_if_exists() is not None
 
 
 class _GeventInbox(Generic[T]):

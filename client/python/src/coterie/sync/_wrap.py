@@ -184,7 +184,7 @@ def _hold(create: Callable[[], AbstractAsyncContextManager[T]], wrap: Callable[[
     except BaseException:
         # The block's exception stays in this thread, and outranks a failed release.
         if process == os.getpid():
-            with suppress(Error):
+            with suppress(Error, TimeoutError):
                 run_cleanup(lambda: context.__aexit__(None, None, None))
         raise
     # A forked child that leaves the block must not release what its parent holds.
