@@ -129,14 +129,23 @@ func (h *queueHandler) process(ctx context.Context, task *Task, beats *heartbeat
 	h.settleFailure(held, task, err)
 }
 
-// run calls the handler, and turns its panic into an error.
+// run calls the handler, and turns its panic or the end of its goroutine into an error.
 func (h *queueHandler) run(ctx context.Context, task *Task) (reply []byte, err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
+	err = errors.New("the handler called runtime.Goexit")
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
+			}
+		}()
+		if reply, err = h.handle(ctx, task); err != nil {
+			_, _ = err.Error(), errors.As(err, new(permanentError)) // these panic if the error is a nil pointer
 		}
 	}()
-	return h.handle(ctx, task)
+	<-done
+	return reply, err
 }
 
 // settleFailure logs why a task failed, and requeues or fails it.

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -104,6 +106,21 @@ func TestATaskThatCannotSucceedIsADeadLetterWithItsReason(t *testing.T) {
 			t.Errorf("%s ended with %v", value, err)
 		}
 	}
+}
+
+func TestNeitherANilPointerAsErrorNorGoexitStallsAWorker(t *testing.T) {
+	queue, worker := newWorker(t, 0)
+	Handle(worker, "tasks", HandlerOptions{}, func(_ context.Context, task *Task, _ int) (int, error) {
+		switch task.AttemptsUsed() {
+		case 1:
+			return 0, (*fs.PathError)(nil)
+		case 2:
+			runtime.Goexit()
+		}
+		return task.AttemptsUsed(), nil
+	})
+	runWorker(t, worker)
+	mustReply(t, submitTyped(t, NewTypedQueue[int, int](queue, nil), 0), 3)
 }
 
 func TestAHandlerIsCancelledWhenItsTaskIsLostAndTheWorkerContinues(t *testing.T) {
