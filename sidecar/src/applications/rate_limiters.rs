@@ -24,6 +24,7 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 
 use crate::base::limits::{BACKOFF_MS_MAX, PERMIT_WAITERS_MAX};
 use crate::base::partitions::Partitions;
+use crate::base::rejections::invalid;
 use crate::routing::router::Router;
 use crate::transport::client::{Peers, rejection_of, to_wire};
 
@@ -48,7 +49,15 @@ struct Inner {
 
 struct ServedQueue {
     waiters: WaiterQueue<oneshot::Sender<Result<(), ProposeError>>>,
-    changed: Arc<Notify>,
+    signals: Arc<QueueSignals>,
+}
+
+#[derive(Default)]
+struct QueueSignals {
+    /// Wakes the task that serves the queue.
+    changed: Notify,
+    /// Fires whenever that task finds that the first waiter does not fit the window.
+    blocked: Notify,
 }
 
 /// The entry that counts the permits of a rate limiter.
@@ -67,6 +76,8 @@ pub struct LimiterAddress {
 pub struct PermitRequest {
     permits: i64,
     options: AdditionOptions,
+    /// 0: no limit.
+    wait_ms: u64,
 }
 
 impl PermitRequest {
@@ -75,11 +86,20 @@ impl PermitRequest {
     /// # Errors
     /// `invalid_argument`, naming the field.
     pub fn new(permits: u64, limit: u64, period_ms: u64) -> Result<Self, Rejection> {
+        if limit == 0 {
+            return Err(invalid("limit", "is 0 or missing; give the permits of one window"));
+        }
         validate::in_range("limit", limit, 1..=i64::MAX.cast_unsigned(), " permits")?;
         validate::in_range("permits", permits, 1..=limit, ", which is the limit")?;
         validate::in_range("period_ms", period_ms, ENTRY_TTL_MS_MIN..=ENTRY_TTL_MS_MAX, " milliseconds")?;
         let options = AdditionOptions { limit: limit.cast_signed(), period_ms, fence: None };
-        Ok(Self { permits: permits.cast_signed(), options })
+        Ok(Self { permits: permits.cast_signed(), options, wait_ms: 0 })
+    }
+
+    /// Limits the wait for a window that has the permits. 0 is no limit.
+    #[must_use]
+    pub fn waiting(self, wait_ms: u64) -> Self {
+        Self { wait_ms, ..self }
     }
 
     /// Sets the fence of the addition that grants the permits.
@@ -102,7 +122,7 @@ impl Drop for QueuedWaiter<'_> {
         if let Some(queue) = self.limiters.queues().get_mut(self.address)
             && queue.waiters.remove(&self.ticket).is_some()
         {
-            queue.changed.notify_one();
+            queue.signals.changed.notify_one();
         }
     }
 }
@@ -134,7 +154,7 @@ impl RateLimiters {
         Self(Arc::new(Inner { env: env.clone(), router, peers, partitions, queues, arrivals, capacity }))
     }
 
-    /// Takes permits, and waits for them without limit. Cancelling the call leaves the queue.
+    /// Takes permits. Returns `false` if the wait ends first. Cancelling the call leaves the queue.
     ///
     /// # Errors
     /// `no_quorum` if the partition has no leader for `patience`; `overloaded`; any rejection of the addition.
@@ -143,7 +163,7 @@ impl RateLimiters {
         address: &LimiterAddress,
         request: &PermitRequest,
         patience: Duration,
-    ) -> Result<(), Rejection> {
+    ) -> Result<bool, Rejection> {
         let Inner { env, router, .. } = &*self.0;
         let arrived_ms = env.clock.monotonic_ms();
         let wait_at = |member: MemberName| async move {
@@ -160,9 +180,9 @@ impl RateLimiters {
         &self,
         member: &MemberName,
         address: &LimiterAddress,
-        PermitRequest { permits, options }: &PermitRequest,
+        PermitRequest { permits, options, wait_ms }: &PermitRequest,
         waited_ms: u64,
-    ) -> Result<(), ProposeError> {
+    ) -> Result<bool, ProposeError> {
         let request = peer::TakePermitsRequest {
             partition: Some(to_wire(&address.partition)),
             map: address.map.to_string(),
@@ -171,12 +191,13 @@ impl RateLimiters {
             limit: options.limit.cast_unsigned(),
             period_ms: options.period_ms,
             waited_ms,
+            wait_ms: *wait_ms,
             fence: command::encode(&options.fence).into(),
         };
         let _listening = self.0.peers.listen_to(member);
         let response = self.0.peers.client(member)?.take_permits(request).await;
         match response.ok().and_then(|response| response.into_inner().result) {
-            Some(PeerResult::Taken(_)) => Ok(()),
+            Some(PeerResult::Taken(is_taken)) => Ok(is_taken),
             Some(PeerResult::Failure(failure)) => Err(rejection_of(failure).into()),
             Some(PeerResult::NotLeader(peer::NotLeader { leader })) if !leader.is_empty() => {
                 Err(ProposeError::NotLeader(Some(MemberName(leader))))
@@ -189,9 +210,9 @@ impl RateLimiters {
     pub(crate) async fn take_here(
         &self,
         address: &LimiterAddress,
-        PermitRequest { permits, options }: &PermitRequest,
+        PermitRequest { permits, options, wait_ms }: &PermitRequest,
         waited_ms: u64,
-    ) -> Result<(), ProposeError> {
+    ) -> Result<bool, ProposeError> {
         let local = self.0.partitions.get(&address.partition).ok_or(ProposeError::NotLeader(None))?;
         if !local.is_leading() {
             return Err(not_leader(&local));
@@ -204,24 +225,36 @@ impl RateLimiters {
         let arrived_ms = i128::from(self.0.env.clock.monotonic_ms()) - i128::from(waited_ms);
         let ticket = (arrived_ms, self.0.arrivals.fetch_add(1, Ordering::Relaxed));
         let (responder, result) = oneshot::channel();
-        {
+        let signals = {
             let mut queues = self.queues();
             let queue = queues.entry(address.clone()).or_insert_with(|| {
-                let changed = Arc::new(Notify::new());
-                let serving = self.clone().serve(address.clone(), local, Arc::clone(&changed));
+                let signals = Arc::new(QueueSignals::default());
+                let serving = self.clone().serve(address.clone(), local, Arc::clone(&signals));
                 self.0.env.spawn.spawn("rate-limiter", Box::pin(serving));
-                ServedQueue { waiters: WaiterQueue::new(), changed }
+                ServedQueue { waiters: WaiterQueue::new(), signals }
             });
             queue.waiters.insert(ticket, *permits, options.clone(), responder);
-            queue.changed.notify_one();
-        }
-
+            queue.signals.changed.notify_one();
+            Arc::clone(&queue.signals)
+        };
         let _queued = QueuedWaiter { limiters: self, address, ticket };
-        result.await.unwrap_or(Err(ProposeError::NotLeader(None)))
+
+        // Only a full window ends a wait, so that even the shortest one gets permits that are free.
+        let time_is_over = async {
+            tokio::time::sleep(Duration::from_millis(wait_ms.saturating_sub(waited_ms))).await;
+            let blocked = signals.blocked.notified();
+            signals.changed.notify_one();
+            blocked.await;
+        };
+        tokio::select! {
+            biased;
+            result = result => result.unwrap_or(Err(ProposeError::NotLeader(None))).map(|()| true),
+            () = time_is_over, if *wait_ms > 0 => Ok(false),
+        }
     }
 
     /// Serves a queue until it is empty or this member stops leading.
-    async fn serve(self, address: LimiterAddress, local: Partition, changed: Arc<Notify>) {
+    async fn serve(self, address: LimiterAddress, local: Partition, signals: Arc<QueueSignals>) {
         loop {
             let (window, is_leading) = (Window::read(&local, &address), local.is_leading());
             let grant = {
@@ -234,9 +267,10 @@ impl RateLimiters {
             };
 
             let Some(grant) = grant else {
+                signals.blocked.notify_waiters();
                 // An application may delete or lower the entry at any time.
                 let pause_ms = window.left_ms.unwrap_or(u64::MAX).clamp(1, BACKOFF_MS_MAX);
-                let _ = tokio::time::timeout(Duration::from_millis(pause_ms), changed.notified()).await;
+                let _ = tokio::time::timeout(Duration::from_millis(pause_ms), signals.changed.notified()).await;
                 continue;
             };
             match add_permits(&local, &address, &grant, window.left_ms == Some(0)).await {

@@ -199,12 +199,13 @@ impl Service {
         peer::ProposeResponse { answers }
     }
 
-    async fn take_permits_here(&self, request: peer::TakePermitsRequest) -> Result<(), ProposeError> {
-        let peer::TakePermitsRequest { partition, map, key, permits, limit, period_ms, waited_ms, fence } = request;
+    async fn take_permits_here(&self, request: peer::TakePermitsRequest) -> Result<bool, ProposeError> {
+        let peer::TakePermitsRequest { partition, map, key, permits, limit, period_ms, waited_ms, fence, wait_ms } =
+            request;
         let (partition, _) = self.local(partition)?;
         let address = LimiterAddress { partition, map: map.as_str().into(), key: key.into() };
         let fence = command::decode("fence", &fence).map_err(|error| invalid("fence", error))?;
-        let request = PermitRequest::new(permits, limit, period_ms)?.fenced(fence);
+        let request = PermitRequest::new(permits, limit, period_ms)?.fenced(fence).waiting(wait_ms);
         self.rate_limiters.take_here(&address, &request, waited_ms).await
     }
 
@@ -457,7 +458,7 @@ impl Peer for Service {
         use peer::take_permits_response::Result as Answer;
         require_sidecar(&request)?;
         let result = match self.take_permits_here(request.into_inner()).await {
-            Ok(()) => Answer::Taken(true),
+            Ok(is_taken) => Answer::Taken(is_taken),
             Err(ProposeError::NotLeader(leader)) => Answer::NotLeader(not_leader(leader)),
             Err(ProposeError::Rejected(rejection)) => Answer::Failure(failure(&rejection)),
         };

@@ -167,14 +167,14 @@ impl Router {
 
     /// Runs a call that may wait without limit at a partition's leader, and repeats it at each new leader. The call must be
     /// safe to repeat. It fails with `no_quorum` if no leader takes it for `patience`.
-    pub(crate) async fn wait_at_leader<R>(
+    pub(crate) async fn wait_at_leader<T, R>(
         &self,
         partition: &PartitionId,
         patience: Duration,
         wait_at: impl Fn(MemberName) -> R,
-    ) -> Result<(), Rejection>
+    ) -> Result<T, Rejection>
     where
-        R: Future<Output = Result<(), ProposeError>>,
+        R: Future<Output = Result<T, ProposeError>>,
     {
         // A leader does not confirm that a call waits. One that lasts long has been taken.
         let was_taken = &AtomicBool::new(false);

@@ -69,6 +69,17 @@ all_wires! {
         assert!(taken.is_ok() && deleted.is_ok(), "deleting the entry opens a window: {taken:?}");
     }
 
+    async fn the_shortest_wait_gets_free_permits_and_ends_at_a_full_window<W: Wire>() {
+        let (wires, map) = (clients::<W>().await, unique_name("limits"));
+        let shortest = v1::TakePermitsRequest { wait_ms: 1, ..take(&map, 1, 3, HOUR_MS) };
+        for wire in &wires {
+            wire.take_permits(shortest.clone()).await.expect("a permit is free");
+        }
+        for wire in &wires {
+            assert_eq!(wire.take_permits(shortest.clone()).await.expect_err("none is left").code, "deadline_exceeded");
+        }
+    }
+
     async fn a_waiter_with_a_stale_fence_gets_no_permits<W: Wire>() {
         let (wires, map) = (clients::<W>().await, unique_name("limits"));
         let fenced = |token| {

@@ -56,7 +56,8 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("GET", "/v1/groups/{group}/self", "getSelf", "Groups.Self", unary!(self_state))
         .nonzero(&["member"]),
     Route::new("GET", "/v1/groups/{group}/wait", "waitForMembers", "Groups.WaitForMembers", unary!(wait_for_members))
-        .nonzero(&["members", "member"]),
+        .nonzero(&["members", "member"])
+        .zero_advice("choose 1 or more"),
 ];
 
 const POST_PRESENCE: Parameter = Parameter {

@@ -1,5 +1,6 @@
 //! The waits of rate limiters, latches and barriers.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use coterie_core::command::{EventKind, GroupView, MapEvent, Query, WatchScope, number_in};
@@ -61,20 +62,31 @@ impl Ops {
     ) -> Result<v1::TakePermitsResponse> {
         let v1::TakePermitsRequest { map, partition_group, key, permits, limit, period_ms, wait_ms, mut fence } =
             request;
-        self.run_wait("take_permits", call, wait_ms, "no window had the permits in time", async |ops, wait| {
+        let missed = "no window had the permits in time";
+        self.run_wait("take_permits", call, wait_ms, missed, async |ops, wait| {
             let (deadline, patience) = (wait.deadline, wait.deadline.remaining(&ops.backend().env));
             let location = ops.locate(PrimitiveKind::Map, &map, &partition_group)?;
             validate::key("key", &key)?;
-            let request = PermitRequest::new(permits.max(1), limit, period_ms)?;
+            let request = PermitRequest::new(permits.max(1), limit, period_ms)?.waiting(wait_ms.min(LOCK_WAIT_MS_MAX));
             ops.require_version("a wait for permits", version::V9)?;
             ops.resolve_fence(&mut fence, deadline).await?;
 
             let location = ops.backend().router.record(location, deadline).await?;
             let request = request.fenced(fence.map(|fence| checked_fence(&location, fence)).transpose()?);
             let address = LimiterAddress { map: location.map_name(), partition: location.partition, key: key.into() };
-            wait.begin();
-            ops.backend().rate_limiters.take(&address, &request, patience).await?;
-            Ok(v1::TakePermitsResponse {})
+
+            // The leader ends the wait, because only it knows whether the permits are being granted.
+            let mut taking = pin!(ops.backend().rate_limiters.take(&address, &request, patience));
+            let is_taken = match tokio::time::timeout(deadline.remaining(&ops.backend().env), &mut taking).await {
+                Ok(is_taken) => is_taken?,
+                Err(_) => {
+                    wait.begin();
+                    taking.await?
+                }
+            };
+            is_taken
+                .then_some(v1::TakePermitsResponse {})
+                .ok_or_else(|| Rejection::new(ErrorCode::DeadlineExceeded, missed))
         })
         .await
     }
@@ -163,7 +175,7 @@ impl Ops {
         let entrant = Some(MemberId(member)).filter(|member| member.0 != 0);
         self.run_wait("wait_for_members", call, wait_ms, "too few members joined in time", async |ops, mut wait| {
             if members == 0 {
-                return Err(invalid("members", "is missing; give the number of members to wait for"));
+                return Err(invalid("members", "is 0 or missing; give the number of members to wait for"));
             }
 
             loop {
