@@ -6,6 +6,7 @@ use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use coterie_proto::v1::{consume_response, group_event, join_stream_response, receive_response};
+use coterie_sidecar::base::limits::WAITS_MAX;
 
 const GROUP: &str = "workers";
 
@@ -213,5 +214,70 @@ async fn the_watch_of_one_membership_reports_only_its_state_and_ends_with_it() {
     };
     assert_eq!(failure.code, "member_unknown");
     drop((watcher, successor, bystander));
+    sidecar.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_acquire_that_is_repeated_on_a_second_stream_lasts_until_both_end() {
+    let sidecar = Sidecar::start().await;
+    let ((mut first, _), (mut second, _)) = (joined(&sidecar).await, joined(&sidecar).await);
+    let acquire = || v1::AcquireRequest { lock: "nightly".to_owned(), ttl_ms: 600_000, ..Default::default() };
+    let repeated = v1::Operation {
+        id: 2,
+        client_id: uuid::Uuid::now_v7().as_bytes().to_vec().into(),
+        request_id: uuid::Uuid::now_v7().as_bytes().to_vec().into(),
+        request: Some(Request::Acquire(v1::AcquireRequest { ends_with_stream: true, ..acquire() })),
+        ..Default::default()
+    };
+    let mut tokens = Vec::new();
+    for stream in [&mut first, &mut second] {
+        stream.sender.send(v1::OperationBatch { operations: vec![repeated.clone()] }).await.unwrap();
+        let Response::Acquire(granted) = stream.next(2).await else { panic!("the lock was not granted") };
+        tokens.push(granted.token);
+    }
+    assert_eq!(tokens[0], tokens[1]);
+
+    // The departure of its member shows that the first stream has ended.
+    drop(first);
+    let get = || Request::GetGroup(v1::GetGroupRequest { group: group(), ..Default::default() });
+    while !matches!(second.call(3, get()).await, Response::GetGroup(group) if group.members.len() == 1) {}
+    let renew = v1::RenewLockRequest { lock: "nightly".to_owned(), token: tokens[0], ..Default::default() };
+    let renewed = second.call(4, Request::RenewLock(renew)).await;
+    assert!(matches!(renewed, Response::RenewLock(_)), "{renewed:?}");
+
+    drop(second);
+    let mut rival = Operations::open(&sidecar).await;
+    let granted = rival.call(1, Request::Acquire(v1::AcquireRequest { wait_ms: 60_000, ..acquire() })).await;
+    assert!(matches!(granted, Response::Acquire(_)), "{granted:?}");
+    drop(rival);
+    sidecar.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_beyond_the_limit_is_rejected_and_other_calls_continue() {
+    let sidecar = Sidecar::start().await;
+    let (mut stream, _) = joined(&sidecar).await;
+    let (map, key) = (|| "limits".to_owned(), || "k".to_owned());
+    let (period_ms, wait_ms) = (3_600_000, 3_600_000);
+    let take = v1::TakePermitsRequest { map: map(), key: key(), limit: 1, period_ms, wait_ms, ..Default::default() };
+    assert!(matches!(stream.call(2, Request::TakePermits(take.clone())).await, Response::TakePermits(_)));
+
+    let (first, beyond) = (10, 10 + u64::try_from(WAITS_MAX).unwrap());
+    let mut streams = Vec::new();
+    for ids in (first..beyond).collect::<Vec<u64>>().chunks(500) {
+        let mut waiters = Operations::open(&sidecar).await;
+        waiters.send(ids.iter().map(|id| (*id, Request::TakePermits(take.clone())))).await;
+        // Operations start in order, so this result shows that the waits have started.
+        waiters.call(1, Request::Get(v1::GetEntryRequest { map: map(), key: key(), ..Default::default() })).await;
+        streams.push(waiters);
+    }
+    let Response::Failure(failure) = stream.call(3, Request::TakePermits(take)).await else {
+        panic!("it was admitted")
+    };
+    assert_eq!(failure.code, "overloaded");
+    assert!(failure.message.starts_with(&format!("{WAITS_MAX} waits")), "{}", failure.message);
+    let put = v1::PutRequest { map: map(), key: "other".to_owned(), ..Default::default() };
+    assert!(matches!(stream.call(4, Request::Put(put)).await, Response::Put(_)));
+    drop((stream, streams));
     sidecar.node.stop().await;
 }

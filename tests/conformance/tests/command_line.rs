@@ -162,6 +162,10 @@ fn a_request_without_the_token_is_rejected_over_each_protocol_with_a_hint() {
         ] {
             assert_eq!(code, "forbidden");
         }
+        let client = coterie_client::Client::connect_with_token(&up.endpoint, Default::default(), "wrong");
+        let map = client.expect("connect").map("m");
+        assert_eq!(map.put("k", "").await.expect_err("a write").code(), "forbidden");
+        assert_eq!(map.latch("k", 1).wait().await.expect_err("a wait").code(), "forbidden");
         let refused = up.run(&["status"]);
         let printed = String::from_utf8_lossy(&refused.stderr);
         assert!(!refused.status.success() && printed.contains("COTERIE_TOKEN"), "{printed}");

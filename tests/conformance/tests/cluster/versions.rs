@@ -4,8 +4,9 @@ use coterie_conformance::harness::{connect, grpc};
 use coterie_conformance::wire::CallResult;
 use coterie_conformance::wire::primitives::{acquire, add, put, put_text, share, touch, transaction};
 use coterie_conformance::wire::queues::Queue;
-use coterie_conformance::{Grpc, Http, Primitives as _, Wire, eventually};
+use coterie_conformance::{Grpc, Http, Primitives as _, Queues as _, Wire, eventually};
 use coterie_proto::v1;
+use coterie_proto::v1::tasks_client::TasksClient;
 
 use crate::failover::{Protocol, both_protocols};
 
@@ -14,6 +15,7 @@ const CAP: &str = "COTERIE_MAX_MACHINE_VERSION";
 const GROUP: &str = "crew";
 
 both_protocols!(d23_the_features_of_version_7_are_refused_by_name_until_every_member_supports_them);
+both_protocols!(before_version_9_a_requeue_drops_its_reason_and_permits_are_refused_by_name);
 
 /// Uses each feature of machine version 7 on primitives of this name. Returns the responses, each with the words that
 /// name its feature.
@@ -83,4 +85,32 @@ async fn d23_the_features_of_version_7_are_refused_by_name_until_every_member_su
     until_accepted(grpc(&cluster, 0), "unary").await;
     until_accepted(connect::<Grpc<true>>(&cluster, 1), "stream").await;
     until_accepted(connect::<Http>(&cluster, 2), "http").await;
+}
+
+async fn before_version_9_a_requeue_drops_its_reason_and_permits_are_refused_by_name(protocol: Protocol) {
+    let mut cluster = protocol.prepare_cluster();
+    cluster.set_variable(CAP, "8");
+    protocol.start(&cluster, &[0, 1, 2]).await;
+    cluster.wait_ready(coterie_cli::local::READY_TIMEOUT).await.expect("the members become ready");
+    let (wire, queue) = (grpc(&cluster, 0), Queue { group: GROUP.to_owned(), name: "mail".to_owned() });
+    wire.create(GROUP, None).await.expect("create");
+
+    let complete_when = v1::CompleteWhen::Accepted.into();
+    wire.submit(v1::SubmitRequest { complete_when, ..queue.task("x") }).await.expect("submit");
+    let mut tasks = wire.consume(&queue, 1).await.expect("consume");
+    let first = tasks.task().await;
+    let requeue = v1::RequeueRequest {
+        group: queue.group.clone(),
+        queue: queue.name.clone(),
+        task: first.task,
+        attempt: first.attempt,
+        reason: "no route".to_owned(),
+        ..Default::default()
+    };
+    TasksClient::connect(cluster.endpoint(0)).await.expect("connect").requeue(requeue).await.expect("requeue");
+    assert_eq!(tasks.task().await.attempt, first.attempt + 1);
+
+    let (map, key) = ("limits".to_owned(), "k".to_owned());
+    let take = v1::TakePermitsRequest { map, key, limit: 1, period_ms: 100, ..Default::default() };
+    assert_eq!(wire.take_permits(take).await.expect_err("a wait for permits").code, "not_in_this_version");
 }
