@@ -9,8 +9,12 @@ use coterie_core::version::MACHINE_VERSION;
 use coterie_replication::Error;
 
 const NEXT: u32 = MACHINE_VERSION + 1;
-const UNREADABLE_MESSAGE: &str =
-    "partition data/1 has machine version 9; this binary supports up to 8: run a newer version";
+
+fn unreadable_message() -> String {
+    format!(
+        "partition data/1 has machine version {NEXT}; this binary supports up to {MACHINE_VERSION}: run a newer version"
+    )
+}
 
 /// Returns three replicas whose active machine version is the next one. The third does not support it, and has stopped
 /// before the change.
@@ -44,7 +48,7 @@ async fn a_replica_stops_at_an_unsupported_version_and_resumes_with_a_newer_rele
     cluster.start(3).await;
     until_unreadable(&cluster, 3).await;
     let old = cluster.replica(3);
-    assert_eq!(old.unreadable_reason().as_deref(), Some(UNREADABLE_MESSAGE));
+    assert_eq!(old.unreadable_reason(), Some(unreadable_message()));
     assert_eq!(old.failure(), None, "it is no failure");
     assert_eq!(old.machine_version(), version::V1);
     assert!(!groups(&old).contains(&"c".to_owned()), "nothing is applied from there on");
@@ -74,15 +78,11 @@ async fn a_replica_does_not_start_from_a_snapshot_of_an_unsupported_version() {
     .await;
     cluster.start(3).await;
     until_unreadable(&cluster, 3).await;
-    assert_eq!(
-        cluster.replica(3).unreadable_reason().as_deref(),
-        Some(UNREADABLE_MESSAGE),
-        "it was sent one, or the command"
-    );
+    assert_eq!(cluster.replica(3).unreadable_reason(), Some(unreadable_message()), "it was sent one, or the command");
     cluster.crash(node).await;
     cluster.set_machine_version(node, MACHINE_VERSION);
     match cluster.try_start(node).await {
-        Err(Error::Unreadable(why)) => assert_eq!(why, UNREADABLE_MESSAGE),
+        Err(Error::Unreadable(why)) => assert_eq!(why, unreadable_message()),
         other => panic!("{other:?}"),
     }
 }
