@@ -130,9 +130,9 @@ class Connection:
         self, method: str, message: Message, answer: type[A], *, within: float | None = None
     ) -> Coroutine[Any, Any, A]:
         """Sends a read to `Service/Method`, and retries it for `within` seconds (default: the client's timeout)."""
-        return self._call(method, message, answer, None, within)
+        return self._call(method, message, answer, None, within, mints_ids=False)
 
-    async def write(
+    def write(
         self,
         method: str,
         message: Message,
@@ -140,17 +140,10 @@ class Connection:
         request: RequestId | None = None,
         *,
         within: float | None = None,
-    ) -> A:
+    ) -> Coroutine[Any, Any, A]:
         """Sends a write like `read`. All attempts share one request ID, so the cluster applies it once."""
-        if request is not None:
-            return await self._call(method, message, answer, (request.client.bytes, request.request.bytes), within)
-        # This is `identity` without the cost of a context manager.
-        slots = self.link().slots
-        ids = slots.mint()
-        try:
-            return await self._call(method, message, answer, ids, within)
-        finally:
-            slots.finish(ids)
+        ids = None if request is None else (request.client.bytes, request.request.bytes)
+        return self._call(method, message, answer, ids, within, mints_ids=ids is None)
 
     async def once(self, method: str, message: Message, answer: type[A]) -> A:
         """Sends a request that the cluster cannot deduplicate. Retries only if it cannot have reached the sidecar."""
@@ -221,19 +214,33 @@ class Connection:
                 deadline = time.monotonic() + after_wait()
             await retries.pause(last, deadline)
 
-    async def _call(
-        self, method: str, message: Message, answer: type[A], ids: WriteId | None, within: float | None
+    async def _call(  # noqa: PLR0913
+        self,
+        method: str,
+        message: Message,
+        answer: type[A],
+        ids: WriteId | None,
+        within: float | None,
+        *,
+        mints_ids: bool,
     ) -> A:
-        """Works like `persist`, and creates nothing for retries unless the first attempt fails."""
+        """Works like `identity` and `persist`, without their cost for a call whose first attempt succeeds."""
         deadline = time.monotonic() + (self.timeout if within is None else within)
-        retries = None
-        while True:
-            try:
-                return await self._attempt(method, message, answer, ids, deadline)
-            except Error as error:
-                last = error
-            retries = retries or _Retries()
-            await retries.pause(last, deadline)
+        slots = retries = None
+        if mints_ids:
+            slots = self.link().slots
+            ids = slots.mint()
+        try:
+            while True:
+                try:
+                    return await self._attempt(method, message, answer, ids, deadline)
+                except Error as error:
+                    last = error
+                retries = retries or _Retries()
+                await retries.pause(last, deadline)
+        finally:
+            if slots and ids:
+                slots.finish(ids)
 
     def _attempt(
         self, method: str, message: Message, answer: type[A], ids: WriteId | None, deadline: float

@@ -4,7 +4,8 @@
        └── the connection fails: `unreachable`        └── the connection breaks: `disconnected` ──────┘
 
 The connection's window is returned at once. A call's window is returned only when its messages were taken, so the
-events of a slow reader stay in the sidecar, and delay no other call.
+events of a slow reader stay in the sidecar, and delay no other call. h2 sees neither the data that arrives nor those
+windows, because a frame costs it as much time as several operations.
 """
 
 from __future__ import annotations
@@ -42,7 +43,8 @@ Together they exceed the default session timeout, because closing the connection
 """
 
 FRAME_HEADER_BYTES = 9
-GOAWAY = 0x7
+DATA, GOAWAY, WINDOW_UPDATE = 0x0, 0x7, 0x8
+END_STREAM, PADDED = 0x1, 0x8
 MESSAGE_PREFIX_BYTES = 5
 """A gRPC message starts with a compression flag and its length."""
 
@@ -97,8 +99,7 @@ class Call:
         if self._messages:
             return self._messages.popleft()
         if self._used_window >= self._window // 2 and not self.is_ended:
-            self.channel._widen(self, self._used_window)
-            self.channel._flush()
+            self.channel._widen(self._id, self._used_window)
             self._used_window = 0
         return None
 
@@ -217,7 +218,7 @@ class Channel:
         target = [(":method", "POST"), (":scheme", "http"), (":authority", self._authority), (":path", path)]
         self._h2.send_headers(call._id, [*target, *self._headers, *call._headers])
         if call._window > STREAM_WINDOW:
-            self._widen(call, call._window - STREAM_WINDOW)
+            self._widen(call._id, call._window - STREAM_WINDOW)
         self._calls[call._id] = call
         call.is_started = True
 
@@ -238,10 +239,10 @@ class Channel:
             self._h2.send_data(call._id, bytes(unsent[:room]), end_stream=call._is_complete and len(unsent) <= room)
             del unsent[:room]
 
-    def _widen(self, call: Call, size: int) -> None:
-        # The frame that is being handled may have ended the stream.
-        with suppress(StreamClosedError):
-            self._h2.increment_flow_control_window(size, call._id)
+    def _widen(self, stream_id: int, size: int) -> None:
+        """Lets the sidecar send so many more bytes on a stream, or with ID 0 on the connection."""
+        frame = bytes((0, 0, 4, WINDOW_UPDATE, 0)) + stream_id.to_bytes(4) + size.to_bytes(4)
+        self._transport.write(self._h2.data_to_send() + frame)
 
     def _end(self, call: Call, error: Error | None) -> None:
         if not call.is_started:
@@ -258,7 +259,7 @@ class Channel:
         self._transport.write(self._h2.data_to_send())
 
     def _on_data(self, data: bytes) -> None:
-        """Passes h2 one frame at a time, but no GOAWAY: after that, h2 would reject the responses that follow."""
+        """Handles one frame at a time. After a GOAWAY, h2 would reject the responses that follow."""
         self._is_silent = False
         received = self._received
         received += data
@@ -271,26 +272,35 @@ class Channel:
                     break
                 frame = bytes(received[: FRAME_HEADER_BYTES + size])
                 del received[: len(frame)]
-                if frame[3] == GOAWAY:
+                if frame[3] == DATA:
+                    self._on_data_frame(frame)
+                elif frame[3] == GOAWAY:
                     self.takes_calls = False
                     self._fail_waiting(self.unreachable("it is closing the connection"))
-                    continue
-                for event in self._h2.receive_data(frame):
-                    self._on_event(event)
+                else:
+                    for event in self._h2.receive_data(frame):
+                        self._on_event(event)
         except ProtocolError as error:
             self._on_lost(f"its response is invalid: {error}")
         self._flush()
 
+    def _on_data_frame(self, frame: bytes) -> None:
+        flags, stream_id, payload = frame[4], int.from_bytes(frame[5:FRAME_HEADER_BYTES]), frame[FRAME_HEADER_BYTES:]
+        self._used_window += len(payload)
+        if self._used_window >= CONNECTION_WINDOW // 2:
+            self._widen(0, self._used_window)
+            self._used_window = 0
+
+        if (call := self._calls.get(stream_id)) is None:
+            return
+        padding = int.from_bytes(payload[:1])
+        call._on_data(payload[1 : len(payload) - padding] if flags & PADDED else payload, len(payload))
+        if flags & END_STREAM and not call.is_ended:
+            self._end(call, _without_status())
+
     def _on_event(self, event: events.Event) -> None:
         call = self._calls.get(getattr(event, "stream_id", 0))
         match event:
-            case events.DataReceived():
-                self._used_window += event.flow_controlled_length
-                if self._used_window >= CONNECTION_WINDOW // 2:
-                    self._h2.increment_flow_control_window(self._used_window)
-                    self._used_window = 0
-                if call is not None:
-                    call._on_data(event.data, event.flow_controlled_length)
             case events.ResponseReceived() | events.TrailersReceived() if call is not None:
                 headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in event.headers}
                 if event.stream_ended is None and headers.get(":status") == "200":
@@ -299,7 +309,7 @@ class Channel:
                 else:
                     self._end(call, from_trailers(headers, self.endpoint, call.method))
             case events.StreamEnded() | events.StreamReset() if call is not None:
-                self._end(call, Error("disconnected", "the sidecar ended the call without a status", "later"))
+                self._end(call, _without_status())
             case events.WindowUpdated() if call is not None:
                 self._send(call)
             case events.WindowUpdated() | events.RemoteSettingsChanged():
@@ -307,6 +317,10 @@ class Channel:
                 for started in self._calls.values():
                     self._send(started)
                 self._start_waiting()
+
+
+def _without_status() -> Error:
+    return Error("disconnected", "the sidecar ended the call without a status", "later")
 
 
 def _authority(address: Address) -> str:

@@ -115,7 +115,7 @@ class OperationStream:
         self._is_flush_due = False
         if not (self.call.is_started and self.call.is_open()):
             return
-        while batch := self._next_batch():
+        while (self._queued or self._cancelled) and (batch := self._next_batch()):
             self.call.send(batch)
 
     def _next_batch(self) -> bytes:

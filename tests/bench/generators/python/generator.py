@@ -7,6 +7,7 @@ latency of each measured operation in nanoseconds, one on a line. The first fail
 import argparse
 import asyncio
 import contextlib
+import itertools
 import random
 import time
 
@@ -22,15 +23,16 @@ VALUE_BYTES = 256
 class Connection:
     def __init__(self, client: coterie.Client, values: list[bytes], chance: random.Random) -> None:
         self.maps = [client.map(f"map-{number}") for number in range(MAPS)]
-        self.values = values
-        self.chance = chance
+        # Drawing a number takes Python a twentieth of an operation's time, so the choices are made beforehand.
+        self.keys = itertools.cycle(chance.choices(KEYS, k=len(KEYS)))
+        self.values = itertools.cycle(chance.sample(values, len(values)))
 
     async def write(self) -> None:
-        number, key = self.chance.choice(KEYS)
-        await self.maps[number % MAPS].put(key, self.chance.choice(self.values))
+        number, key = next(self.keys)
+        await self.maps[number % MAPS].put(key, next(self.values))
 
     async def read(self) -> None:
-        number, key = self.chance.choice(KEYS)
+        number, key = next(self.keys)
         if await self.maps[number % MAPS].get(key) is None:
             raise LookupError(f"there is no key {key}")
 
