@@ -50,8 +50,7 @@ type Expiry struct {
 
 // GetWithExpiry is like [Map.Get], and also returns when the entry ends.
 func (m *Map) GetWithExpiry(ctx context.Context, key string) (Entry, Expiry, error) {
-	found, err := m.get(ctx, key, Linearizable)
-	return entry(found.GetEntry()), Expiry{At: optionalTime(found.GetExpiresMs()), Ephemeral: found.GetEphemeral()}, err
+	return m.get(ctx, key, Linearizable)
 }
 
 // Touch restarts the time to live of key with ttl, or with the entry's own if ttl is zero, and returns the time to live

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"sync"
 
 	"coterie.dev/client/go/internal/wire"
 )
@@ -84,22 +85,38 @@ func (m *Map) Get(ctx context.Context, key string) (Entry, error) {
 
 // Read is like [Map.Get], with the given consistency.
 func (m *Map) Read(ctx context.Context, key string, consistency Consistency) (Entry, error) {
-	found, err := m.get(ctx, key, consistency)
-	return entry(found.GetEntry()), err
+	found, _, err := m.get(ctx, key, consistency)
+	return found, err
 }
 
-// get returns a response that has an entry, or an error.
-func (m *Map) get(ctx context.Context, key string, consistency Consistency) (*wire.GetEntryResponse, error) {
-	request := &wire.GetEntryRequest{Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Consistency: consistency.wire()}
-	found, err := m.client.maps.Get(ctx, request)
-	if err != nil {
-		return nil, err
+// entryRead has the messages of one get. They are reused, because allocating them takes a tenth of a get's time.
+type entryRead struct {
+	request  wire.GetEntryRequest
+	response wire.GetEntryResponse
+	entry    wire.Entry
+}
+
+var entryReads = sync.Pool{New: func() any { return new(entryRead) }}
+
+func (m *Map) get(ctx context.Context, key string, consistency Consistency) (Entry, Expiry, error) {
+	read := entryReads.Get().(*entryRead)
+	defer func() {
+		*read = entryRead{}
+		entryReads.Put(read)
+	}()
+	read.request = wire.GetEntryRequest{Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Consistency: consistency.wire()}
+	read.response.Entry = &read.entry
+
+	call := newCall(m.client, wire.Maps_Get_FullMethodName, &read.request, &read.response)
+	if err := call.run(ctx); err != nil {
+		return Entry{}, Expiry{}, err
 	}
-	if found.Entry == nil {
+	found := &read.response
+	if found.GetEntry().GetRevision() == 0 { // no entry has that revision
 		message := fmt.Sprintf("the map %q has no entry %q", m.name, key)
-		return nil, &Error{Code: ErrEntryUnknown, Message: message, Retry: RetryNever}
+		return Entry{}, Expiry{}, &Error{Code: ErrEntryUnknown, Message: message, Retry: RetryNever}
 	}
-	return found, nil
+	return entry(found.Entry), Expiry{At: optionalTime(found.ExpiresMs), Ephemeral: found.Ephemeral}, nil
 }
 
 // Put sets key unconditionally, and returns the entry's new revision. The entry is permanent, even if it had a time to

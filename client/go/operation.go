@@ -78,7 +78,7 @@ func (o *operation) encode(field protowire.Number, request proto.Message, size i
 	return nil
 }
 
-// decode fills the response of an operation that is done, or returns its error.
+// decode fills the response of an operation that is done, or returns its error. The response may bring empty parts to fill.
 func (o *operation) decode(field protowire.Number, response proto.Message) *Error {
 	if o.broken != nil {
 		return o.broken
@@ -89,7 +89,7 @@ func (o *operation) decode(field protowire.Number, response proto.Message) *Erro
 			return fromFailure(&failure)
 		}
 	}
-	if o.result.field != field || proto.Unmarshal(o.result.encoded, response) != nil {
+	if o.result.field != field || (proto.UnmarshalOptions{Merge: true}).Unmarshal(o.result.encoded, response) != nil {
 		return missing("result of the expected kind")
 	}
 	return nil
