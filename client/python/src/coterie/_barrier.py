@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -10,9 +9,9 @@ from typing import TYPE_CHECKING
 from coterie import _released
 from coterie._block import block
 from coterie._connection import WAIT_MS_MAX
+from coterie._entrant import until_open
 from coterie._error import Error
 from coterie._member import Member
-from coterie._stream import detach
 from coterie.v1 import coterie_pb2 as v1
 
 if TYPE_CHECKING:
@@ -46,16 +45,7 @@ class Barrier:
             return
 
         async with join as member:
-            # While the sidecar is unreachable, only the member knows that it has ended.
-            filled, ended = detach(self._filled(member.id)), detach(member.ended())
-            try:
-                done, _ = await asyncio.wait((filled, ended), return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                ended.cancel()
-                filled.cancel()
-            if filled not in done:
-                raise Error("member_unknown", "the membership ended before the barrier opened; enter again")
-            filled.result()
+            await until_open(self._filled(member.id), member.ended())
             yield member
 
     async def wait(self) -> None:

@@ -13,10 +13,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from coterie import group_event, map_event
+from coterie._entrant import until_open
 from coterie._error import TASK_LOST, Error
 from coterie._follow import follow
 from coterie._number import number_in
-from coterie._stream import detach
 from coterie.v1 import coterie_pb2 as v1
 
 if TYPE_CHECKING:
@@ -109,17 +109,7 @@ async def enter_barrier(group: Group, count: int, join: AbstractAsyncContextMana
     async with aclosing(_members(group)) as changes:
         await anext(changes)
         async with join as member:
-            filled, ended = detach(_filled(changes, count, member.id)), detach(member.ended())
-            try:
-                done, _ = await asyncio.wait((filled, ended), return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                ended.cancel()
-                filled.cancel()
-                # The watch cannot be closed while it is being read.
-                await asyncio.wait((filled,))
-            if filled not in done:
-                raise Error("member_unknown", "the membership ended before the barrier opened; enter again")
-            filled.result()
+            await until_open(_filled(changes, count, member.id), member.ended())
             await changes.aclose()
             yield member
 
