@@ -71,6 +71,12 @@ pub struct LimiterAddress {
     pub key: Arc<str>,
 }
 
+impl LimiterAddress {
+    fn query(&self) -> Query {
+        Query::Entry { map: self.map.clone(), key: self.key.clone() }
+    }
+}
+
 /// A valid request for permits.
 #[derive(Clone, Debug)]
 pub struct PermitRequest {
@@ -136,13 +142,13 @@ struct Window {
 }
 
 impl Window {
-    fn read(local: &Partition, LimiterAddress { partition: _, map, key }: &LimiterAddress) -> Self {
-        let found = local.with_machine(|machine| machine.query(&Query::Entry { map: map.clone(), key: key.clone() }));
+    fn read(local: &Partition, address: &LimiterAddress) -> Self {
+        let found = local.with_machine(|machine| machine.query(&address.query()));
         let (entry, lifetime) = found.ok().and_then(QueryResult::into_entry).unwrap_or_default();
         // An entry expires in the millisecond after its deadline.
         let left_ms = (lifetime.ttl_ms > 0).then(|| (lifetime.deadline_ms + 1).saturating_sub(local.time_ms()));
         // The addition reports an entry that holds no number.
-        let taken = if left_ms == Some(0) { 0 } else { number_in(key, entry.as_ref()).unwrap_or(0) };
+        let taken = if left_ms == Some(0) { 0 } else { number_in(&address.key, entry.as_ref()).unwrap_or(0) };
         Self { taken, left_ms }
     }
 }
@@ -173,7 +179,7 @@ impl RateLimiters {
                 false => Box::pin(self.take_at(&member, address, request, waited_ms)).await,
             }
         };
-        router.wait_at_leader(&address.partition, patience, wait_at).await
+        router.wait_at_leader(&address.partition, patience, address.query(), wait_at).await
     }
 
     async fn take_at(

@@ -166,32 +166,34 @@ impl Router {
     }
 
     /// Runs a call that may wait without limit at a partition's leader, and repeats it at each new leader. The call must be
-    /// safe to repeat. It fails with `no_quorum` if no leader takes it for `patience`.
+    /// safe to repeat. It fails with `no_quorum` if no leader takes it for `patience`, or answers `probe` after a long attempt.
     pub(crate) async fn wait_at_leader<T, R>(
         &self,
         partition: &PartitionId,
         patience: Duration,
+        probe: Query,
         wait_at: impl Fn(MemberName) -> R,
     ) -> Result<T, Rejection>
     where
         R: Future<Output = Result<T, ProposeError>>,
     {
-        // A leader does not confirm that a call waits. One that lasts long has been taken.
-        let was_taken = &AtomicBool::new(false);
+        // A long attempt has used up the time for finding the next leader. It has waited, or its leader has no quorum.
+        let was_long = &AtomicBool::new(false);
         let attempt = |member: MemberName, _, _| {
             let (waiting, started) = (wait_at(member.clone()), tokio::time::Instant::now());
             async move {
                 let waited = self.unless_deposed(partition, &member, waiting).await;
-                was_taken.fetch_or(started.elapsed() >= patience / 2, Ordering::Relaxed);
+                was_long.fetch_or(started.elapsed() >= patience / 2, Ordering::Relaxed);
                 let waited = waited.unwrap_or_else(|leader| Err(ProposeError::NotLeader(Some(leader))));
                 vec![waited.map_or_else(|error| as_read_result(proposed(error)), AttemptResult::Done)]
             }
         };
 
+        let deadline = || Deadline::after_ms(&self.0.env, u64::try_from(patience.as_millis()).unwrap_or(u64::MAX));
         loop {
-            let deadline = Deadline::after_ms(&self.0.env, u64::try_from(patience.as_millis()).unwrap_or(u64::MAX));
-            match self.route_all(partition, deadline, 1, attempt).await.pop().expect("one result for each request") {
-                Err(rejection) if rejection.code == ErrorCode::NoQuorum && was_taken.swap(false, Ordering::Relaxed) => {
+            match self.route_all(partition, deadline(), 1, attempt).await.pop().expect("one result for each request") {
+                Err(rejection) if rejection.code == ErrorCode::NoQuorum && was_long.swap(false, Ordering::Relaxed) => {
+                    self.read(partition, probe.clone(), ReadKind::Linearizable, deadline()).await?;
                 }
                 ended => return ended,
             }

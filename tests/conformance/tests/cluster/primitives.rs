@@ -184,17 +184,25 @@ fn a_lock_is_not_renewed_past_the_deadline_of_its_sidecars_session() {
 }
 
 #[test]
-fn a_wait_for_permits_fails_without_a_quorum() {
-    run(async {
-        let cluster = start_cluster().await;
-        let wire = Grpc::<true>::connect(&cluster.endpoint(0)).with_deadline(Duration::from_secs(1));
-        let (map, key, hour_ms) = ("limits".to_owned(), "k".to_owned(), 3_600_000);
-        let take =
-            v1::TakePermitsRequest { map, key, limit: 9, period_ms: hour_ms, wait_ms: hour_ms, ..Default::default() };
-        Grpc::<true>::connect(&cluster.endpoint(0)).take_permits(take.clone()).await.expect("take");
+fn a_wait_for_permits_fails_at_a_leader_without_a_quorum() {
+    run(wait_for_permits_without_a_quorum(|leader| leader));
+}
 
-        (1..3).for_each(|index| cluster.kill(index).expect("kill"));
-        let failure = wire.take_permits(take).await.expect_err("no majority");
-        assert_eq!(failure.code, "no_quorum", "{failure}");
-    });
+#[test]
+fn a_wait_for_permits_fails_at_a_follower_without_a_quorum() {
+    run(wait_for_permits_without_a_quorum(|leader| (leader + 1) % 3));
+}
+
+async fn wait_for_permits_without_a_quorum(choose_survivor: impl Fn(usize) -> usize) {
+    let cluster = start_cluster().await;
+    let (map, key, hour_ms) = ("limits".to_owned(), "k".to_owned(), 3_600_000);
+    let take =
+        v1::TakePermitsRequest { map, key, limit: 9, period_ms: hour_ms, wait_ms: hour_ms, ..Default::default() };
+    let survivor = choose_survivor(partition_leader(&cluster, "map", &take.map, None).await);
+    let wire = Grpc::<true>::connect(&cluster.endpoint(survivor));
+    wire.take_permits(take.clone()).await.expect("take");
+
+    (0..3).filter(|index| *index != survivor).for_each(|index| cluster.kill(index).expect("kill"));
+    let failure = wire.with_deadline(Duration::from_secs(1)).take_permits(take).await.expect_err("no majority");
+    assert_eq!(failure.code, "no_quorum", "{failure}");
 }
