@@ -39,6 +39,8 @@ type call struct {
 	method string
 	route
 	request, response proto.Message
+	// byHand is set if it encodes the request and decodes the response on a stream.
+	byHand *entryRead
 	// undo is set if what the call gets ends with its stream. It gives back a response that came after the caller gave up.
 	undo func() error
 
@@ -141,12 +143,19 @@ func (c *call) attempt(ctx context.Context) (sent bool, err *Error) {
 	}
 
 	// A request that a sidecar cannot read would break the stream for all callers, so a unary call gets its rejection.
-	if size := proto.Size(c.request); c.field != 0 && size <= operationBytesMax {
+	if size := c.requestSize(); c.field != 0 && size <= operationBytesMax {
 		if sent, err = c.sendOnStream(ctx, deadline, size, span); !c.needsUnary(err) {
 			return sent, err
 		}
 	}
 	return c.sendUnary(ctx, deadline, span)
+}
+
+func (c *call) requestSize() int {
+	if c.byHand != nil {
+		return c.byHand.size()
+	}
+	return proto.Size(c.request)
 }
 
 // needsUnary reports whether a unary call can succeed where an operation has failed. It can have a larger result. And a
@@ -161,9 +170,13 @@ func (c *call) needsUnary(err *Error) bool {
 func (c *call) sendOnStream(ctx context.Context, deadline time.Time, size int, span span) (sent bool, _ *Error) {
 	op := c.client.operations.get()
 	op.timeout, op.deadline = c.attemptTimeout, deadline
-	if err := op.encode(c.field, c.request, size, &c.id, span.traceparent); err != nil {
+	op.encodeEnvelope(c.field, size, &c.id, span.traceparent)
+	if c.byHand != nil {
+		op.encoded = c.byHand.appendRequest(op.encoded)
+	} else if err := op.encode(c.request); err != nil {
 		return false, err
 	}
+
 	streams := &c.client.priorityStreams
 	if c.isOrdinary {
 		streams = &c.client.ordinaryStream
@@ -174,6 +187,9 @@ func (c *call) sendOnStream(ctx context.Context, deadline time.Time, size int, s
 		return c.abandon(ctx, op), &Error{Code: ErrDisconnected, Message: cause.Error(), Retry: RetryLater, cause: cause}
 	}
 	defer c.client.operations.put(op)
+	if c.byHand != nil && op.result.field == c.field && c.byHand.readResponse(op.result.encoded) {
+		return true, nil
+	}
 	return op.id != 0, op.decode(c.field, c.response)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"sync"
 
 	"coterie.dev/client/go/internal/wire"
 )
@@ -89,15 +88,6 @@ func (m *Map) Read(ctx context.Context, key string, consistency Consistency) (En
 	return found, err
 }
 
-// entryRead has the messages of one get. They are reused, because allocating them takes a tenth of a get's time.
-type entryRead struct {
-	request  wire.GetEntryRequest
-	response wire.GetEntryResponse
-	entry    wire.Entry
-}
-
-var entryReads = sync.Pool{New: func() any { return new(entryRead) }}
-
 func (m *Map) get(ctx context.Context, key string, consistency Consistency) (Entry, Expiry, error) {
 	read := entryReads.Get().(*entryRead)
 	defer func() {
@@ -108,6 +98,9 @@ func (m *Map) get(ctx context.Context, key string, consistency Consistency) (Ent
 	read.response.Entry = &read.entry
 
 	call := newCall(m.client, wire.Maps_Get_FullMethodName, &read.request, &read.response)
+	if read.isWellFormed() {
+		call.byHand = read
+	}
 	if err := call.run(ctx); err != nil {
 		return Entry{}, Expiry{}, err
 	}
@@ -116,7 +109,8 @@ func (m *Map) get(ctx context.Context, key string, consistency Consistency) (Ent
 		message := fmt.Sprintf("the map %q has no entry %q", m.name, key)
 		return Entry{}, Expiry{}, &Error{Code: ErrEntryUnknown, Message: message, Retry: RetryNever}
 	}
-	return entry(found.Entry), Expiry{At: optionalTime(found.ExpiresMs), Ephemeral: found.Ephemeral}, nil
+	expiry := Expiry{At: optionalTime(found.ExpiresMs), Ephemeral: found.Ephemeral}
+	return Entry{Key: key, Value: found.Entry.Value, Revision: Revision(found.Entry.Revision)}, expiry, nil
 }
 
 // Put sets key unconditionally, and returns the entry's new revision. The entry is permanent, even if it had a time to

@@ -59,8 +59,8 @@ type result struct {
 	encoded []byte
 }
 
-// encode sets the operation's request, which has been sized.
-func (o *operation) encode(field protowire.Number, request proto.Message, size int, id *writeID, traceparent string) *Error {
+// encodeEnvelope encodes what comes before a request of this size.
+func (o *operation) encodeEnvelope(field protowire.Number, size int, id *writeID, traceparent string) {
 	encoded := o.encoded[:0]
 	if id.slot != nil {
 		encoded = append(appendHeader(encoded, fieldClientID, len(id.client)), id.client[:]...)
@@ -70,7 +70,12 @@ func (o *operation) encode(field protowire.Number, request proto.Message, size i
 		encoded = append(appendHeader(encoded, fieldTraceparent, len(traceparent)), traceparent...)
 	}
 
-	encoded, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(appendHeader(encoded, field, size), request)
+	o.encoded = appendHeader(encoded, field, size)
+}
+
+// encode appends the request, which has been sized.
+func (o *operation) encode(request proto.Message) *Error {
+	encoded, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(o.encoded, request)
 	if err != nil {
 		return invalidArgument("request: cannot be encoded: %v", err)
 	}

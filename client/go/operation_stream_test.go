@@ -159,6 +159,8 @@ func TestARequestThatNoStreamCanCarryFailsAlone(t *testing.T) {
 	mustFail(t, errorOf(entries.Put(ctx, "key", make([]byte, 5<<20))), "too_large")
 	mustFail(t, errorOf(group.Messages("chat").SendToLeader(ctx, make([]byte, 5<<20))), "too_large")
 	mustFail(t, errorOf(entries.Put(ctx, "\xff", nil)), ErrInvalidArgument)
+	mustFail(t, errorOf(entries.Get(ctx, "\xff")), ErrInvalidArgument)
+	mustFail(t, errorOf(entries.Get(ctx, strings.Repeat("k", 5<<20))), "too_large")
 	must(t, guard.Release(ctx))
 }
 

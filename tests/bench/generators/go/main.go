@@ -37,6 +37,12 @@ var (
 	seed      = flag.Uint64("seed", 1, "the seed for keys and values")
 )
 
+// All connections share the keys, so that the load itself costs little.
+var (
+	keys     = sync.OnceValue(func() []string { return names("key-%05d", keyCount) })
+	etcdKeys = sync.OnceValue(func() []string { return names("key/%05d", keyCount) })
+)
+
 // A connection writes and reads keys by their number. Reading a missing key is an error.
 type connection struct {
 	put func(ctx context.Context, key int, value []byte) error
@@ -48,7 +54,7 @@ func connectCoterie(endpoint string) (connection, error) {
 	if err != nil {
 		return connection{}, err
 	}
-	keys := names("key-%05d", keyCount)
+	keys := keys()
 	var maps []*coterie.Map
 	for _, name := range names("map-%d", mapCount) {
 		maps = append(maps, client.Map(name))
@@ -70,7 +76,7 @@ func connectEtcd(endpoint string) (connection, error) {
 	if err != nil {
 		return connection{}, err
 	}
-	keys := names("key/%05d", keyCount)
+	keys := etcdKeys()
 	return connection{
 		put: func(ctx context.Context, key int, value []byte) error {
 			_, err := client.Put(ctx, keys[key], string(value))

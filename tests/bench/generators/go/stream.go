@@ -36,6 +36,15 @@ type bareStream struct {
 	waiting map[uint64]chan protowire.Number // gets the field of the result
 }
 
+// addresses has the encoded map and key of each entry.
+var addresses = sync.OnceValue(func() [][]byte {
+	maps, encoded := names("map-%d", mapCount), make([][]byte, keyCount)
+	for number, key := range keys() {
+		encoded[number] = appendField(appendField(nil, fieldMap, []byte(maps[number%mapCount])), fieldKey, []byte(key))
+	}
+	return encoded
+})
+
 func connectStream(endpoint string) (connection, error) {
 	// Fixed windows, as in the SDK, turn off the pings with which gRPC estimates the bandwidth.
 	client, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(endpoint, "http://"), grpc.WithNoProxy(),
@@ -54,10 +63,7 @@ func connectStream(endpoint string) (connection, error) {
 	go bare.send(stream)
 	go bare.receive(stream)
 
-	maps, addresses := names("map-%d", mapCount), make([][]byte, keyCount)
-	for number, key := range names("key-%05d", keyCount) {
-		addresses[number] = appendField(appendField(nil, fieldMap, []byte(maps[number%mapCount])), fieldKey, []byte(key))
-	}
+	addresses := addresses()
 	return connection{
 		put: func(ctx context.Context, key int, value []byte) error {
 			request := append(make([]byte, 0, 2*valueBytes), addresses[key]...)
