@@ -83,6 +83,14 @@ async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) 
         Some(endpoint) => Client::connect(&parse::endpoint(endpoint)),
         None => Client::from_env(),
     };
+    // A person who looks at a cluster learns at once that the sidecar is missing. The SDK's calls would wait for it.
+    let present = async || {
+        let client = client()?;
+        match client.status().await {
+            Err(error @ coterie_client::Error::Unreachable { .. }) => Err(error),
+            _ => Ok(client),
+        }
+    };
     match command {
         Command::Up(args) => up::run(args, format).await?,
         Command::Demo(args) => return demo::run(args, format).await,
@@ -98,15 +106,15 @@ async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) 
         },
         Command::Members => status::run(&client()?, Section::Members, format).await?,
         Command::Partitions => status::run(&client()?, Section::Partitions, format).await?,
-        Command::Group(args) => group::run(&client()?, args, format).await?,
+        Command::Group(args) => group::run(&present().await?, args, format).await?,
         Command::Map(args) => Box::pin(map::run(&client()?, args, format)).await?,
         Command::Lock(args) => return Box::pin(lock::run(&client()?, args, format)).await,
         Command::Queue(args) => return Box::pin(queue::run(&client()?, args, format)).await,
         Command::Completion(args) => completion::run(&args, &Cli::command())?,
-        Command::Groups(args) => list::groups(&client()?, args, format).await?,
-        Command::Maps(args) => list::maps(&client()?, args, format).await?,
-        Command::Locks(args) => list::locks(&client()?, args, format).await?,
-        Command::Queues { group, args } => list::queues(&client()?, group, args, format).await?,
+        Command::Groups(args) => list::groups(&present().await?, args, format).await?,
+        Command::Maps(args) => list::maps(&present().await?, args, format).await?,
+        Command::Locks(args) => list::locks(&present().await?, args, format).await?,
+        Command::Queues { group, args } => list::queues(&present().await?, group, args, format).await?,
         Command::Backup(args) => Box::pin(backup::take(args, format)).await?,
         Command::Inspect(args) => Box::pin(backup::inspect(args, format)).await?,
         Command::Restore(args) => Box::pin(backup::restore(args, format)).await?,
