@@ -37,8 +37,8 @@ type HandlerOptions struct {
 //     be decoded, and a result that cannot be encoded or is too large.
 //
 // The task stays held while the handler runs, unless this process is paused. The handler's context is cancelled when the
-// worker learns that it has lost the task, and at the end of the grace time. The handler must then return. A task can
-// start more than once, so make the work safe to repeat, or write with [Task.Fence].
+// worker has lost the task or cannot confirm it, and at the end of the grace time. The handler must then return. A task
+// can start more than once, so make the work safe to repeat, or write with [Task.Fence].
 func Handle[T, R any](
 	worker *Worker, queue string, options HandlerOptions, handler func(ctx context.Context, task *Task, value T) (R, error),
 ) {
@@ -107,6 +107,9 @@ func (h *queueHandler) process(ctx context.Context, task *Task, beats *heartbeat
 		return
 	}
 
+	if allowed := h.retry.wire().GetMaxAttempts(); allowed != 0 {
+		task.task.MaxAttempts = min(task.task.MaxAttempts, allowed)
+	}
 	if task.isFromOlderSidecar() {
 		beats.goroutines.Go(func() { keepExtended(running, task, cancel) })
 	} else {

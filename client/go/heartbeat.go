@@ -19,8 +19,15 @@ type heartbeat struct {
 	goroutines *waitGroup
 
 	mu        sync.Mutex
-	running   map[attemptID]context.CancelCauseFunc
+	running   map[attemptID]*runningTask
 	isBeating bool
+}
+
+// runningTask is a task whose handler runs.
+type runningTask struct {
+	cancel context.CancelCauseFunc
+	// The task counts as lost once heartbeats have been unanswered for the timeout.
+	unanswered, timeout time.Duration
 }
 
 // attemptID identifies a delivery of one queue.
@@ -34,7 +41,7 @@ func (h *heartbeat) keepHeld(task *Task, cancel context.CancelCauseFunc) (stop f
 	id := attemptID{task.task.Task, task.task.Attempt}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.running[id] = cancel
+	h.running[id] = &runningTask{cancel: cancel, timeout: milliseconds(task.task.HeartbeatTimeoutMs)}
 	if !h.isBeating {
 		h.isBeating = true
 		h.goroutines.Go(h.beatWhileRunning)
@@ -73,13 +80,22 @@ func (h *heartbeat) stopIfIdle() bool {
 func (h *heartbeat) beat() {
 	ctx, cancel := context.WithTimeout(h.lifetime, confirmTimeout)
 	defer cancel()
-	response, _ := h.client.tasks.Heartbeat(ctx, &wire.HeartbeatRequest{Tag: h.tag}) // the next beat follows a failure
+	sent := time.Now()
+	response, err := h.client.tasks.Heartbeat(ctx, &wire.HeartbeatRequest{Tag: h.tag}) // the next beat follows a failure
+	waited := min(time.Since(sent), confirmTimeout)                                    // a pause of this process does not count
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, lost := range response.GetLost() {
-		if cancel := h.running[attemptID{lost.Task, lost.Attempt}]; cancel != nil {
-			cancel(taskLost("the task's hold has ended"))
+		if task := h.running[attemptID{lost.Task, lost.Attempt}]; task != nil {
+			task.cancel(taskLost("the task's hold has ended"))
+		}
+	}
+	for _, task := range h.running {
+		if err == nil {
+			task.unanswered = 0
+		} else if task.unanswered += waited; task.unanswered >= task.timeout {
+			task.cancel(taskLost("the sidecar does not respond"))
 		}
 	}
 }

@@ -295,7 +295,8 @@ func (t *Task) Attempt() int { return int(t.task.Attempt) }
 // to tell.
 func (t *Task) AttemptsUsed() int { return int(t.task.AttemptsUsed) }
 
-// MaxAttempts returns how many attempts the task may use. It is 0 if the sidecar or the cluster is too old to tell.
+// MaxAttempts returns how many attempts the task may use, which [HandlerOptions.Retry] can lower. It is 0 if the sidecar or
+// the cluster is too old to tell.
 func (t *Task) MaxAttempts() int { return int(t.task.MaxAttempts) }
 
 // Schedule returns the name of the schedule that submitted the task, or "" if a producer did.

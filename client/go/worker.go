@@ -104,7 +104,7 @@ func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) er
 	tag := new(uuidClock).next(time.Now()).String()
 	beats := &heartbeat{
 		client: h.queue.group.client, tag: tag, lifetime: streaming, goroutines: &goroutines,
-		running: map[attemptID]context.CancelCauseFunc{},
+		running: map[attemptID]*runningTask{},
 	}
 	// The credit alone is no limit: a stream that reconnects has all of it, while the earlier tasks still run.
 	slots := make(chan struct{}, h.concurrency)

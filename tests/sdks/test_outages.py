@@ -151,6 +151,24 @@ async def test_the_applications_of_a_paused_sidecar_stop_acting_before_others_ma
     assert await adding == await here.map(name).counter("count").get() == 1
 
 
+@pytest.mark.unreleased
+async def test_a_handler_is_cancelled_while_its_sidecar_is_silent(world: World, queue: Queue, name: str) -> None:
+    client, proxy = await world.proxied()
+    watch = client.map(name).watch("watched")
+    await watch.next()
+    submitted, worker = await queue.submit(hold_ms=HOLD_MS), client.group(name).work()
+    lost_job = await worker.next()
+    proxy.hold_all()
+    await lost_job.cancelled()
+
+    # The watch would report that the connection has ended, which cancels a handler too.
+    proxy.restore()
+    revision = await client.map(name).put("watched")
+    assert await watch.next() == [Like(kind="put", revision=revision)]
+    await (await worker.next()).returns("done")
+    assert await submitted.end() == '"done"'
+
+
 async def test_streams_and_waits_outlast_a_killed_sidecar_and_what_it_held_ends(
     world: World, queue: Queue, here: Client, name: str
 ) -> None:

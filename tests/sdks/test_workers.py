@@ -103,7 +103,7 @@ async def test_a_policy_counts_the_used_attempts_also_after_a_redrive(queue: Que
     for attempts in ((1, 2), (3, 4)):
         for used, attempt in enumerate(attempts, start=1):
             job = await worker.next()
-            assert job.event == Like(attempt=attempt, attempts_used=used, max_attempts=100)
+            assert job.event == Like(attempt=attempt, attempts_used=used, max_attempts=2)
             await job.fails(f"attempt {attempt} failed")
         await until(queue.get, Like(dead=1))
         [letter] = await queue.dead_letters()

@@ -426,9 +426,20 @@ impl Task {
         self.task.attempts_used
     }
 
-    /// Returns how many attempts are allowed; 0 if the sidecar or the cluster is too old to tell.
+    /// Returns how many attempts are allowed, which a worker's retry policy can lower. Returns 0 if the sidecar or the
+    /// cluster is too old to tell.
     pub fn max_attempts(&self) -> u32 {
         self.task.max_attempts
+    }
+
+    pub(crate) fn limit_attempts(&mut self, policy: RetryPolicy) {
+        if let allowed @ 1.. = policy.to_wire().max_attempts {
+            self.task.max_attempts = self.task.max_attempts.min(allowed);
+        }
+    }
+
+    pub(crate) fn heartbeat_timeout(&self) -> Duration {
+        Duration::from_millis(self.task.heartbeat_timeout_ms)
     }
 
     /// Returns whether the sidecar or the cluster lacks starts, heartbeats, and the reason and policy of a requeue.

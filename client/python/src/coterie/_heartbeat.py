@@ -32,6 +32,8 @@ class Hold:
     stream: Call
     handler: asyncio.Task[Any]
     is_lost: bool = False
+    unanswered: float = 0
+    """For how many seconds the heartbeats have had no response."""
 
     def lose(self) -> None:
         if not self.is_lost and self.handler.cancel():
@@ -82,14 +84,21 @@ class Heartbeat:
             # The response says nothing about tasks that arrive after the request.
             if not (holds := tuple(self._holds)):
                 return
+            sent = time.monotonic()
             try:
                 response = await self._connection.read(
                     "Tasks/Heartbeat", self._message, v1.HeartbeatResponse, within=BEAT_TIMEOUT
                 )
             except Error:
+                for hold in holds:
+                    # A pause of this process does not count.
+                    hold.unanswered += min(time.monotonic() - sent, BEAT_TIMEOUT)
+                    if hold.unanswered >= hold.task._heartbeat_timeout:
+                        hold.lose()
                 continue
 
             lost = {(task.task, task.attempt) for task in response.lost}
             for hold in holds:
+                hold.unanswered = 0
                 if not response.consumers or (hold.task.id, hold.task.attempt) in lost:
                     hold.lose()

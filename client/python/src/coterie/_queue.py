@@ -440,6 +440,7 @@ class Task:
     """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
     max_attempts: int = 0
     """How many attempts are allowed; 0 with an older sidecar or cluster."""
+    _heartbeat_timeout: float = field(default=0, repr=False)
 
     def fence(self) -> Fence:
         """Returns the fence of this attempt, for `Map.fenced`."""
@@ -550,4 +551,5 @@ class Consumer(ReconnectingIterator[v1.ConsumeResponse, Task]):
                 limit_from_wire(task.due_ms),
                 task.attempts_used,
                 task.max_attempts,
+                task.heartbeat_timeout_ms / 1000,
             )

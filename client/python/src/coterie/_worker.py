@@ -72,7 +72,7 @@ class Job(Generic[T]):
     attempts_used: int = 0
     """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
     max_attempts: int = 0
-    """How many attempts are allowed; 0 with an older sidecar or cluster."""
+    """How many attempts the producer and the handler's `retry` allow; 0 with an older sidecar or cluster."""
 
     def fence(self) -> Fence:
         """Returns the fence of this attempt, for `Map.fenced`."""
@@ -271,7 +271,8 @@ class _QueueRunner(Generic[T, R]):
             value = self.codec.decode(task.value)
         except Exception as error:
             raise PermanentError(f"cannot decode the value: {text_of(error)}") from error
-        counts = task.attempts_used, task.max_attempts
+        allowed = self.retry.attempts if self.retry is not None else None
+        counts = task.attempts_used, min(task.max_attempts, allowed or task.max_attempts)
         called = self.handler(Job(value, task.id, task.attempt, task.schedule, task.due, task.fence(), *counts))
         if not inspect.isawaitable(called):
             # Another attempt would only repeat what the function has done.

@@ -53,7 +53,11 @@ pub(super) struct Delivery {
 
 /// Runs one attempt, until the task is settled or the consumer's stream has ended.
 pub(super) async fn run(delivery: Delivery, handler: Handler, heartbeat: Heartbeat, failures: FailurePolicy) {
-    let Delivery { task, disconnected } = delivery;
+    let Delivery { mut task, disconnected } = delivery;
+    if let Some(policy) = failures.retry {
+        task.limit_attempts(policy);
+    }
+
     let started = tokio::select! {
         biased;
         () = disconnected.cancelled() => return,
@@ -68,7 +72,7 @@ pub(super) async fn run(delivery: Delivery, handler: Handler, heartbeat: Heartbe
         biased;
         reply = handler.call(task.clone()) => reply,
         () = disconnected.cancelled() => return failures.report(&task, &lost("the consumer's stream has ended")),
-        () = keep_until_lost(&task, &heartbeat) => Err(lost("this consumer has lost the task")),
+        () = keep_until_lost(&task, &heartbeat) => Err(lost("this consumer has lost the task or cannot confirm it")),
     };
     let error = match reply {
         Ok(reply) => match repeat(|| task.clone().reply(reply.clone())).await {

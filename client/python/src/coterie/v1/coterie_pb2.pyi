@@ -1316,7 +1316,7 @@ class ConsumeResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., session: _Optional[_Union[SessionState, str]] = ...) -> None: ...
 
 class Task(_message.Message):
-    __slots__ = ("task", "attempt", "value", "schedule", "due_ms", "attempts_used", "max_attempts", "hold_ms")
+    __slots__ = ("task", "attempt", "value", "schedule", "due_ms", "attempts_used", "max_attempts", "hold_ms", "heartbeat_timeout_ms")
     TASK_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -1325,6 +1325,7 @@ class Task(_message.Message):
     ATTEMPTS_USED_FIELD_NUMBER: _ClassVar[int]
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     HOLD_MS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     task: int
     attempt: int
     value: bytes
@@ -1333,7 +1334,8 @@ class Task(_message.Message):
     attempts_used: int
     max_attempts: int
     hold_ms: int
-    def __init__(self, task: _Optional[int] = ..., attempt: _Optional[int] = ..., value: _Optional[bytes] = ..., schedule: _Optional[str] = ..., due_ms: _Optional[int] = ..., attempts_used: _Optional[int] = ..., max_attempts: _Optional[int] = ..., hold_ms: _Optional[int] = ...) -> None: ...
+    heartbeat_timeout_ms: int
+    def __init__(self, task: _Optional[int] = ..., attempt: _Optional[int] = ..., value: _Optional[bytes] = ..., schedule: _Optional[str] = ..., due_ms: _Optional[int] = ..., attempts_used: _Optional[int] = ..., max_attempts: _Optional[int] = ..., hold_ms: _Optional[int] = ..., heartbeat_timeout_ms: _Optional[int] = ...) -> None: ...
 
 class StartRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task", "attempt")

@@ -62,13 +62,24 @@ impl Ops {
             Ok((self.backend().tasks.consume(&address, member, credit, tag, caller.deadline).await?, permit))
         });
         let (consumer, permit) = consumer.await?;
+        let session_timeout_ms = self.backend().session_timeout_ms;
         let wrap = |kind| v1::ConsumeResponse { kind: Some(kind) };
         let tasks = futures_util::stream::unfold(consumer, move |mut consumer: Consumer| async move {
             let (Delivery { consumer: _, task, attempt, value }, details) = consumer.next().await?;
             let DeliveryDetails { attempts_used, attempts_max: max_attempts, hold_ms, due } = details;
             let (schedule, due_ms) = due.map_or((String::new(), 0), |due| (due.schedule.to_string(), due.due_ms));
-            let task =
-                v1::Task { task: task.0, attempt, value, schedule, due_ms, attempts_used, max_attempts, hold_ms };
+            let heartbeat_timeout_ms = if hold_ms == 0 { session_timeout_ms } else { hold_ms.min(session_timeout_ms) };
+            let task = v1::Task {
+                task: task.0,
+                attempt,
+                value,
+                schedule,
+                due_ms,
+                attempts_used,
+                max_attempts,
+                hold_ms,
+                heartbeat_timeout_ms,
+            };
             Some((wrap(Kind::Task(task)), consumer))
         });
         let lost = wrap(Kind::Session(v1::SessionState::Lost.into()));

@@ -79,6 +79,7 @@ fn consumed(name: &str, _: &str, data: &Value) -> ConsumeEvent {
             attempts_used: count(data, "attempts_used"),
             max_attempts: count(data, "max_attempts"),
             hold_ms: number(data, "hold_ms"),
+            heartbeat_timeout_ms: number(data, "heartbeat_timeout_ms"),
             value: bytes(data, "value"),
         }),
         "session" => ConsumeEvent::Session(session(field(data, "state")).into()),
