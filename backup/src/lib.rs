@@ -17,5 +17,5 @@ mod take;
 pub use archive::{Contents, Manifest, PartitionEntry, verify};
 pub use frames::{Error, Passphrase, Sink};
 pub use members::{Members, member_error};
-pub use restore::Restore;
+pub use restore::{Restore, Restored};
 pub use take::take;

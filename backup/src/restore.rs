@@ -26,6 +26,15 @@ pub struct Restore<'a> {
     passphrase: Option<&'a Passphrase>,
     backup: VerifiedBackup,
     dry_run: BeginRestoreResponse,
+    drops_overdue: bool,
+}
+
+/// A finished restore.
+pub struct Restored {
+    /// The cluster, once every partition has a leader.
+    pub status: StatusResponse,
+    /// The entries whose time to live has passed since the backup. Members before machine version 10 count none.
+    pub overdue_entries: u64,
 }
 
 impl<'a> Restore<'a> {
@@ -41,7 +50,17 @@ impl<'a> Restore<'a> {
         let backup = ArchiveReader::open(source, passphrase).await?.verify().await?;
         let dry_run = BeginRestoreRequest { dry_run: true, ..Default::default() };
         let plan = members.until_available(async |_| begin(members, &backup, dry_run.clone()).await).await?;
-        Ok(Self { members, passphrase, backup, dry_run: plan })
+        Ok(Self { members, passphrase, backup, dry_run: plan, drops_overdue: false })
+    }
+
+    /// Leaves out the entries whose time to live has passed since the backup.
+    ///
+    /// # Errors
+    /// The members are too old.
+    pub fn drop_overdue_entries(&mut self) -> Result<()> {
+        ensure!(self.dry_run.knows_overdue_entries, "the members cannot drop expired entries; upgrade them");
+        self.drops_overdue = true;
+        Ok(())
     }
 
     /// Returns what the backup holds.
@@ -65,19 +84,19 @@ impl<'a> Restore<'a> {
         &self.dry_run.warnings
     }
 
-    /// Restores the backup, which `source` reads from its start again. Returns the cluster's status once every partition
-    /// has a leader.
+    /// Restores the backup, which `source` reads from its start again.
     ///
     /// # Errors
     /// A member failed or lacks space. The cluster then serves nothing until a restore succeeds.
-    pub async fn run(&self, source: impl AsyncRead + Unpin, timeline: Timeline) -> Result<StatusResponse> {
+    pub async fn run(&self, source: impl AsyncRead + Unpin, timeline: Timeline) -> Result<Restored> {
         let Self { members, backup, .. } = self;
         let mut reader = ArchiveReader::open(source, self.passphrase).await?;
         ensure!(reader.frames.header == backup.header, "another backup has replaced it meanwhile");
         let settings = BeginRestoreRequest { timeline: timeline.0, ..Default::default() };
         let plan = begin(members, backup, settings).await.map_err(member_error)?;
         let count = plan.partitions.len();
-        self.send(&mut reader, plan)
+        let overdue_entries = self
+            .send(&mut reader, plan)
             .await
             .context("the restore is unfinished, and the cluster serves nothing until you repeat it")?;
         let elected = members.until_available(async |status| {
@@ -85,26 +104,41 @@ impl<'a> Restore<'a> {
             let is_serving = states().count() > count && states().all(|state| state.has_quorum);
             if is_serving { Ok(status) } else { Err(Status::unavailable("see `coterie status`")) }
         });
-        elected.await.context("the data is restored, but not every partition has a leader yet")
+        let status = elected.await.context("the data is restored, but not every partition has a leader yet")?;
+        Ok(Restored { status, overdue_entries })
     }
 
-    async fn send(&self, reader: &mut ArchiveReader<impl AsyncRead + Unpin>, plan: BeginRestoreResponse) -> Result<()> {
+    /// Returns the number of overdue entries.
+    async fn send(
+        &self,
+        reader: &mut ArchiveReader<impl AsyncRead + Unpin>,
+        plan: BeginRestoreResponse,
+    ) -> Result<u64> {
         let BeginRestoreResponse { generation, plan, partitions, .. } = plan;
         let id = |planned: &PlannedPartition| PartitionId {
             group: planned.partition_group.as_str().into(),
             index: planned.partition,
         };
+        let (now_ms, drop_overdue, mut overdue_entries) = (self.members.status().await?.now_ms, self.drops_overdue, 0);
         let mut unsent: BTreeMap<_, _> = partitions.into_iter().map(|planned| (id(&planned), planned)).collect();
         while let Some(entry) = reader.partition().await?.filter(|entry| !entry.id.group.is_system()) {
             let planned =
                 unsent.remove(&entry.id).with_context(|| format!("its registry lacks partition {}", entry.id))?;
             let (partition, memory_bytes) = (Some(planned), entry.memory_bytes);
-            let settings = ImportPartitionRequest { partition, generation, memory_bytes, ..Default::default() };
-            import(self.members, settings, reader).await.with_context(|| format!("partition {}", entry.id))?;
+            let settings = ImportPartitionRequest {
+                partition,
+                generation,
+                memory_bytes,
+                now_ms,
+                drop_overdue,
+                ..Default::default()
+            };
+            overdue_entries +=
+                import(self.members, settings, reader).await.with_context(|| format!("partition {}", entry.id))?;
         }
         ensure!(unsent.is_empty(), "it lacks {} partitions of its registry", unsent.len());
         let mut client = self.members.backups(&self.members.first)?;
-        client.finish_restore(FinishRestoreRequest { plan }).await.map(drop).map_err(member_error)
+        client.finish_restore(FinishRestoreRequest { plan }).await.map(|_| overdue_entries).map_err(member_error)
     }
 }
 
@@ -119,12 +153,12 @@ async fn begin(
     Ok(members.backups(&members.first)?.begin_restore(stream::iter(messages)).await?.into_inner())
 }
 
-/// Sends the reader's current partition to all its replicas at once.
+/// Sends the reader's current partition to all its replicas at once. Returns the number of its overdue entries.
 async fn import(
     members: &Members,
     settings: ImportPartitionRequest,
     reader: &mut ArchiveReader<impl AsyncRead + Unpin>,
-) -> Result<()> {
+) -> Result<u64> {
     let (mut senders, mut calls) = (Vec::new(), Vec::new());
     for replica in settings.partition.iter().flat_map(|planned| &planned.replicas) {
         let (sender, chunks) = mpsc::channel(1);
@@ -144,5 +178,6 @@ async fn import(
         }
         Ok(())
     };
-    tokio::try_join!(biased; feed, try_join_all(calls)).map(drop)
+    let ((), responses) = tokio::try_join!(biased; feed, try_join_all(calls))?;
+    Ok(responses.iter().map(|response| response.get_ref().overdue_entries).max().unwrap_or_default())
 }

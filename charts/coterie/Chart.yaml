@@ -6,5 +6,4 @@ version: 0.2.0
 appVersion: 0.2.0
 # Native sidecars are generally available from 1.33 on.
 kubeVersion: ">=1.33.0-0"
-home: https://coterie.dev
 keywords: [coordination, consensus, raft, leader-election, sidecar]

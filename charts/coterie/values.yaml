@@ -2,7 +2,7 @@
 
 # The operator's image.
 image:
-  repository: ghcr.io/coterie-dev/coterie
+  repository: localhost/coterie
   # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
@@ -57,7 +57,7 @@ monitoring:
     enabled: false
     # The labels by which your Prometheus selects rules.
     labels: {}
-    # Defaults to docs/alerts of this release on GitHub.
+    # Defaults to docs/alerts, their path in a checkout.
     runbookUrl: ""
     # For example: {CoterieClusterDegraded: {for: 15m, labels: {severity: info}}, CoterieDataLost: {enabled: false}}
     alerts: {}

@@ -172,7 +172,7 @@ pub async fn drain(args: Drain, format: Format) -> anyhow::Result<()> {
         let left = hosted_partitions(&status, &name);
         let is_new = before.as_ref() != Some(&left);
         if let Some(warning) = capacity_warning(&status).filter(|_| is_retired && is_new && !left.is_empty()) {
-            format.progress(warning)?;
+            format.progress(warning);
         }
         // The member that serves this status may not have seen the retirement yet.
         if is_retired && left.is_empty() {
@@ -180,7 +180,7 @@ pub async fn drain(args: Drain, format: Format) -> anyhow::Result<()> {
             return Ok(format.result(format_args!("{name} hosts no replicas and can be stopped"), &result)?);
         }
         if is_new && !left.is_empty() {
-            format.progress(format_args!("{name} still hosts replicas of {}", left.join(", ")))?;
+            format.progress(format_args!("{name} still hosts replicas of {}", left.join(", ")));
             before = Some(left);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -258,7 +258,7 @@ pub async fn voters(args: Voters, format: Format) -> anyhow::Result<()> {
             return Ok(format.result(now, &json!({"voters": state.replicas}))?);
         }
         if before.as_ref() != Some(&now) {
-            format.progress(&now)?;
+            format.progress(&now);
             before = Some(now);
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -123,7 +123,7 @@ Environment:
   `coterie up` prints the last two.
 
 Exit status:
-  0   success, or the reader of the output has gone away
+  0   success, or the reader of a watch has gone away
   1   failure
   2   invalid arguments
   3   `map`, `queue`: the entry, task or schedule does not exist
@@ -155,6 +155,10 @@ Signals:
   On Linux, SIGTERM and SIGKILL reach all descendants, including daemons. A command that reads from
   the terminal gets the terminal, and from then on receives Ctrl-C itself. Ctrl-Z does not suspend,
   because a suspended leader would block its group.
+
+  On macOS, they reach only the command's process group, so a daemon outlives the leadership. So does
+  the command if its parent, `coterie supervise`, is killed. Behind a wrapper that ignores SIGTTIN,
+  such as timeout(1), a command does not get the terminal there.
 
 Exit status:
   the command's        the command exited, by itself or in response to a signal

@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use coterie_backup::{Contents, Restore};
+use coterie_backup::{Contents, Members, Passphrase, Restore, Restored};
 use coterie_core::timeline::Timeline;
 use coterie_core::validate;
 use serde_json::json;
@@ -12,20 +12,24 @@ use crate::output::{Format, log};
 use crate::signals::{SHUTDOWN, Signals};
 
 mod args;
+mod bucket;
 mod names;
 mod print;
 mod store;
+mod variables;
 
 pub use args::{BackupArgs, InspectArgs, RestoreArgs};
 use store::{Location, Store};
 
 /// Kubernetes cuts a termination message at 4,096 bytes, and a character takes up to six in JSON.
 const WARNING_CHARS_MAX: usize = 500;
+const LARGE_TERMS_WARNING: &str = "terms, tokens and task IDs exceed 2^53 after a restore: a store that compares them as \
+                                   numbers of JavaScript or Lua accepts a former leader; compare them as 64-bit integers";
 
 /// Runs `coterie backup`.
 pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
     let BackupArgs { destination, keep, series, encryption, access, .. } = args;
-    let (Location { store, name }, passphrase) =
+    let (Location { mut store, name }, passphrase) =
         (Location::parse(&destination.unwrap_or_default())?, encryption.passphrase()?);
     ensure!(keep.is_none() || name.is_none(), "--keep needs a directory as the destination, not a backup's name");
     ensure!(series.is_none() || name.is_none(), "--series needs a directory as the destination, not a backup's name");
@@ -38,27 +42,18 @@ pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
     {
         log(format_args!("warning: delete the partial files of earlier runs: {error:#}"));
     }
-    let write = async {
-        let mut upload = store.create(&name).await?;
-        let mut shutdown = Signals::listen(&SHUTDOWN)?;
-        let taken: Result<Contents> = tokio::select! {
-            taken = Box::pin(coterie_backup::take(&members, &mut upload, passphrase.as_ref())) => taken,
-            _ = shutdown.next() => Err(anyhow!("a signal interrupted it")),
-        };
-        match &taken {
-            Ok(_) => upload.publish().await?,
-            Err(_) => upload.discard().await,
-        }
-        taken
-    };
-    let contents = write.await.with_context(|| format!("back up to {path}"))?;
-    print::contents(&path, &contents, passphrase.is_some(), format)?;
-    if let Err(error) = record_timeline(&store, contents.timeline()).await {
-        log(format_args!("warning: create {}: {error:#}", store.path(&names::timeline(contents.timeline()))));
+    let mut shutdown = Signals::listen(&SHUTDOWN)?;
+    let written = store.write(async |store| write(&members, store, &name, passphrase.as_ref(), &mut shutdown).await);
+    let contents = Box::pin(written).await.with_context(|| format!("back up to {path}"))?;
+    let printed = print::contents(&path, &contents, passphrase.is_some(), format);
+    let marker = store.path(&names::timeline(contents.timeline()));
+    let recorded = async { anyhow::Ok(record_timeline(&store, contents.timeline()).await) };
+    if let Err(error) = until_signal(&mut shutdown, recorded).await? {
+        log(format_args!("warning: create {marker}: {error:#}"));
     }
     let mut warnings: Vec<String> = Vec::new();
     if let Some(keep) = keep
-        && let Err(error) = prune(&store, &name, keep, format).await
+        && let Err(error) = until_signal(&mut shutdown, prune(&store, &name, keep, format)).await
     {
         // The operator learns the name of the file only from a success.
         if access.summary_file.is_none() {
@@ -70,7 +65,32 @@ pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
     let (bytes, timeline) = (contents.bytes.to_string(), contents.timeline().0);
     access.write_summary(&json!({
         "file": name, "cluster_id": status.cluster_id, "timeline": timeline, "bytes": bytes, "warnings": warnings,
-    }))
+    }))?;
+    Ok(printed?)
+}
+
+/// Takes a backup, and publishes it under `name`.
+async fn write(
+    members: &Members,
+    store: &Store,
+    name: &str,
+    passphrase: Option<&Passphrase>,
+    shutdown: &mut Signals,
+) -> Result<Contents> {
+    let mut upload = until_signal(shutdown, store.create(name)).await?;
+    let taken = until_signal(shutdown, Box::pin(coterie_backup::take(members, &mut upload, passphrase))).await;
+    match &taken {
+        Ok(_) => until_signal(shutdown, upload.publish()).await?,
+        Err(_) => upload.discard().await,
+    }
+    taken
+}
+
+async fn until_signal<T>(shutdown: &mut Signals, work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::select! {
+        result = work => result,
+        _ = shutdown.next() => Err(anyhow!("a signal interrupted it")),
+    }
 }
 
 /// Deletes the backups that exceed `keep`.
@@ -78,7 +98,7 @@ async fn prune(store: &Store, taken: &str, keep: NonZeroUsize, format: Format) -
     let files = store.list().await.context("list the earlier backups")?;
     for old in names::expired(files.keys(), taken, keep) {
         store.delete(old).await.with_context(|| format!("delete {}", store.path(old)))?;
-        format.progress(format_args!("deleted {}", store.path(old)))?;
+        format.progress(format_args!("deleted {}", store.path(old)));
     }
     Ok(())
 }
@@ -99,8 +119,8 @@ pub async fn inspect(InspectArgs { backup, encryption }: InspectArgs, format: Fo
 
 /// Runs `coterie restore`.
 pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
-    let RestoreArgs { backup, latest, timeline, encryption, access, .. } = args;
-    let Location { store, name } = Location::parse(&backup)?;
+    let RestoreArgs { backup, latest, timeline, drop_expired, encryption, access, .. } = args;
+    let Location { mut store, name } = Location::parse(&backup)?;
     let name = if latest {
         ensure!(name.is_none(), "--latest needs a directory, not a backup's name");
         let files = store.list().await.with_context(|| format!("list {backup}"))?;
@@ -111,12 +131,15 @@ pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     let backup = store.path(&name);
     let (members, passphrase) = (access.members()?, encryption.passphrase()?);
     let run = async {
-        let restore = Box::pin(Restore::prepare(&members, store.open(&name).await?, passphrase.as_ref())).await?;
-        format.progress(format_args!("verified {backup}: {}", print::origin(restore.contents())))?;
+        let mut restore = Box::pin(Restore::prepare(&members, store.open(&name).await?, passphrase.as_ref())).await?;
+        if drop_expired {
+            restore.drop_overdue_entries()?;
+        }
+        format.progress(format_args!("verified {backup}: {}", print::origin(restore.contents())));
         restore.warnings().iter().for_each(|warning| log(format_args!("warning: {warning}")));
         let timeline = match timeline {
             Some(number) => Timeline(number),
-            None => claim_timeline(&store, &restore).await?,
+            None => claim_timeline(&mut store, &restore).await?,
         };
         anyhow::Ok((
             timeline,
@@ -124,17 +147,33 @@ pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
             Box::pin(restore.run(store.open(&name).await?, timeline)).await?,
         ))
     };
-    let (timeline, warnings, status) = run.await.with_context(|| format!("restore {backup}"))?;
+    let (timeline, mut warnings, Restored { status, overdue_entries }) =
+        run.await.with_context(|| format!("restore {backup}"))?;
+    let mut warn = |warning: String| {
+        log(format_args!("warning: {warning}"));
+        warnings.push(warning);
+    };
+    warn(LARGE_TERMS_WARNING.to_owned());
+    match (overdue_entries, drop_expired) {
+        (0, _) => {}
+        (count, true) => {
+            format.progress(format_args!("entries that have expired since the backup, and were dropped: {count}"))
+        }
+        (count, false) => warn(format!(
+            "entries that have expired since the backup: {count}; each lives on for the time that it had left then \
+             (--drop-expired leaves them out)"
+        )),
+    }
     for group in status.partition_groups.iter().filter(|group| group.name != coterie_core::PartitionGroupName::SYSTEM) {
         format.progress(format_args!(
             "partition group {}: partitions {}, replicas {}",
             group.name, group.partitions, group.replicas
-        ))?;
+        ));
     }
     access.write_summary(
         &json!({"file": name, "cluster_id": status.cluster_id, "timeline": timeline.0, "warnings": warnings}),
     )?;
-    let result = json!({"backup": backup, "cluster_id": status.cluster_id, "timeline": timeline.0});
+    let result = json!({"backup": backup, "cluster_id": status.cluster_id, "timeline": timeline.0, "expired_entries": overdue_entries.to_string()});
     Ok(format.result(format_args!("restored into cluster {}, timeline {timeline}", status.cluster_id), &result)?)
 }
 
@@ -147,8 +186,8 @@ async fn record_timeline(store: &Store, timeline: Timeline) -> Result<()> {
 }
 
 /// Takes a timeline above those of all earlier restores from this directory, and records that.
-async fn claim_timeline(store: &Store, restore: &Restore<'_>) -> Result<Timeline> {
-    let advice = "without access to the directory, pass a --timeline above that of every earlier restore";
+async fn claim_timeline(store: &mut Store, restore: &Restore<'_>) -> Result<Timeline> {
+    let advice = "without the right to list and write there, pass a --timeline above that of every earlier restore";
     let files = store.list().await.with_context(|| format!("list the used timelines ({advice})"))?;
     let timeline = names::next_timeline(files.keys()).max(restore.timeline_min());
     if let Some(unfinished) = restore.unfinished_timeline().filter(|unfinished| unfinished.next() == timeline) {
@@ -162,6 +201,7 @@ async fn claim_timeline(store: &Store, restore: &Restore<'_>) -> Result<Timeline
         Timeline::MAX
     );
     let name = names::timeline(timeline);
-    store.create_marker(&name).await.with_context(|| format!("create {} ({advice})", store.path(&name)))?;
+    let created = store.write(async |store| store.create_marker(&name).await).await;
+    created.with_context(|| format!("create {} ({advice})", store.path(&name)))?;
     Ok(timeline)
 }

@@ -52,7 +52,7 @@ pub async fn run(args: Args, format: Format) -> anyhow::Result<u8> {
     // The status stands even if the output is closed.
     let _ = steps.print("stopped", "everything is stopped and removed", json!({}));
     if matches!(status, Ok(0)) && format == Format::Text {
-        format.progress(format_args!("for a cluster that keeps running: {} up", invocation::command()))?;
+        format.progress(format_args!("for a cluster that keeps running: {} up", invocation::command()));
     }
     status
 }

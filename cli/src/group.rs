@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coterie_client::{Client, Consistency, Event, EventKind, Group, GroupInfo, MemberId};
+use coterie_client::{Client, Consistency, Event, EventKind, Group, GroupInfo, MemberId, TermRecord};
 
+use crate::escape;
 use crate::output::Format;
 use crate::table::{or_dash, table};
-use crate::{exit, parse};
+use crate::{exit, parse, value};
 
 pub(crate) mod json;
 
-/// Shows a group's members, leader and term, or changes its leader.
+/// Shows a group's members, leader and term and why its last terms ended, or changes its leader.
 ///
 /// With --create, --step-down, --promote or --evict, it makes the change and then shows the group. `coterie groups`
 /// lists all groups.
@@ -85,14 +86,48 @@ pub async fn run(client: &Client, args: Args, format: Format) -> anyhow::Result<
         Change { promote: Some(member), .. } => group.promote(find_member(&group, member).await?, &args.reason).await?,
         Change { evict: Some(member), .. } => group.evict(find_member(&group, member).await?, &args.reason).await?,
         _ if args.stale => group.get(Consistency::Stale).await?,
-        _ => match group.get(Consistency::Linearizable).await {
-            Err(error) if error.code() == "group_unknown" && matches!(group.name(), "list" | "ls") => {
-                anyhow::bail!("{error}; `coterie groups` lists all groups")
-            }
-            info => info?,
-        },
+        _ => return show(&group, format).await,
     };
     Ok(format.result(render(&info), &json::group(&info))?)
+}
+
+/// Prints the group with its recent terms.
+async fn show(group: &Group, format: Format) -> anyhow::Result<()> {
+    let info = match group.get(Consistency::Linearizable).await {
+        Err(error) if error.code() == "group_unknown" && matches!(group.name(), "list" | "ls") => {
+            anyhow::bail!("{error}; `coterie groups` lists all groups")
+        }
+        info => info?,
+    };
+    let terms = match group.terms().await {
+        // The cluster or the sidecar is older.
+        Err(error) if matches!(error.code(), "not_in_this_version" | "not_found") => Vec::new(),
+        terms => terms?,
+    };
+
+    let mut json = json::group(&info);
+    json["terms"] = terms.iter().map(json::term).collect();
+    Ok(format.result(render(&info) + &render_ended_terms(&terms), &json)?)
+}
+
+/// Formats the terms that have ended as a further table, if there are any.
+fn render_ended_terms(terms: &[TermRecord]) -> String {
+    if terms.iter().all(|record| record.ended.is_none()) {
+        return String::new();
+    }
+    let mut table = table(&["TERM", "LEADER", "SIDECAR", "ELECTED", "ENDED", "CAUSE", "REASON"]);
+    for record in terms.iter().filter(|record| record.ended.is_some()) {
+        table.add_row([
+            record.term.to_string(),
+            record.leader.to_string(),
+            record.sidecar.clone(),
+            value::time(Some(record.elected)),
+            value::time(record.ended),
+            record.cause.clone(),
+            or_dash(&record.reason).to_owned(),
+        ]);
+    }
+    format!("\n\n{}", table.trim_fmt())
 }
 
 /// Finds a member by its ID, or by the name of its sidecar, which in Kubernetes is the name of its pod.
@@ -114,7 +149,7 @@ async fn watch(group: &Group, format: Format) -> anyhow::Result<()> {
     let mut watch = group.watch();
     while let Some(event) = watch.next().await {
         let event = event?;
-        format.event(event_line(&event), &json::event(&event))?;
+        format.watch_event(escape::line(&event_line(&event)), &json::event(&event))?;
     }
     Ok(())
 }

@@ -25,8 +25,7 @@ pub(crate) async fn get(address: SocketAddr, path: &str) -> anyhow::Result<Strin
         stream.take(PAGE_BYTES_MAX).read_to_string(&mut response).await
     };
     let read = tokio::time::timeout(PAGE_TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    // Without the I/O error as its source: a broken pipe would count as a reader of the output that has gone away.
-    let bytes = read.map_err(|error| anyhow::anyhow!("GET {path}: {error}"))?;
+    let bytes = read.with_context(|| format!("GET {path}"))?;
     ensure!((bytes as u64) < PAGE_BYTES_MAX, "GET {path}: the response exceeds {PAGE_BYTES_MAX} bytes");
     let (head, body) = response.split_once("\r\n\r\n").with_context(|| format!("GET {path}: no response"))?;
     let status = head.split(' ').nth(1).unwrap_or_default();

@@ -24,6 +24,7 @@ pub mod args;
 pub mod backup;
 pub mod completion;
 pub mod demo;
+mod escape;
 pub mod exit;
 pub mod group;
 pub mod invocation;
@@ -42,5 +43,6 @@ pub mod up;
 
 mod http;
 mod signals;
+mod system;
 mod table;
 mod value;

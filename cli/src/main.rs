@@ -6,7 +6,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _};
 use coterie_cli::args::{Cli, Command};
 use coterie_cli::lead::supervisor;
-use coterie_cli::output::{Format, log};
+use coterie_cli::output::{Format, ReaderGone, log};
 use coterie_cli::status::Section;
 use coterie_cli::{
     admin, backup, completion, demo, exit, group, invocation, kubernetes, lead, list, lock, map, parse, probe, queue,
@@ -19,11 +19,9 @@ use coterie_client::Client;
 async fn main() -> ExitCode {
     let cli = parse_arguments();
     let starts_cluster = matches!(cli.command, Command::Up(_) | Command::Demo(_));
-    // A probe's broken pipe is a failed check.
-    let is_probe = matches!(cli.command, Command::Probe(_));
     match Box::pin(run(cli)).await {
         Ok(status) => status.into(),
-        Err(error) if !is_probe && is_broken_pipe(&error) => ExitCode::SUCCESS,
+        Err(error) if error.is::<ReaderGone>() => ExitCode::SUCCESS,
         Err(error) => {
             log(format_args!("{error:#}"));
             if is_unreachable(&error) && !starts_cluster {
@@ -37,7 +35,14 @@ async fn main() -> ExitCode {
 fn parse_arguments() -> Cli {
     let command = Cli::command();
     let mut command = if invocation::is_plugin() { command.bin_name(invocation::PLUGIN_COMMAND) } else { command };
-    let mut cli = Cli::from_arg_matches(&command.get_matches_mut()).unwrap_or_else(|error| error.exit());
+    let matches = command.try_get_matches_from_mut(std::env::args_os()).unwrap_or_else(|error| match error.print() {
+        Err(cause) if !error.use_stderr() && cause.kind() != std::io::ErrorKind::BrokenPipe => {
+            log(format_args!("write to standard output: {cause}"));
+            std::process::exit(1)
+        }
+        _ => std::process::exit(error.exit_code()),
+    });
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     cli.command = match cli.command {
         Command::Status(target) if target.is_given() || cli.kubernetes.is_given() => {
             Command::Kubernetes(kubernetes::Command::Status(target))
@@ -69,12 +74,6 @@ fn is_unreachable(error: &anyhow::Error) -> bool {
 fn names_sidecar(endpoint: Option<&str>) -> bool {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     endpoint.is_some() || is_set("COTERIE_SOCKET") || is_set("COTERIE_ENDPOINT")
-}
-
-/// Returns whether the reader of the output has gone away, as in `coterie groups | head`.
-fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    let broken = |error: &std::io::Error| error.kind() == std::io::ErrorKind::BrokenPipe;
-    error.downcast_ref::<std::io::Error>().is_some_and(broken)
 }
 
 async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) -> anyhow::Result<u8> {

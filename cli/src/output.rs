@@ -5,6 +5,8 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use serde_json::Value;
 
+use crate::escape;
+
 /// The value of `--output`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
@@ -15,13 +17,15 @@ pub enum Format {
     Json,
 }
 
+/// The reader of a watch has gone away, as in `coterie group g --watch | head`. That ends the watch with success.
+#[derive(Debug, thiserror::Error)]
+#[error("standard output is closed")]
+pub struct ReaderGone;
+
 impl Format {
-    /// Prints a command's only result.
+    /// Prints a command's only result. The reader need not take all of it.
     pub(crate) fn result(self, text: impl Display, json: &Value) -> io::Result<()> {
-        match self {
-            Self::Text => line(text),
-            Self::Json => line(format_args!("{json:#}")),
-        }
+        raw(self.render(text, format_args!("{json:#}")).as_bytes())
     }
 
     /// Prints a value as a command's only result. As text it is unchanged, except for a final newline on a terminal.
@@ -33,44 +37,59 @@ impl Format {
         }
     }
 
-    /// Prints one event of a stream. In JSON it takes one line.
+    /// Prints one event of a command that has further work. In JSON it takes one line.
     pub(crate) fn event(self, text: impl Display, json: &Value) -> io::Result<()> {
-        match self {
-            Self::Text => line(text),
-            Self::Json => line(json),
-        }
+        write(self.render(text, json).as_bytes())
     }
 
-    /// Reports progress where it does not disturb a JSON parser.
-    pub(crate) fn progress(self, text: impl Display) -> io::Result<()> {
+    /// Prints one event of a command that does nothing but print. Fails with [`ReaderGone`].
+    pub(crate) fn watch_event(self, text: impl Display, json: &Value) -> anyhow::Result<()> {
+        self.event(text, json).map_err(|error| if is_broken_pipe(&error) { ReaderGone.into() } else { error.into() })
+    }
+
+    /// Reports progress where it does not disturb a JSON parser. The work continues without a reader.
+    pub(crate) fn progress(self, text: impl Display) {
         match self {
-            Self::Text => line(text)?,
+            Self::Text => _ = self.event(text, &Value::Null),
             Self::Json => log(text),
         }
-        Ok(())
+    }
+
+    fn render(self, text: impl Display, json: impl Display) -> String {
+        match self {
+            Self::Text => escape::lines(&format!("{text}\n")),
+            Self::Json => escape::json(&format!("{json}\n")),
+        }
     }
 }
 
-/// Fails if the reader has gone away, as in `coterie group g --watch | head`.
-fn line(text: impl Display) -> io::Result<()> {
+fn write(bytes: &[u8]) -> io::Result<()> {
     let mut output = io::stdout().lock();
-    writeln!(output, "{text}")?;
-    output.flush()
+    let written = output.write_all(bytes).and_then(|()| output.flush());
+    written.map_err(|error| io::Error::new(error.kind(), format!("write to standard output: {error}")))
 }
 
-/// Prints bytes unchanged.
+fn is_broken_pipe(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::BrokenPipe
+}
+
+/// Prints a command's only result unchanged. The reader need not take all of it, as in `coterie groups | head`.
 pub(crate) fn raw(bytes: &[u8]) -> io::Result<()> {
-    let mut output = io::stdout().lock();
-    output.write_all(bytes)?;
-    output.flush()
+    write(bytes).or_else(|error| if is_broken_pipe(&error) { Ok(()) } else { Err(error) })
 }
 
-/// Prints bytes, and a newline unless they end with one.
+/// Prints a name on each line as a command's only result: unchanged for a script, and escaped on a terminal.
+pub(crate) fn names<'a>(names: impl Iterator<Item = &'a str>) -> io::Result<()> {
+    let show = if io::stdout().is_terminal() { escape::line } else { str::to_owned };
+    raw(names.map(|name| show(name) + "\n").collect::<String>().as_bytes())
+}
+
+/// Prints bytes, and a newline unless they end with one. Fails if the reader has gone away.
 pub(crate) fn raw_line(bytes: &[u8]) -> io::Result<()> {
-    raw(&[bytes.strip_suffix(b"\n").unwrap_or(bytes), b"\n"].concat())
+    write(&[bytes.strip_suffix(b"\n").unwrap_or(bytes), b"\n"].concat())
 }
 
 /// Prints a diagnostic. Unlike `eprintln!`, it does not panic after the terminal was closed.
 pub fn log(text: impl Display) {
-    let _ = io::stderr().write_all(format!("coterie: {text}\n").as_bytes());
+    let _ = io::stderr().write_all(escape::lines(&format!("coterie: {text}\n")).as_bytes());
 }

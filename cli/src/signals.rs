@@ -6,6 +6,8 @@ use anyhow::Context as _;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
+use crate::system;
+
 /// The signals that ask a program to stop.
 pub(crate) const SHUTDOWN: [Signal; 4] = [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT];
 
@@ -14,7 +16,8 @@ pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
     pub(crate) fn listen(signals: &[Signal]) -> anyhow::Result<Self> {
-        let wanted = signals.iter().filter(|signal| **signal != Signal::HUP || !is_under_nohup());
+        // Under nohup, a handler would end the ignoring of SIGHUP, for this process and its children.
+        let wanted = signals.iter().filter(|signal| **signal != Signal::HUP || !system::may_ignore_hangup());
         let streams = wanted.map(|signal| Ok((*signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?)));
         streams.collect::<std::io::Result<_>>().map(Self).context("listen for signals")
     }
@@ -28,14 +31,6 @@ impl Signals {
         })
         .await
     }
-}
-
-/// Returns whether SIGHUP is ignored. Installing a handler would undo that, for this process and its children.
-fn is_under_nohup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    // Without /proc the disposition is unknown, so leave SIGHUP alone.
-    mask.is_none_or(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
 }
 
 /// Returns the exit status that a shell reports for a program that this signal killed.

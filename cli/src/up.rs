@@ -4,8 +4,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use coterie_backup::Restore;
 use coterie_core::config::builder::Profile;
 use coterie_core::config::log_level;
+use coterie_core::timeline::Timeline;
 use futures_util::future::join_all;
 use serde_json::json;
 
@@ -54,6 +56,10 @@ pub struct Args {
     /// rejected.
     #[arg(long, alias = "log", env = "COTERIE_LOG", value_name = "LEVEL")]
     log_level: Option<String>,
+    /// Starts a new cluster with terms and tokens above 2^53, as after a restore. A store that compares them as
+    /// floating-point numbers then fails in development.
+    #[arg(long)]
+    large_terms: bool,
 }
 
 /// Runs until a shutdown signal arrives.
@@ -65,7 +71,7 @@ pub async fn run(args: Args, format: Format) -> anyhow::Result<()> {
     let mut cluster = LocalCluster::prepare(&plan(&args, sidecar))?;
     cluster.set_log_level(args.log_level.clone());
     tokio::select! {
-        started = start_sidecars(&cluster, args.clients) => started?,
+        started = Box::pin(start_sidecars(&cluster, &args)) => started?,
         _ = shutdown.next() => return stop(&cluster, args.members, format).await,
     }
     print(&cluster, &args, start, format)?;
@@ -76,11 +82,14 @@ pub async fn run(args: Args, format: Format) -> anyhow::Result<()> {
     stop(&cluster, args.members, format).await
 }
 
-async fn start_sidecars(cluster: &LocalCluster, clients: u16) -> anyhow::Result<()> {
+async fn start_sidecars(cluster: &LocalCluster, args: &Args) -> anyhow::Result<()> {
     cluster.start_all().await?;
+    if args.large_terms {
+        raise_terms(cluster).await.context("--large-terms needs a new cluster; omit it, or use an empty --dir")?;
+    }
 
     let mut started = Vec::new();
-    for name in (1..=clients).map(|number| format!("client-{number}")) {
+    for name in (1..=args.clients).map(|number| format!("client-{number}")) {
         let index = cluster.add(&name, &name, |_, builder| builder.profile(Profile::Client))?;
         cluster.spawn(index)?;
         started.push(index);
@@ -89,6 +98,16 @@ async fn start_sidecars(cluster: &LocalCluster, clients: u16) -> anyhow::Result<
         cluster.wait_member(index, READY_TIMEOUT).await?;
     }
     Ok(())
+}
+
+/// Restores an unused cluster from its own backup, unless it has been restored before.
+async fn raise_terms(cluster: &LocalCluster) -> anyhow::Result<()> {
+    let (members, mut backup) = (cluster.access(0).members(), Vec::new());
+    if coterie_backup::take(&members, &mut backup, None).await?.timeline() == Timeline::default() {
+        let restore = Restore::prepare(&members, &*backup, None).await?;
+        restore.run(&*backup, restore.timeline_min()).await?;
+    }
+    Ok(cluster.wait_ready(READY_TIMEOUT).await?)
 }
 
 fn plan(args: &Args, sidecar: PathBuf) -> Plan {

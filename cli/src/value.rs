@@ -10,6 +10,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde_json::Value;
 
+use crate::escape;
 use crate::output::log;
 
 /// The largest value of an entry, a task or a reply.
@@ -43,14 +44,9 @@ pub(crate) fn with_value(mut object: Value, value: &[u8]) -> Value {
     object
 }
 
-/// Formats a value for one line. Control characters are escaped, because another program wrote them.
+/// Formats a value for one line.
 pub(crate) fn one_line(value: &[u8]) -> String {
-    let Ok(text) = str::from_utf8(value) else { return format!("<{} bytes>", value.len()) };
-    let mut line = String::new();
-    for character in text.chars() {
-        if character.is_control() { line.extend(character.escape_default()) } else { line.push(character) }
-    }
-    line
+    str::from_utf8(value).map_or_else(|_| format!("<{} bytes>", value.len()), escape::line)
 }
 
 /// Formats a value for a table, shortened if it is long.

@@ -14,8 +14,8 @@ func (m instant) remaining() time.Duration { return max(0, time.Duration(m)-sinc
 
 func (m instant) isPast() bool { return m.remaining() == 0 }
 
-// Deadline is the time until which a guarantee holds. Check it immediately before you act. On Linux, its clock keeps
-// running while the machine is suspended.
+// Deadline is the time until which a guarantee holds. Check it immediately before you act. On Linux and macOS, its
+// clock keeps running while the machine is suspended.
 type Deadline struct{ at instant }
 
 // IsPast reports whether the deadline has passed.

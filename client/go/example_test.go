@@ -24,12 +24,7 @@ func ExampleMember_Lead() {
 	}
 	defer client.Close()
 
-	member, err := client.Group("reporters").Join(ctx, coterie.JoinOptions{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer member.Leave(ctx)
-	err = member.Lead(ctx, func(ctx context.Context, term coterie.Term) error {
+	err = client.Group("reporters").Lead(ctx, coterie.JoinOptions{}, func(ctx context.Context, term coterie.Term) error {
 		return report(ctx, term) // pass the term with every write, and return when ctx ends
 	})
 	if err != nil {

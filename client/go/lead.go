@@ -3,7 +3,51 @@ package coterie
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"time"
 )
+
+// failedJoinPause is how long [Group.Lead] waits after a failed join.
+const failedJoinPause = time.Second
+
+// Lead joins the group, runs work while its member leads, and then leaves. It returns the result of work, which runs as
+// in [Member.Lead].
+//
+// Lead waits for a sidecar, a quorum or a partition group that is not there yet, and joins again whenever the membership
+// ends. It logs each failed join with [slog.Default]. It fails only if the context ends or no retry can help.
+func (g *Group) Lead(ctx context.Context, options JoinOptions, work func(ctx context.Context, term Term) error) error {
+	for {
+		hasEnded, err := g.leadAsNewMember(ctx, options, work)
+		if !hasEnded {
+			return err
+		}
+		if ctx.Err() != nil {
+			return contextError(ctx, "no member of this call was elected")
+		}
+	}
+}
+
+// leadAsNewMember reports whether the membership has ended, or has not begun, for a reason that passes.
+func (g *Group) leadAsNewMember(
+	ctx context.Context, options JoinOptions, work func(ctx context.Context, term Term) error,
+) (hasEnded bool, _ error) {
+	joining, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	member, err := g.Join(joining, options)
+	if err != nil {
+		var failure *Error
+		mayPass := errors.As(err, &failure) && (failure.Retry != RetryNever || failure.Code == "partition_group_unknown")
+		if !mayPass || ctx.Err() != nil {
+			return false, err
+		}
+		slog.WarnContext(ctx, "coterie: join failed, retrying", "group", g.name, "error", err)
+		sleep(ctx, failedJoinPause)
+		return true, err
+	}
+	// The membership ends with its stream even if the call fails.
+	defer func() { _ = cleanUp(ctx, member.Leave) }()
+	return member.lead(ctx, work)
+}
 
 // Lead runs work while this member leads, and returns its result. work receives the term, for use as a fencing token.
 //
@@ -11,15 +55,21 @@ import (
 // [ErrLeadershipEnded]. work must then return, and its result is discarded. Lead releases leadership after work has
 // returned, so that the next member can lead. When this member is elected again, work restarts with a higher term.
 //
-// Lead fails with [ErrMemberUnknown] if the membership has ended. Join again.
+// Lead fails with [ErrMemberUnknown] if the membership has ended. [Group.Lead] joins again instead.
 func (m *Member) Lead(ctx context.Context, work func(ctx context.Context, term Term) error) error {
+	_, err := m.lead(ctx, work)
+	return err
+}
+
+// lead also reports whether the error is the end of the membership. work may return the same error about another one.
+func (m *Member) lead(ctx context.Context, work func(ctx context.Context, term Term) error) (hasEnded bool, _ error) {
 	for {
 		term, err := m.untilLeading(ctx)
 		if err != nil {
-			return err
+			return errors.Is(err, ErrMemberUnknown), err
 		}
 		if lost, err := m.leadIn(ctx, term, work); !lost {
-			return err
+			return false, err
 		}
 	}
 }

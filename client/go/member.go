@@ -94,7 +94,7 @@ func (g *Group) join(ctx context.Context, options JoinOptions) (_ *Member, faile
 	stream, err := g.client.groups.JoinStream(span.inject(streamContext), request)
 	if err != nil {
 		end()
-		return nil, fromStatus(err, nil)
+		return nil, fromOpening(err)
 	}
 	first, err := stream.Recv()
 	if err != nil {

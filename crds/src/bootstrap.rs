@@ -39,6 +39,10 @@ pub struct BackupSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1023))]
     pub timeline: Option<i32>,
+    /// Whether to leave out the entries whose time to live has passed since the backup. By default, each lives on for
+    /// the time that it had left.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drop_expired: Option<bool>,
     /// How many seconds one attempt may run; at most 86400. Defaults to 3600.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 86_400))]

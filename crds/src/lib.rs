@@ -17,6 +17,7 @@ mod named_enum;
 pub mod backup;
 pub mod bootstrap;
 pub mod cluster;
+pub mod cluster_ref;
 pub mod conditions;
 pub mod maintenance;
 pub mod opaque;

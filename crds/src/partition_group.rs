@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Resources, Storage};
+use crate::cluster_ref::ClusterRef;
 use crate::opaque;
 
 /// The maximum number of dedicated pods of a PartitionGroup.
@@ -115,15 +116,6 @@ pub struct PartitionGroupSpec {
     /// `Delete` deletes the data.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-}
-
-/// A reference to a Cluster.
-#[derive(Clone, Debug, PartialEq, KubeSchema, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ClusterRef {
-    /// The Cluster's name.
-    #[schemars(length(min = 1, max = 48))]
-    pub name: String,
 }
 
 /// A replication protocol.

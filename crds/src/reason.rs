@@ -213,7 +213,7 @@ reasons! {
     MemberAddressChanged => "A member's pod has a new IP address. Peers reach it by name.", NOTHING;
     VolumesAdopted => "A new Cluster continues with the retained volumes of a deleted Cluster of the same name.",
         "Nothing, unless you wanted an empty Cluster. In that case delete the Cluster and its claims, and create it again.";
-    TimelineChanged => "The Cluster continues from a backup or from [copied volumes](../operations/volume-snapshots.md), with a new ID and higher terms.", NOTHING;
+    TimelineChanged => "The Cluster continues from a backup or from [copied volumes](../operations/backup-and-recovery.md#restore-volume-snapshots), with a new ID and higher terms.", NOTHING;
     DataLost => "A partition lost some or all acknowledged writes, because no complete replica was left.",
         "Have the application restore the data. Use a Raft group for data that must survive.";
 }

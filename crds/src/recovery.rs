@@ -4,8 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
+use crate::cluster_ref::ClusterRef;
 use crate::opaque;
-use crate::partition_group::ClusterRef;
 
 /// A request to resume partitions that have permanently lost a majority of their volumes. Nothing changes until the
 /// plan is confirmed. After that, data that only the lost volumes held is gone.

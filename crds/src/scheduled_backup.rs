@@ -5,8 +5,8 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 use crate::backup::BackupStorage;
+use crate::cluster_ref::ClusterRef;
 use crate::opaque;
-use crate::partition_group::ClusterRef;
 
 /// The desired state of a ScheduledBackup.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]

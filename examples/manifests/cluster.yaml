@@ -37,7 +37,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: app
-          image: ghcr.io/coterie-dev/coterie:0.2.0
+          image: localhost/coterie:0.2.0
           imagePullPolicy: IfNotPresent
           command: [/worker]
           env:

@@ -1,5 +1,6 @@
 # A separate Deployment that joins the groups of the Cluster `orders` (cluster.yaml) through a client
-# sidecar, which one label injects. A client stores no data and never votes, so its pods can be scaled and replaced freely.
+# sidecar. The operator's webhook injects it because of the label below, so the chart's injection.enabled must be true.
+# A client stores no data and never votes, so its pods can be scaled and replaced freely.
 #
 #   kubectl apply -f examples/manifests/deployment-client-sidecar.yaml      (in the Cluster's namespace)
 #   kubectl rollout status deployment/orders-client
@@ -27,7 +28,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: app
-          image: ghcr.io/coterie-dev/coterie:0.2.0
+          image: localhost/coterie:0.2.0
           imagePullPolicy: IfNotPresent
           command: [/worker]
           env:

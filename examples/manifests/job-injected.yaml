@@ -23,7 +23,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: report
-          image: ghcr.io/coterie-dev/coterie:0.2.0
+          image: localhost/coterie:0.2.0
           imagePullPolicy: IfNotPresent
           # Prints the members and the leader of the group `workers`. Any program finds the sidecar at $COTERIE_ENDPOINT or $COTERIE_SOCKET.
           command: [/coterie, group, workers]

@@ -46,7 +46,7 @@ pub(crate) async fn observe(client: &Client, owner: &Owner) -> Result<JobState, 
     let own =
         ListParams::default().labels(&format!("batch.kubernetes.io/controller-uid={}", job.uid().unwrap_or_default()));
     let pods = client.api::<Pod>(&owner.namespace).list(&own).await.map_err(Error::Read)?;
-    Ok(JobState::new(&job, pods.items.first()))
+    Ok(JobState::new(&job, &pods.items))
 }
 
 /// Creates a Job. Its pod starts after [`certify`].

@@ -10,6 +10,7 @@ use coterie_operator_core::cluster::volumes::Resize;
 use coterie_operator_core::cluster::{ObservedState, ValidatedCluster};
 use coterie_operator_core::members::AdminOutcome;
 use coterie_operator_core::names;
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -26,6 +27,8 @@ use crate::write::{WriteFailure, delete, failure, write};
 
 /// The time limit for all leadership transfers before an eviction.
 const TRANSFERS_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often the creation of refused pods is retried.
+const POD_RETRY_SECONDS: i64 = 10;
 
 /// A failed write is reported in the status.
 impl From<WriteFailure> for ApplyResult {
@@ -112,6 +115,9 @@ async fn write_objects(
         return Ok(apply_result);
     }
     let written = write::<StatefulSet>(client, owner, name, stateful_set).await?;
+    if observed.pod_create_error.is_some() {
+        retry_pod_creation(client, cluster).await?;
+    }
     // Every eviction is attempted even if one fails: without a quorum, the replaced pods may wait for the others.
     let mut evicted = Ok(());
     for pod in evict {
@@ -120,6 +126,17 @@ async fn write_objects(
     evicted?;
     observed.stateful_set = Some((&written).into());
     Ok(apply_result)
+}
+
+/// Makes the StatefulSet controller create the missing pods again. It does not watch quotas, and its own backoff grows
+/// to a quarter of an hour.
+async fn retry_pod_creation(client: &Client, cluster: &ValidatedCluster) -> Result<(), WriteFailure> {
+    // The value changes once in an interval, because each change also causes a reconciliation.
+    let second = Timestamp::now().as_second() / POD_RETRY_SECONDS * POD_RETRY_SECONDS;
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {names::RETRY_ANNOTATION: second.to_string()}}}));
+    let (api, name) = (client.api::<StatefulSet>(&cluster.namespace), cluster.set_name());
+    let patched = api.patch(&name, &PatchParams::default(), &patch).await;
+    patched.map(drop).map_err(|error| failure(format!("StatefulSet {name}"), error))
 }
 
 /// Writes or deletes the operator's PodDisruptionBudget.

@@ -1,9 +1,9 @@
-//! `coterie-sidecar`: runs a sidecar, drains one, or checks a configuration.
+//! `coterie-sidecar`: runs a sidecar, also for development, drains one, or checks a configuration.
 
 use std::convert::Infallible;
 use std::io::IsTerminal as _;
 use std::net::{IpAddr, SocketAddr};
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -20,10 +20,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
+mod dev;
+
 // Operations allocate and free in batches, which overflow the small caches of glibc's allocator
 // (docs/design/transport.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const THREADS_MAX: usize = 64;
 
 /// Coordination for applications in Kubernetes: the sidecar.
 #[derive(Parser)]
@@ -37,6 +41,8 @@ struct Cli {
 enum Action {
     /// Run until SIGTERM or SIGINT.
     Run(Box<Run>),
+    /// Run a cluster of one member without a configuration file, for development and tests.
+    Dev(dev::Args),
     /// Check a configuration file, and print every problem with its line and key.
     Check(Box<ConfigSource>),
     /// Transfer a running sidecar's leaderships and end its group memberships; returns when that is done.
@@ -44,17 +50,7 @@ enum Action {
         /// The running sidecar's Unix socket.
         #[arg(long, env = "COTERIE_SOCKET", default_value = "/run/coterie/coterie.sock")]
         socket: PathBuf,
-        #[command(flatten)]
-        auth: ApiToken,
     },
-}
-
-#[derive(Args)]
-struct ApiToken {
-    /// The token that callers of the application API must present.
-    // Only from the environment: other users can read a command line.
-    #[arg(skip = std::env::var("COTERIE_TOKEN").ok().filter(|token| !token.trim().is_empty()))]
-    token: Option<String>,
 }
 
 #[derive(Args)]
@@ -132,8 +128,9 @@ struct Run {
     /// Keep the cluster at or below this machine version, so that it can go back to an earlier release. Empty: no cap.
     #[arg(long, env = "COTERIE_MAX_MACHINE_VERSION", value_parser = parse_cap, default_value = "")]
     max_machine_version: Cap,
-    #[command(flatten)]
-    auth: ApiToken,
+    /// The threads that serve requests, from 1 to 64. Empty: one with up to two cores, and otherwise two.
+    #[arg(long, env = "COTERIE_THREADS", value_parser = parse_threads, default_value = "")]
+    threads: NonZeroUsize,
 }
 
 /// The cap on the machine version, if there is one.
@@ -147,6 +144,17 @@ fn parse_cap(text: &str) -> Result<Cap, &'static str> {
         .map_err(|_| "give this option or COTERIE_MAX_MACHINE_VERSION a machine version, such as 1, or leave it empty")
 }
 
+fn parse_threads(text: &str) -> Result<NonZeroUsize, String> {
+    // Beside an application on two cores, a second thread costs more in wake-ups than it gains
+    // (docs/design/transport.md).
+    let default = || if std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 2) { 2 } else { 1 };
+    let threads = if text.trim().is_empty() { Some(default()) } else { text.trim().parse().ok() };
+    let threads = threads.filter(|threads| *threads <= THREADS_MAX).and_then(NonZeroUsize::new);
+    threads.ok_or_else(|| {
+        format!("give this option or COTERIE_THREADS a number from 1 to {THREADS_MAX}, or leave it empty")
+    })
+}
+
 fn parse_timeline(text: &str) -> Result<u32, String> {
     let number = if text.trim().is_empty() { Some(0) } else { text.trim().parse().ok() };
     number.filter(|number| Timeline(*number) <= Timeline::MAX).ok_or_else(|| {
@@ -156,19 +164,19 @@ fn parse_timeline(text: &str) -> Result<u32, String> {
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    // Beside an application on two cores, a second thread costs more in wake-ups than it gains
-    // (docs/design/transport.md).
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let runtime = match cores {
-        1 | 2 => tokio::runtime::Builder::new_current_thread().enable_all().build(),
-        _ => tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build(),
+    let runtime = match &cli.command {
+        Action::Run(run) if run.threads.get() > 1 => {
+            tokio::runtime::Builder::new_multi_thread().worker_threads(run.threads.get()).enable_all().build()
+        }
+        _ => tokio::runtime::Builder::new_current_thread().enable_all().build(),
     };
     let done = runtime.context("start the runtime").and_then(|runtime| {
         runtime.block_on(async {
             match cli.command {
                 Action::Run(run) => self::run(*run).await,
+                Action::Dev(args) => develop(args).await,
                 Action::Check(source) => check(&source),
-                Action::Drain { socket, auth } => drain(&socket, auth.token.as_deref()).await,
+                Action::Drain { socket } => drain(&socket, api_token().as_deref()).await,
             }
         })
     });
@@ -215,7 +223,9 @@ fn check(source: &ConfigSource) -> anyhow::Result<()> {
 }
 
 fn log_filter(level: &str) -> anyhow::Result<EnvFilter> {
-    Ok(EnvFilter::try_new(format!("openraft=error,{}", log_level::normalize(level)?))?)
+    // These two modules log each call that meets a replica which has stopped. A failure is logged where it happens.
+    let openraft = "openraft=error,openraft::raft::stream_append=off,openraft::raft::raft_inner=off";
+    Ok(EnvFilter::try_new(format!("{openraft},{}", log_level::normalize(level)?))?)
 }
 
 /// Starts logging. An invalid level must not keep a member from starting.
@@ -256,6 +266,7 @@ fn collector(run: &Run) -> Option<Collector> {
 
 async fn run(run: Run) -> anyhow::Result<()> {
     start_logging(&run.log, &run.log_format)?;
+    tracing::debug!(threads = tokio::runtime::Handle::current().metrics().num_workers(), "runtime started");
     let config = Config {
         awaits_restore: run.await_restore,
         volume_id: run.volume_id.trim().to_owned(),
@@ -266,9 +277,7 @@ async fn run(run: Run) -> anyhow::Result<()> {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    if let Err(error) = coterie_env::real::raise_open_files_limit() {
-        tracing::warn!(%error, "raising the limit of open files failed");
-    }
+    raise_open_files_limit();
     // Install the CLI before the API answers, because the application starts then and may run it at once.
     if let Some(to) = &run.install_cli
         && let Err(error) = install_cli(to)
@@ -286,11 +295,7 @@ async fn run(run: Run) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
     let member = config.local.name.clone();
-    let (api_socket, api_token) = (Some(api_socket), run.auth.token);
-    // An empty token must not open an API that was meant to be closed.
-    if api_token.is_none() && std::env::var_os("COTERIE_TOKEN").is_some() {
-        bail!("COTERIE_TOKEN is set and empty: give it a token, or do not set it");
-    }
+    let (api_socket, api_token) = (Some(api_socket), required_token()?);
     let options = Options { env: coterie_env::real(), config, data_directory, api_socket, api_token };
     let node = tokio::select! {
         node = Node::start_with(options, Sizes::default(), versions(run.max_machine_version)) => node?,
@@ -310,6 +315,32 @@ async fn run(run: Run) -> anyhow::Result<()> {
     }
     tracing::info!(%member, "sidecar stopped");
     Ok(())
+}
+
+async fn develop(args: dev::Args) -> anyhow::Result<()> {
+    start_logging(args.log_level(), "text")?;
+    raise_open_files_limit();
+    dev::run(args, required_token()?).await
+}
+
+fn raise_open_files_limit() {
+    if let Err(error) = coterie_env::real::raise_open_files_limit() {
+        tracing::warn!(%error, "raising the limit of open files failed");
+    }
+}
+
+/// Returns the token of the application API. It is no option, because other users can read a command line.
+fn api_token() -> Option<String> {
+    std::env::var("COTERIE_TOKEN").ok().filter(|token| !token.trim().is_empty())
+}
+
+/// Returns the token that callers must present. An empty one must not open an API that was meant to be closed.
+fn required_token() -> anyhow::Result<Option<String>> {
+    let token = api_token();
+    if token.is_none() && std::env::var_os("COTERIE_TOKEN").is_some() {
+        bail!("COTERIE_TOKEN is set and empty: give it a token, or do not set it");
+    }
+    Ok(token)
 }
 
 /// Returns freed memory to the system: at once what opening the log has read, and later what departed pods have left. An idle

@@ -1,8 +1,9 @@
 //! The whole sidecar: starts, drains and stops its parts.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use coterie_core::PartitionId;
@@ -72,6 +73,7 @@ struct Inner {
     shutdown: Shutdown,
     draining: tokio::sync::Mutex<bool>,
     stopped: AtomicBool,
+    api_address: OnceLock<SocketAddr>,
 }
 
 impl Node {
@@ -130,6 +132,9 @@ impl Node {
             }
         }
         let listeners = bind(env, "applications", &config.api.sockets()).await?;
+        if let Some(address) = listeners.first().and_then(|listener| listener.local_addr().ok()) {
+            self.0.api_address.get_or_init(|| address);
+        }
         let counters = api::serve(self.api_backend(), config, shutdown, listeners, api_socket, api_token)
             .map_err(|source| Error::Listen { what: "applications", address: "the Unix socket".to_owned(), source })?;
         let listeners = bind(env, "health", &config.health.sockets()).await?;
@@ -283,6 +288,11 @@ impl Node {
         &self.0.context
     }
 
+    /// Returns the first address on which the application API listens.
+    pub fn api_address(&self) -> Option<SocketAddr> {
+        self.0.api_address.get().copied()
+    }
+
     /// Returns the locks that the applications of this sidecar hold or wait for.
     pub fn locks(&self) -> &Locks {
         &self.0.locks
@@ -345,7 +355,7 @@ impl Lifecycle for Node {
 async fn bind(
     env: &Env,
     what: &'static str,
-    sockets: &[std::net::SocketAddr],
+    sockets: &[SocketAddr],
 ) -> Result<Vec<Box<dyn coterie_env::Listener>>, Error> {
     let mut listeners = Vec::new();
     let mut failed = None;

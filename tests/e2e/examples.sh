@@ -11,10 +11,12 @@ image=${1:-localhost/coterie-examples:dev}
 root=$(cd "$(dirname "$0")/../.." && pwd)
 dir=$(realpath -m "${COTERIE_E2E_DIR:-${CARGO_TARGET_DIR:-$root/target}/e2e}")
 archive=$dir/examples.tar
-files=$dir/examples
+files=$dir/examples/files
 
 say() { printf 'examples: %s\n' "$*" >&2; }
-for program in buildah go python3; do command -v $program >/dev/null || { say "$program is missing"; exit 1; }; done
+# shellcheck source=tests/e2e/builder.sh
+. "$root/tests/e2e/builder.sh"
+for program in go python3; do command -v $program >/dev/null || { say "$program is missing"; exit 1; }; done
 
 cd "$root"
 sources=(client/go client/python examples/python "$0")
@@ -46,16 +48,13 @@ find "$files" -name '*.so*' -o -path '*/bin/python3' -o -name worker-go | while 
 # The containers' file system is read-only.
 python3 -m compileall -q --invalidation-mode unchecked-hash "$files/python/lib/$version" >/dev/null || true
 
-container=$(buildah from scratch)
-trap 'buildah rm "$container" >/dev/null' EXIT
-buildah copy -q "$container" "$files" / >/dev/null
-buildah config --env LD_LIBRARY_PATH=/python/lib --env PYTHONHOME=/python --env PYTHONUNBUFFERED=1 --user 65532:65532 "$container"
-old=$(buildah images -q --no-trunc "$image" 2>/dev/null || true)
-buildah commit -q "$container" "$image" >/dev/null
-rm -f "$archive.new"
-buildah push -q "$image" "docker-archive:$archive.new:$image"
-mv "$archive.new" "$archive"
-[ -z "$old" ] || buildah rmi -f "$old" >/dev/null 2>&1 || true
-rm -rf "$files" "$dir/pip"
+cat >"$dir/examples/Dockerfile" <<E
+FROM scratch
+COPY files/ /
+ENV LD_LIBRARY_PATH=/python/lib PYTHONHOME=/python PYTHONUNBUFFERED=1
+USER 65532:65532
+E
+build_archive "$dir/examples" "$image" "$archive"
+rm -rf "$dir/examples" "$dir/pip"
 say "$archive: $(du -h "$archive" | cut -f1)"
 echo "$archive"

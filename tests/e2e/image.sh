@@ -16,12 +16,12 @@ root=$(cd "$(dirname "$0")/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
 dir=${COTERIE_E2E_DIR:-$target/e2e}
 binaries=(coterie-sidecar coterie-operator coterie coterie-worker)
-base=localhost/coterie-base:host
 
 faketime=/usr/lib/$(uname -m)-linux-gnu/faketime/libfaketimeMT.so.1
 
 say() { printf 'image: %s\n' "$*" >&2; }
-command -v buildah >/dev/null || { say 'buildah is missing: sudo apt-get install --no-install-recommends buildah'; exit 1; }
+# shellcheck source=tests/e2e/builder.sh
+. "$root/tests/e2e/builder.sh"
 
 [ -z "${AHEAD:-}" ] || [ -e "$faketime" ] || { say 'libfaketime is missing: sudo apt-get install --no-install-recommends libfaketime'; exit 1; }
 
@@ -47,31 +47,25 @@ if [ -z "$changed" ] && [ "$archive" -nt "$root/Dockerfile" ] && [ "$archive" -n
 fi
 
 # The base: the libraries that the binaries name, at the paths where they name them, and the CA certificates.
-container=$(buildah from scratch)
-trap 'buildah rm "$container" >/dev/null' EXIT
-named=("${binaries[@]/#/$dir/bin/}")
-if [ -n "${AHEAD:-}" ]; then
-  named+=("$faketime")
-  buildah copy -q "$container" "$faketime" "$faketime" >/dev/null
-  buildah config --env "LD_PRELOAD=$faketime" --env "FAKETIME=+${AHEAD}s" --env FAKETIME_DONT_FAKE_MONOTONIC=1 "$container"
-fi
+context=$dir/context
+rm -rf "$context"; mkdir -p "$context/base"
+trap 'rm -rf "$context"' EXIT
+named=("${binaries[@]/#/$dir/bin/}" ${AHEAD:+"$faketime"})
 libraries=$(for binary in "${named[@]}"; do ldd "$binary" || true; done 2>/dev/null | grep -oE '/[^ ]+' | sort -u)
-for library in $libraries; do buildah copy -q "$container" "$(readlink -f "$library")" "$library" >/dev/null; done
-if [ -e /etc/ssl/certs/ca-certificates.crt ]; then
-  buildah copy -q "$container" /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt >/dev/null
-fi
-ids() { buildah images -q --no-trunc "$base" 2>/dev/null || true; buildah images -q --no-trunc "$image" 2>/dev/null || true; }
-old=$(ids)
-buildah commit -q "$container" "$base" >/dev/null
-
-say "building the last stage of the Dockerfile on it"
-buildah build -q --isolation chroot --pull-never --build-arg "BASE=$base" --build-context "binaries=$dir/bin" --tag "$image" --file "$root/Dockerfile" "$root" >&2
-rm -f "$archive.new"
-buildah push -q "$image" "docker-archive:$archive.new:$image"
-mv "$archive.new" "$archive"
-echo "$image" > "$dir/image"
-for id in $old; do # the images that had these names before
-  ids | grep -qx "$id" || buildah rmi -f "$id" >/dev/null 2>&1 || true
+for file in $libraries ${AHEAD:+"$faketime"} /etc/ssl/certs/ca-certificates.crt; do
+  [ ! -e "$file" ] || install -D "$file" "$context/base$file"
 done
+install -d -m 1777 "$context/base/tmp"
+cp -al "$dir/bin" "$context/binaries"
+
+# These stages replace the compiler's and the base. Named build contexts would need BuildKit, which not every Docker has.
+{ printf 'FROM scratch AS binaries\nCOPY binaries/ /\nFROM scratch AS base\nCOPY base/ /\n'
+  [ -z "${AHEAD:-}" ] || echo "ENV LD_PRELOAD=$faketime FAKETIME=+${AHEAD}s FAKETIME_DONT_FAKE_MONOTONIC=1"
+  sed '1,/^COPY --from=build /d; s/^FROM ${BASE}/FROM base/' Dockerfile
+} >"$context/Dockerfile"
+
+say "building the last stage of the Dockerfile with $builder"
+build_archive "$context" "$image" "$archive"
+echo "$image" > "$dir/image"
 say "$archive: $(du -h "$archive" | cut -f1)"
 echo "$archive"

@@ -44,6 +44,10 @@ fn with_main(block: &Block) -> String {
     if block.text.contains("fn main()") {
         return block.text.clone();
     }
+    if let Some((imports, test)) = block.text.split_once("#[tokio::test]\nasync fn ") {
+        let (_name, function) = test.split_once('(').expect("a function has parameters");
+        return format!("{imports}#[tokio::main]\nasync fn main({function}");
+    }
     format!(
         "#[tokio::main]\nasync fn main() -> Result<(), Box<dyn std::error::Error>> {{\n\
          let client = coterie_client::Client::from_env()?;\n{}Ok(())\n}}",

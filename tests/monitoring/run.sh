@@ -43,6 +43,8 @@ has "$(tr -s ' \n' ' ' <<<"$changed")" 'for: 17m labels: namespace: ops severity
 has "$(bundle --set watchNamespace=shop)" 'matchNames: ["shop"]'
 has "$(bundle --set "$alerts.QuorumLost.for=1m" 2>&1)" 'there is no alert QuorumLost; choose from CoterieQuorumLost'
 has "$(render --set monitoring.prometheusRule.enabled=true 2>&1)" 'set monitoring.podMonitor.enabled too'
+for filter in warnn 'info,kube=dbug' hyper; do has "$(render --set-literal "log=$filter" 2>&1)" 'is not a log level'; done
+for filter in WARN 'info, hyper,' coterie_operator kube=debug; do has "$(render --set-literal "log=$filter")" "$filter"; done
 
 # `helm upgrade --reuse-values` takes the defaults of the installed chart, which may have no `monitoring`.
 whole=$(bundle)

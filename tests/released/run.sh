@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks that what users wrote for a released commit works with this tree: run.sh COMMIT [pytest arguments]
-# `make test-released` builds the programs first, and lists the compiled crates in target/test-released/crates.json.
+# `make test-released` builds the programs first.
 # COTERIE_BIN: the directory of `coterie`, `coterie-sidecar` and `coterie-operator`. Default: target/debug.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."

@@ -1,5 +1,6 @@
 """The two trees that the tests compare, and how they run programs."""
 
+import json
 import os
 import re
 import subprocess
@@ -32,6 +33,18 @@ def run(*command: str | Path, cwd: Path = PRESENT, env: Mapping[str, str] = {}, 
         line = " ".join(map(str, command))
         raise AssertionError(f"`{line}` exited with {done.returncode}:\n{done.stdout}{done.stderr}")
     return done.stdout
+
+
+def build_example(name: str, *, as_test: bool = False, env: Mapping[str, str] = {}) -> Path:
+    """Builds an example of the Cargo package in rust/, and returns its program."""
+    cargo = [os.environ.get("CARGO", "cargo"), *(["test", "--no-run"] if as_test else ["build"])]
+    # Without `--workspace`, the dependencies would have other features and be compiled again.
+    selection = ["--workspace", "--features=coterie-released/examples", f"--example={name}"]
+    output = run(*cargo, *selection, "--message-format=json-render-diagnostics", env=env)
+
+    messages = map(json.loads, output.splitlines())
+    (program,) = (message["executable"] for message in messages if message.get("executable"))
+    return Path(program)
 
 
 def assert_worker_leads_and_leaves(*command: str | Path, endpoint: str) -> None:

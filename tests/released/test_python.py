@@ -27,7 +27,8 @@ def run_released_tests(sdk: Path, excluded: Iterable[str], *arguments: str) -> N
 
 
 def test_the_released_sdk_passes_its_tests_with_the_present_sidecar() -> None:
-    run_released_tests(RELEASED_SDK, exclusions.PYTHON_TESTS)
+    # The installed package names a plugin of pytest that the released sources lack.
+    run_released_tests(RELEASED_SDK, exclusions.PYTHON_TESTS, "-p", "no:coterie")
 
 
 def test_the_released_tests_pass_with_the_present_sdk() -> None:

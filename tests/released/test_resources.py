@@ -10,9 +10,8 @@ import pytest
 import yaml
 
 import exclusions
-from rustc import rustc
 from schemas import Schema, differences
-from support import IS_FIRST_RELEASE, PRESENT, RELEASED, code_blocks, run
+from support import IS_FIRST_RELEASE, PRESENT, RELEASED, build_example, code_blocks, run
 
 
 def definitions(tree: Path) -> dict[str, Schema]:
@@ -54,11 +53,8 @@ def test_no_field_is_gone_or_narrowed() -> None:
 
 
 @pytest.fixture(scope="module")
-def admit(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    program = tmp_path_factory.mktemp("admit") / "admit"
-    crates = ["coterie_operator_core", "coterie_crds", "jiff", "kube_cel", "serde_json"]
-    rustc(PRESENT / "tests/released/rust/admit.rs", "-o", program, crates=crates)
-    return program
+def admit() -> Path:
+    return build_example("admit")
 
 
 @pytest.mark.parametrize("resource", list(manifests()), ids=lambda r: f"{r['kind']} {r['metadata']['name']}")

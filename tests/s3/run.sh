@@ -37,9 +37,14 @@ start_cluster() { # start_cluster PORT
 
 echo '{"identities": [{"name": "test", "actions": ["Admin", "Read", "Write", "List"],
   "credentials": [{"accessKey": "test", "secretKey": "test-secret"}]}]}' >s3.json
+certify() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes "$@" 2>/dev/null; }
+certify -subj /CN=private -keyout ca.key -out ca.pem
+certify -subj /CN=s3 -keyout tls.key -out tls.pem -CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 \
+  -addext basicConstraints=CA:FALSE
 mkdir weed
 weed server -dir weed -ip 127.0.0.1 -master.peers none -master.volumeSizeLimitMB 128 -volume.max 32 -s3 -s3.config s3.json \
-  -filer.localSocket "$PWD/filer.sock" -s3.localSocket "$PWD/s3.sock" >weed.log 2>&1 &
+  -filer.localSocket "$PWD/filer.sock" -s3.localSocket "$PWD/s3.sock" \
+  -s3.port.https 8443 -s3.cert.file tls.pem -s3.key.file tls.key >weed.log 2>&1 &
 start_cluster 7300
 await curl -fs -X POST http://127.0.0.1:8888/buckets/backups/
 await curl -fs -F file=@s3.json http://127.0.0.1:8888/buckets/backups/
@@ -57,6 +62,14 @@ prints 0 'MiB, encrypted' coterie inspect "$backup"
 prints 1 'already exists' coterie backup "$backup"
 prints 1 'missing.backup' coterie inspect s3://backups/orders/missing.backup
 AWS_SECRET_ACCESS_KEY=wrong prints 1 403 coterie backup s3://backups/orders
+
+export AWS_ENDPOINT_URL=https://127.0.0.1:8443
+await curl -s --cacert ca.pem "$AWS_ENDPOINT_URL"
+prints 1 'set COTERIE_STORAGE_CA' coterie inspect "$backup"
+AWS_CA_BUNDLE=ca.pem prints 0 complete coterie inspect "$backup"
+COTERIE_STORAGE_CA=$(cat ca.pem)
+export COTERIE_STORAGE_CA
+AWS_CHECKSUM_ALGORITHM=sha256 prints 0 complete coterie backup s3://backups/checksums
 
 for timeline in 1 2; do
   start_cluster $((7300 + 100 * timeline))

@@ -38,6 +38,7 @@ class FakeSidecar:
         ]
         methods.append(("Operations", "Stream", grpc.stream_stream_rpc_method_handler(self._operations)))
         methods.append(("Tasks", "Consume", grpc.unary_stream_rpc_method_handler(self._consume)))
+        methods.append(("Groups", "JoinStream", grpc.unary_stream_rpc_method_handler(self._refuse_join)))
         handlers = [
             grpc.method_handlers_generic_handler(f"coterie.v1.{service}", {method: handler})
             for service, method, handler in methods
@@ -69,13 +70,17 @@ class FakeSidecar:
             await self._has_rejected.wait()
         await asyncio.Future()
 
+    async def _refuse_join(self, _: bytes, context: Any) -> None:
+        """Rejects every join, after the given codes with `forbidden`."""
+        code = self._attempt()
+        await _reject(context, code or "forbidden", self._advice if code else "never")
+
     def _unary(self, result: bytes) -> Callable[[bytes, Any], Awaitable[bytes]]:
         async def serve(_: bytes, context: Any) -> bytes:
             metadata = dict(context.invocation_metadata())
             ids = (UUID(metadata[key]) for key in ("coterie-client-id", "coterie-request-id") if key in metadata)
             if code := self._attempt(*ids):
-                trailers = (("coterie-code", code), ("coterie-retry", self._advice))
-                await context.abort(grpc.StatusCode.UNAVAILABLE, code, trailers)
+                await _reject(context, code, self._advice)
             return result
 
         return serve
@@ -92,3 +97,7 @@ class FakeSidecar:
                     kind = str(operation.WhichOneof("request"))
                     response = {kind: RESULTS[kind][2]}
                 yield v1.ResultBatch(results=[v1.Result(id=operation.id, **response)]).SerializeToString()
+
+
+async def _reject(context: Any, code: str, advice: str) -> None:
+    await context.abort(grpc.StatusCode.UNAVAILABLE, code, (("coterie-code", code), ("coterie-retry", advice)))

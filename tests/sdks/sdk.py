@@ -152,6 +152,10 @@ class Group(Handle):
         """The callback reports `leader` and `term`. With `panics`, it then panics or raises."""
         return self._stream("group.on_leader", panics=panics)
 
+    def lead(self) -> Stream[Callback]:
+        """Joins, and works as `Member.lead` does."""
+        return self._callbacks("group.lead", candidate=True)
+
     def enter_barrier(self, count: int) -> Call[Member]:
         return self._call("barrier.enter", self._object(Member), count=count, candidate=False)
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from protocol import Like, fails, until
+import pytest
+
+from protocol import Failure, Like, fails, until
 from sdk import Client, Group
 from world import World
 
@@ -119,6 +121,46 @@ async def test_a_broken_connection_ends_the_membership_and_its_work(world: World
     await member.ended()
     assert await member.guard() is None
     await until(here.group(name).member_ids, [])
+
+
+async def test_a_groups_lead_waits_for_its_sidecar_and_joins_again_until_the_work_returns(
+    world: World, here: Client, name: str
+) -> None:
+    client, proxy = await world.proxied(timeout_ms=6_000)
+    proxy.cut()
+    leading = client.group(name).lead()
+    # This join starts later and outlasts the default timeout, so the first join of `lead` has failed by then.
+    with pytest.raises(Failure, match=r"unreachable|disconnected"):
+        await client.group(name).join()
+    proxy.restore()
+    first = await leading.next()
+
+    proxy.reset()
+    await first.cancelled()
+    second = await leading.next()
+    assert second["term"] > first["term"]
+
+    await second.returns("done")
+    assert await leading == "done"
+    assert await here.group(name).member_ids() == []
+
+
+async def test_a_groups_lead_leaves_when_it_is_cancelled_or_its_work_fails(here: Client, name: str) -> None:
+    group = here.group(name)
+    leading = group.lead()
+    work = await leading.next()
+    await leading.stop()
+    await work.cancelled()
+    await until(group.member_ids, [])
+
+    leading = group.lead()
+    await (await leading.next()).fails("the work went wrong")
+    with fails("callback_failed"):
+        await leading
+    assert await group.member_ids() == []
+
+    with fails("invalid_argument"):
+        await here.group("").lead()
 
 
 async def test_a_watch_yields_the_current_state_and_then_every_change(here: Client, there: Client, name: str) -> None:

@@ -37,6 +37,15 @@ async def test_other_errors_reach_the_caller_at_once(world: World) -> None:
         assert len(fake.request_ids) == 1
 
 
+async def test_a_groups_lead_waits_for_a_quorum_and_for_its_partition_group(world: World) -> None:
+    client, fake = await world.faked()
+    for code, advice in (("no_quorum", "later"), ("partition_group_unknown", "never")):
+        fake.reject_with([code], advice)
+        with fails("forbidden"):
+            await client.group("group").lead()
+        assert len(fake.request_ids) == 2
+
+
 async def test_a_rejection_after_an_unknown_outcome_does_not_end_the_write(world: World) -> None:
     client, fake = await world.faked()
     fake.reject_with(["unknown", "no_quorum"])

@@ -65,6 +65,12 @@ spec:
                       The backup to restore. The Cluster serves nothing before that. If its volumes
                       already hold data, it keeps that data.
                     properties:
+                      dropExpired:
+                        description: |-
+                          Whether to leave out the entries whose time to live has passed since the backup. By default, each lives on for
+                          the time that it had left.
+                        nullable: true
+                        type: boolean
                       file:
                         description: >-
                           The name of the file in `storage`. Defaults to the latest backup, if all

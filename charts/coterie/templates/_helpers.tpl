@@ -46,3 +46,16 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- define "coterie.roleKind" -}}
 {{- if .Values.watchNamespace }}Role{{ else }}ClusterRole{{ end -}}
 {{- end -}}
+
+{{/* The operator's log filter. The operator exits on one that has no known level, so the chart refuses it first. */}}
+{{- define "coterie.log" -}}
+{{- $level := "(off|error|warn|info|debug|trace|[0-5])" -}}
+{{- $hasLevel := regexMatch (printf "(?i)(^|,) *%s *(,|$)" $level) .Values.log -}}
+{{- range splitList "," .Values.log -}}
+{{- $target := ternary "[a-z0-9_:]*" "((coterie|openraft)[a-z0-9_:]*)?" $hasLevel -}}
+{{- if not (regexMatch (printf "(?i)^([^ ]+=%s|%s)$" $level $target) (trim .)) -}}
+{{- fail (printf "log: `%s` is not a log level; use error, warn, info, debug, trace or off, or a list such as `info,kube=debug`" (trim .)) -}}
+{{- end -}}
+{{- end -}}
+{{- .Values.log -}}
+{{- end -}}

@@ -63,7 +63,7 @@ spec:
             - name: COTERIE_POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: COTERIE_LOG
-              value: {{ .Values.log | quote }}
+              value: {{ include "coterie.log" . | quote }}
             {{- with .Values.watchNamespace }}
             - name: COTERIE_NAMESPACE
               value: {{ . | quote }}

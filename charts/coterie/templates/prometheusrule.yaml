@@ -10,7 +10,7 @@
 {{- $file = replace `job="coterie-operator"` (printf `job="%s"` $job) $file }}
 {{- $file = replace "namespace: coterie-system" (printf "namespace: %q" .Release.Namespace) $file }}
 {{- $group := first (fromYaml $file).groups }}
-{{- $runbooks := $values.runbookUrl | default (printf "https://github.com/coterie-dev/coterie/blob/v%s/docs/alerts" .Chart.AppVersion) }}
+{{- $runbooks := $values.runbookUrl | default "docs/alerts" }}
 {{- $changes := $values.alerts | default dict }}
 {{- $rules := list }}
 {{- $names := list }}

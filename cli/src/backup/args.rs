@@ -68,6 +68,10 @@ pub struct RestoreArgs {
     /// Default: the next one, which a file `timeline-NUMBER` beside the backup records.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(Timeline::MAX.0)))]
     pub(super) timeline: Option<u32>,
+    /// Leaves out the entries whose time to live has passed since the backup, by the wall clock. Without it, each lives on
+    /// for the time that it had left.
+    #[arg(long)]
+    pub(super) drop_expired: bool,
     #[command(flatten)]
     pub(super) encryption: Encryption,
     #[command(flatten)]
@@ -167,8 +171,12 @@ impl RestoreArgs {
     /// Like [`BackupArgs::on_kubernetes`].
     pub fn on_kubernetes(&self, outer: &kubernetes::Options) -> Result<Option<kubernetes::Command>, &'static str> {
         let has_options = outer.is_given() || self.kubernetes != Default::default();
-        let source =
-            kubernetes::restore::Source { backup: self.backup.clone(), latest: self.latest, timeline: self.timeline };
+        let source = kubernetes::restore::Source {
+            backup: self.backup.clone(),
+            latest: self.latest,
+            timeline: self.timeline,
+            drop_expired: self.drop_expired,
+        };
         let command = kubernetes::Command::Restore(source, self.kubernetes.clone());
         Ok(self.access.uses_kubernetes(has_options, &self.encryption)?.then_some(command))
     }

@@ -72,9 +72,9 @@ pub(super) fn timeline(timeline: Timeline) -> String {
     format!("{TIMELINE_PREFIX}{timeline}")
 }
 
-/// Returns the timeline after all that these files mark as used.
+/// Returns the timeline after all that these files mark as used, or claim.
 pub(super) fn next_timeline<'a>(files: impl Iterator<Item = &'a String>) -> Timeline {
-    let used = files.filter_map(|name| name.strip_prefix(TIMELINE_PREFIX)?.parse().ok());
+    let used = files.filter_map(|name| name.strip_prefix(TIMELINE_PREFIX)?.split('.').next()?.parse().ok());
     Timeline(used.max().unwrap_or_default()).next()
 }
 
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn the_next_timeline_follows_the_highest_number() {
-        let files = ["timeline-10", "timeline-9", "timeline-x", "a.backup"].map(str::to_owned);
+        let files = ["timeline-10.5f0c", "timeline-9", "timeline-x", "a.backup"].map(str::to_owned);
         assert_eq!((next_timeline(files.iter()), next_timeline(files[2..].iter())), (Timeline(11), Timeline(1)));
     }
 }

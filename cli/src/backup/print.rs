@@ -18,7 +18,7 @@ pub(super) fn origin(contents: &Contents) -> String {
 pub(super) fn contents(path: &str, contents: &Contents, is_encrypted: bool, format: Format) -> io::Result<()> {
     let (mut table, mut partitions) = (table(&["PARTITION", "REVISION", "IN MEMORY"]), Vec::new());
     for PartitionEntry { id, revision, machine_version, memory_bytes, .. } in &contents.partitions {
-        table.add_row([id.to_string().escape_debug().to_string(), revision.to_string(), size(*memory_bytes)]);
+        table.add_row([id.to_string(), revision.to_string(), size(*memory_bytes)]);
         partitions.push(json!({
             "partition": id.to_string(), "revision": revision.to_string(), "machine_version": machine_version,
             "memory_bytes": memory_bytes.to_string(),

@@ -1,23 +1,22 @@
 //! A directory of backups, in a file system or in object storage.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use coterie_backup::Sink;
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
 use object_store::buffered::{BufReader, BufWriter};
-use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, ObjectStoreExt as _, PutMode, PutPayload};
+use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload};
 use tempfile::TempPath;
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncWriteExt as _};
 
-use super::names;
+use super::{bucket, names};
 use crate::output::log;
 
 /// The size of one request to object storage. S3 takes 10,000 parts of at least 5 MiB, so a backup has up to 78 GiB.
@@ -25,6 +24,8 @@ const PART_BYTES: usize = 8 * 1024 * 1024;
 const PARTS_IN_FLIGHT: usize = 2;
 /// A file is synced in such steps, so that a member on the same disk never waits long for its own flush.
 const SYNC_BYTES: usize = 2 * 1024 * 1024;
+/// How long a failed upload tries to delete its parts. Kubernetes kills a pod 30 s after its signal.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXISTS: &str = "it already exists; choose another name";
 
@@ -48,7 +49,7 @@ impl Location {
         }
         let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
         let (prefix, name) = split(key, names::is_backup(key));
-        let store = Store::bucket(&scheme, bucket, prefix).with_context(|| text.to_owned())?;
+        let store = Store::bucket(&scheme, bucket, prefix, false).with_context(|| text.to_owned())?;
         Ok(Self { store, name })
     }
 }
@@ -69,18 +70,24 @@ pub(super) enum Store {
 }
 
 impl Store {
-    fn bucket(scheme: &str, bucket: &str, prefix: &str) -> Result<Self> {
-        ensure!(!bucket.is_empty(), "the URL names no bucket; use the form {scheme}://BUCKET/PREFIX");
-        // The HTTP client needs a process-wide provider.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let objects: Arc<dyn ObjectStore> = match scheme {
-            "s3" => Arc::new(AmazonS3Builder::from_env().with_bucket_name(bucket).build()?),
-            "gs" | "gcs" => Arc::new(GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket).build()?),
-            "az" | "azure" => Arc::new(MicrosoftAzureBuilder::from_env().with_container_name(bucket).build()?),
-            _ => bail!("`{scheme}://` is not supported; use a path, s3://, gs:// or az://"),
-        };
+    fn bucket(scheme: &str, bucket: &str, prefix: &str, with_checksums: bool) -> Result<Self> {
+        let objects = bucket::connect(scheme, bucket, with_checksums)?;
         let url = format!("{scheme}://{bucket}/{prefix}").trim_end_matches('/').to_owned();
         Ok(Self::Bucket { url, objects: Arc::new(PrefixStore::new(objects, key(prefix)?)) })
+    }
+
+    /// Runs `write`, and once more with checksums if S3 asks for them, as it does with Object Lock. Other servers refuse
+    /// checksums, so they are not the default.
+    pub(super) async fn write<T>(&mut self, mut write: impl AsyncFnMut(&Self) -> Result<T>) -> Result<T> {
+        let written = write(self).await;
+        let (Err(error), Self::Bucket { url, .. }) = (&written, &*self) else { return written };
+        let message = format!("{error:#}").to_lowercase();
+        let is_refusal =
+            message.contains("bad request") && ["checksum", "content-md5"].iter().any(|it| message.contains(it));
+        let Some(path) = url.strip_prefix("s3://").filter(|_| is_refusal) else { return written };
+        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        *self = Self::bucket("s3", bucket, prefix, true)?;
+        write(self).await
     }
 
     /// Returns the path or URL of a file, as a user would type it.
@@ -138,23 +145,27 @@ impl Store {
                 // Credentials that may only write cannot tell.
                 Err(object_store::Error::NotFound { .. } | object_store::Error::PermissionDenied { .. }) => {
                     let writer = BufWriter::with_capacity(objects.clone(), key(name)?, PART_BYTES);
-                    Ok(Upload::Object(Box::new(writer.with_max_concurrency(PARTS_IN_FLIGHT))))
+                    let writer = Box::new(writer.with_max_concurrency(PARTS_IN_FLIGHT));
+                    Ok(Upload::Object { writer, objects: objects.clone(), key: key(name)?, written_bytes: 0 })
                 }
                 Err(error) => Err(flatten(error)),
             },
         }
     }
 
-    /// Creates an empty file. Of two concurrent calls, one fails.
+    /// Creates an empty file. Of two concurrent calls, at least one fails.
     pub(super) async fn create_marker(&self, name: &str) -> Result<()> {
-        match self {
-            Self::Directory(_) => self.create(name).await?.publish().await,
-            Self::Bucket { objects, .. } => objects
-                .put_opts(&key(name)?, PutPayload::new(), PutMode::Create.into())
-                .await
-                .map(drop)
-                .map_err(flatten),
-        }
+        let Self::Bucket { objects, .. } = self else { return self.create(name).await?.publish().await };
+        // Some servers refuse a conditional put, and some ignore its condition. Each caller writes a claim before it
+        // lists, so the later one sees the other.
+        let claim = format!("{name}.{}", uuid::Uuid::now_v7().simple());
+        objects.put(&key(&claim)?, PutPayload::new()).await.map_err(flatten)?;
+        let files = self.list().await?;
+        ensure!(files.contains_key(&claim), "the storage does not list a file that it has just stored");
+        let is_rival = |file: &String| *file != claim && file.split('.').next() == Some(name);
+        ensure!(!files.keys().any(is_rival), "another restore has claimed it meanwhile; repeat the command");
+        // Earlier releases read only this name.
+        objects.put(&key(name)?, PutPayload::new()).await.map(drop).map_err(flatten)
     }
 
     /// Deletes what killed runs of the same cluster and series as `next` have left. A bucket has no partial files.
@@ -193,7 +204,7 @@ fn flatten(error: impl Into<anyhow::Error>) -> anyhow::Error {
 /// A file that has its name only once it is published.
 pub(super) enum Upload {
     File { file: File, draft: TempPath, target: PathBuf, unsynced_bytes: usize },
-    Object(Box<BufWriter>),
+    Object { writer: Box<BufWriter>, objects: Arc<dyn ObjectStore>, key: object_store::path::Path, written_bytes: u64 },
 }
 
 impl Upload {
@@ -205,16 +216,25 @@ impl Upload {
                 draft.persist_noclobber(&target).map_err(|error| error.error)?;
                 Ok(File::open(target.with_file_name(".")).await?.sync_all().await?)
             }
-            Self::Object(mut writer) => writer.shutdown().await.map_err(flatten),
+            Self::Object { mut writer, objects, key, written_bytes } => match writer.shutdown().await {
+                // If the response to the last request was lost, its retry finds no upload.
+                Err(error)
+                    if error.kind() == ErrorKind::NotFound
+                        && objects.head(&key).await.is_ok_and(|object| object.size == written_bytes) =>
+                {
+                    Ok(())
+                }
+                published => published.map_err(flatten),
+            },
         }
     }
 
     /// Removes what was written.
     pub(super) async fn discard(self) {
-        if let Self::Object(mut writer) = self
-            && let Err(error) = writer.abort().await
+        if let Self::Object { mut writer, .. } = self
+            && !matches!(tokio::time::timeout(DISCARD_TIMEOUT, writer.abort()).await, Ok(Ok(())))
         {
-            log(format_args!("the parts of the upload remain in the bucket: {error}"));
+            log("the parts of the upload remain in the bucket");
         }
     }
 }
@@ -231,7 +251,10 @@ impl Sink for Upload {
                 }
                 Ok(())
             }
-            Self::Object(writer) => writer.put(bytes).await.map_err(flatten),
+            Self::Object { writer, written_bytes, .. } => {
+                *written_bytes += bytes.len() as u64;
+                writer.put(bytes).await.map_err(flatten)
+            }
         }
     }
 }

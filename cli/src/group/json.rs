@@ -3,9 +3,11 @@
 use std::time::SystemTime;
 
 use coterie_client::{
-    Consistency, Event, EventKind, GroupConfig, GroupInfo, LeaveReason, MemberInfo, Presence, SessionState,
+    Consistency, Event, EventKind, GroupConfig, GroupInfo, LeaveReason, MemberInfo, Presence, SessionState, TermRecord,
 };
 use serde_json::{Value, json};
+
+use crate::value::unix_ms;
 
 pub(crate) fn group(info: &GroupInfo) -> Value {
     let members = info.members.iter().map(|each| {
@@ -24,6 +26,14 @@ pub(crate) fn group(info: &GroupInfo) -> Value {
         "members": members.collect::<Value>(), "config": config(&info.config),
         "config_revision": info.config_revision.to_string(), "revision": info.revision.to_string(),
         "consistency": consistency, "stale_ms": info.stale_for.as_millis().to_string(),
+    })
+}
+
+pub(super) fn term(record: &TermRecord) -> Value {
+    json!({
+        "term": record.term.to_string(), "leader": record.leader.to_string(), "sidecar": record.sidecar,
+        "elected_ms": unix_ms(Some(record.elected)), "ended_ms": unix_ms(record.ended), "cause": record.cause,
+        "reason": record.reason,
     })
 }
 

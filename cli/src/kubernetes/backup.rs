@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::fetch;
 use super::kubectl::{Kubectl, Options};
-use super::object::{self, printable, text};
+use super::object::{self, text};
+use crate::escape;
 use crate::output::Format;
 use crate::parse;
 
@@ -78,13 +79,13 @@ impl JobOptions {
         let (started, timeout, mut shown) = (Instant::now(), self.timeout.unwrap_or(TIMEOUT_DEFAULT), String::new());
         while !self.no_wait && !object::is_true(&object, kind) {
             if let Some(condition) = failure(&object) {
-                bail!("{path}: {}", printable(text(&condition["message"])));
+                bail!("{path}: {}", escape::line(text(&condition["message"])));
             }
             let message = ["Ready", kind].into_iter().find_map(|it| object::condition(&object, it)["message"].as_str());
-            let message = printable(message.unwrap_or("the operator has not reported yet"));
+            let message = escape::line(message.unwrap_or("the operator has not reported yet"));
             ensure!(started.elapsed() < timeout, "{path} continues, but has not finished after {timeout:?}: {message}");
             if message != shown {
-                format.progress(format_args!("waiting: {message}"))?;
+                format.progress(format_args!("waiting: {message}"));
                 shown = message;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -132,7 +133,7 @@ pub(super) async fn run(
     let backup = kubectl.send("create", &backup).await.context("create the Backup")?;
     let backup = job.wait(&kubectl, backup, "Complete", failure, format).await?;
     let summary = summarize(&backup);
-    let message = printable(summary["message"].as_str().unwrap_or("is created"));
+    let message = escape::line(summary["message"].as_str().unwrap_or("is created"));
     Ok(format.result(format_args!("Backup {} {message}", object::full_name(&backup)), &summary)?)
 }
 

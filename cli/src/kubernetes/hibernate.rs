@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::fetch;
 use super::kubectl::{Kubectl, Options};
-use super::object::{self, CLUSTERS, items, printable, text};
+use super::object::{self, CLUSTERS, items, text};
+use crate::escape;
 use crate::output::Format;
 use crate::parse;
 
@@ -86,7 +87,7 @@ impl Transition {
                 self.timeout
             );
             if obstacle != shown {
-                format.progress(format_args!("waiting: {obstacle}"))?;
+                format.progress(format_args!("waiting: {obstacle}"));
                 shown = obstacle;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -116,7 +117,7 @@ fn obstacle(cluster: &Value, hibernated: bool) -> Option<String> {
     if condition["observedGeneration"] != cluster["metadata"]["generation"] {
         return Some("the operator has not seen the change".to_owned());
     }
-    (condition["status"] != "True").then(|| printable(text(&condition["message"])))
+    (condition["status"] != "True").then(|| escape::line(text(&condition["message"])))
 }
 
 /// Returns the partition groups that have no data on volumes.

@@ -94,8 +94,8 @@ impl LogPrinter {
         }
     }
 
-    fn print(&self, line: &LogLine<'_>) -> std::io::Result<()> {
-        line.render(self.args.level).map_or(Ok(()), |(text, json)| self.format.event(text, &json))
+    fn print(&self, line: &LogLine<'_>) -> Result<()> {
+        line.render(self.args.level).map_or(Ok(()), |(text, json)| self.format.watch_event(text, &json))
     }
 
     /// Returns the flags of `kubectl logs` for the lines that the user asks for.

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::backup::{JobOptions, parse_storage};
 use super::kubectl::{Kubectl, Options};
-use super::object::{self, BACKUPS, printable, text};
+use super::object::{self, BACKUPS, text};
+use crate::escape;
 use crate::output::Format;
 
 /// The options of `restore` on Kubernetes.
@@ -26,6 +27,7 @@ pub struct Source {
     pub(crate) backup: String,
     pub(crate) latest: bool,
     pub(crate) timeline: Option<u32>,
+    pub(crate) drop_expired: bool,
 }
 
 impl Source {
@@ -50,6 +52,9 @@ impl Source {
         if let Some(timeline) = self.timeline {
             spec["timeline"] = timeline.into();
         }
+        if self.drop_expired {
+            spec["dropExpired"] = true.into();
+        }
         Ok(spec)
     }
 }
@@ -73,7 +78,7 @@ pub(super) async fn run(source: Source, options: RestoreOptions, outer: &Options
     }
     let cluster = job.wait(&kubectl, cluster, "Ready", failure, format).await?;
     let (name, restored) = (object::full_name(&cluster), object::condition(&cluster, "Restored"));
-    let message = printable(restored["message"].as_str().unwrap_or("is created"));
+    let message = escape::line(restored["message"].as_str().unwrap_or("is created"));
     ensure!(
         restored["reason"] != "DataPresent",
         "Cluster {name} runs, but {message}; to replace that data, delete the Cluster and its claims first"
@@ -92,7 +97,7 @@ fn check_restorable(backup: &Value) -> Result<()> {
         status["completionTime"].is_null() || status["file"].is_string(),
         "the Backup {} has ended without a file ({}); name another Backup, or a file's URL",
         object::name(backup),
-        printable(text(&status["phase"]))
+        escape::line(text(&status["phase"]))
     );
     Ok(())
 }
@@ -131,7 +136,9 @@ mod tests {
     #[test]
     fn a_backup_is_given_by_name_by_file_or_as_the_latest_of_a_directory() {
         let spec = |backup: &str, latest| {
-            Source { backup: backup.to_owned(), latest, timeline: None }.to_spec(&JobOptions::default()).ok()
+            Source { backup: backup.to_owned(), latest, timeline: None, drop_expired: false }
+                .to_spec(&JobOptions::default())
+                .ok()
         };
         assert_eq!(spec("backup.coterie.dev/first", false), Some(json!({"name": "first"})));
         assert_eq!(spec("s3://b/a.backup", false), Some(json!({"storage": {"url": "s3://b"}, "file": "a.backup"})));

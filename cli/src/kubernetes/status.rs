@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::kubectl::{Kubectl, Options};
-use super::object::{self, SIDECAR, items, printable, text};
+use super::object::{self, SIDECAR, items, text};
 use super::observed::ObservedCluster;
 use super::{Target, backup, fetch, quorum};
+use crate::escape;
 use crate::output::Format;
 use crate::table::{or_dash, table};
 
@@ -114,7 +115,7 @@ fn cell(value: &Value) -> String {
         Value::Array(all) => all.iter().map(text).collect::<Vec<_>>().join(","),
         other => text(other).to_owned(),
     };
-    printable(or_dash(&text))
+    escape::line(or_dash(&text))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | the command exits, or a shutdown signal arrives | SIGTERM, and SIGKILL after the grace period |
 //! | [`KILL`] arrives, or `coterie lead` dies | SIGKILL |
-//! | the supervisor dies | SIGKILL from `coterie lead` |
+//! | the supervisor dies | SIGKILL from `coterie lead`, only on Linux |
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use rustix::process::{
 use super::terminal::TerminalLoan;
 use super::{descendants, program};
 use crate::output::log;
-use crate::parse;
 use crate::signals::{self, SHUTDOWN, Signals};
+use crate::{parse, system};
 
 /// The name of the hidden subcommand.
 pub const NAME: &str = "supervise";
@@ -44,9 +44,7 @@ pub struct Args {
 
 /// Prepares a supervisor for `command`, as a child of this process.
 pub(crate) fn command(command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
-    // This link also works after an upgrade has replaced the binary.
-    let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
-    let mut supervisor = tokio::process::Command::new(program);
+    let mut supervisor = tokio::process::Command::new(system::own_program()?);
     supervisor.arg0("coterie").args([NAME, &std::process::id().to_string(), &grace.as_secs_f64().to_string(), "--"]);
     // In its own process group it survives a SIGKILL to the group of `coterie lead`.
     supervisor.args(command).process_group(0);
@@ -59,8 +57,9 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
     let (mut shutdown, mut kill) = (Signals::listen(&SHUTDOWN)?, Signals::listen(&[KILL])?);
     let signals = Signals::listen(&[&FORWARDED[..], &[Signal::CHILD]].concat())?;
     descendants::adopt();
-    #[cfg(target_os = "linux")]
-    rustix::process::set_parent_process_death_signal(Some(KILL)).context("watch `coterie lead`")?;
+    let has_death_signal = system::signal_parent_death(KILL).context("watch `coterie lead`")?;
+    // The next leader starts as soon as `coterie lead` is dead, so without that signal the check must be frequent.
+    let parent_poll = if has_death_signal { POLL } else { descendants::POLL };
     let pid = match program::spawn(&args.command) {
         Ok(child) => Pid::from_child(&child),
         Err(error) => return Ok(program::report(&args.command[0], &error)),
@@ -76,16 +75,16 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
     tokio::select! {
         stopped = graceful => if let Ok(status) = stopped { return status },
         _ = kill.next() => {}
-        () = orphaned(lead) => {}
+        () = orphaned(lead, parent_poll) => {}
     }
     tree.stop(Signal::KILL).await
 }
 
 /// Waits until the parent has died. This covers a parent that died before its death signal was set, and systems without
 /// that signal.
-async fn orphaned(parent: Pid) {
+async fn orphaned(parent: Pid, interval: Duration) {
     while getppid() == Some(parent) {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(interval).await;
     }
 }
 

@@ -30,6 +30,7 @@ mod sidecar;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex};
@@ -46,6 +47,8 @@ use reaper::{Reaper, locked};
 
 /// How long a member may take to stop before it is killed: slightly more than its graceful shutdown (20 s).
 pub const STOP_GRACE: Duration = Duration::from_secs(25);
+/// The longest path of a socket inside the directory of `coterie up`.
+const LONGEST_SOCKET: &str = "member-32/coterie.sock";
 
 /// A cluster of real sidecar processes. Methods identify a member by its index, starting at 0.
 pub struct LocalCluster {
@@ -366,11 +369,14 @@ impl std::fmt::Debug for LocalCluster {
 
 fn create_home(home: &HomeDir) -> Result<(PathBuf, Option<tempfile::TempDir>), Error> {
     let temporary = || {
-        tempfile::Builder::new().prefix("coterie-").tempdir().map_err(|source| Error::File {
-            what: "create a directory in",
-            path: std::env::temp_dir(),
-            source,
-        })
+        let create = |parent: PathBuf| {
+            let created = tempfile::Builder::new().prefix("coterie-").tempdir_in(&parent);
+            created.map_err(|source| Error::File { what: "create a directory in", path: parent, source })
+        };
+        let directory = create(std::env::temp_dir())?;
+        // A socket's path has at most 103 bytes on macOS and 107 on Linux. Without its socket, a member serves only TCP.
+        let has_room = SocketAddr::from_pathname(directory.path().join(LONGEST_SOCKET)).is_ok();
+        Ok(if has_room { directory } else { create("/tmp".into()).unwrap_or(directory) })
     };
     match home {
         HomeDir::Temporary => temporary().map(|directory| (directory.path().to_owned(), Some(directory))),

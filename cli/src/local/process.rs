@@ -35,10 +35,10 @@ impl Process {
         let stderr = log.try_clone().map_err(failed)?;
         let mut command = Command::new(sidecar);
         command.arg("run").arg("--config").arg(member.config_file());
-        // Only the configuration file configures the sidecar. It keeps the log level, the export of traces, and the
-        // token that this process sends.
+        // Only the configuration file configures the sidecar. It keeps the log level, the threads, the export of
+        // traces, and the token that this process sends.
         let inherited = std::env::vars_os().map(|(name, _)| name);
-        let kept = ["COTERIE_LOG", "COTERIE_TOKEN", "COTERIE_TRACES_ENDPOINT", "COTERIE_TRACES_CA"];
+        let kept = ["COTERIE_LOG", "COTERIE_THREADS", "COTERIE_TOKEN", "COTERIE_TRACES_ENDPOINT", "COTERIE_TRACES_CA"];
         let is_kept = |name: &OsString| kept.iter().any(|kept| name == kept);
         for name in inherited.filter(|name| name.to_string_lossy().starts_with("COTERIE_") && !is_kept(name)) {
             command.env_remove(name);

@@ -50,7 +50,7 @@ pub(super) async fn list(map: Map, args: List, format: Format) -> anyhow::Result
     let entries = pages.all().await?;
     let keys = entries.iter().map(|entry| entry.key.as_str());
     match (format, args.keys) {
-        (Format::Text, true) => output::raw(keys.flat_map(|key| [key, "\n"]).collect::<String>().as_bytes())?,
+        (Format::Text, true) => output::names(keys)?,
         (Format::Json, true) => format.result("", &keys.collect())?,
         (Format::Json, false) => format.result("", &entries.iter().map(entry_json).collect())?,
         (Format::Text, false) => {
@@ -75,7 +75,7 @@ pub(super) async fn watch(map: Map, args: Watch, format: Format) -> anyhow::Resu
             let mut json = event_json(event);
             json["more"] = (index + 1 < batch.events.len()).into();
             json["expired"] = expired.into();
-            format.event(event_lines(event, expired), &json)?;
+            format.watch_event(event_lines(event, expired), &json)?;
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 /// The longest wait, delay or pause that a sidecar accepts.
 pub(crate) const DURATION_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
-/// A point in time on a monotonic clock. On Linux, the clock keeps running while the machine is suspended.
+/// A point in time on a monotonic clock. On Linux and macOS, the clock keeps running while the machine is suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline(Duration);
 
@@ -64,13 +64,19 @@ pub(crate) fn time_from_ms(unix_ms: u64) -> Option<SystemTime> {
     limit_from_ms(unix_ms).map(|since| SystemTime::UNIX_EPOCH + since)
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(any(target_os = "linux", target_os = "macos"))]
 fn since_boot() -> Duration {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    #[cfg(target_os = "linux")]
+    let clock = rustix::time::ClockId::Boottime;
+    // On macOS this clock counts during sleep, and `Instant` does not.
+    #[cfg(target_os = "macos")]
+    let clock = rustix::time::ClockId::Monotonic;
+
+    let now = rustix::time::clock_gettime(clock);
     Duration::new(u64::try_from(now.tv_sec).unwrap_or(0), u32::try_from(now.tv_nsec).unwrap_or(0))
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
 fn since_boot() -> Duration {
     use std::sync::LazyLock;
     use std::time::Instant;

@@ -87,6 +87,7 @@ pub use request_id::RequestId;
 pub use retry::RetryPolicy;
 pub use status::{Status, StatusMember, StatusPartition, StatusPartitionGroup};
 pub use subscription::Subscription;
+pub use terms::TermRecord;
 pub use types::{
     Consistency, Event, EventKind, GroupConfig, GroupInfo, LeaveReason, MemberId, MemberInfo, Presence, Replication,
     Revision, SessionState, Term, Token,
@@ -125,6 +126,8 @@ mod resume;
 mod retry;
 mod status;
 mod subscription;
+mod terms;
+pub mod testing;
 #[cfg_attr(not(feature = "opentelemetry"), path = "traces_off.rs")]
 mod traces;
 mod types;

@@ -61,6 +61,8 @@ pub const OPERATOR_AUTHORITY_ANNOTATION: &str = "coterie.dev/operator-authority"
 pub const LEADER_LABEL: &str = "coterie.dev/leader";
 /// The annotation with the group's term, on the Lease that publishes its leader.
 pub const TERM_ANNOTATION: &str = "coterie.dev/term";
+/// On a StatefulSet whose pods were refused. Each change makes Kubernetes try again.
+pub const RETRY_ANNOTATION: &str = "coterie.dev/pod-creation-retried";
 /// The annotation of a hibernated StatefulSet with the number of pods that it had.
 pub const HIBERNATED_ANNOTATION: &str = "coterie.dev/hibernated-replicas";
 /// The annotation of a StatefulSet that tells a change of the spec from a change by the operator.

@@ -27,10 +27,12 @@ mod lock;
 mod map;
 mod query;
 mod queue;
+mod refusal;
 mod registry;
 mod restore;
 mod schedule;
 mod scope;
+mod terms;
 mod transaction;
 
 pub use codec::{Error, WIRE_VERSION, decode, encode};
@@ -50,10 +52,12 @@ pub use queue::{
     DueTime, MemberResult, QueueEvent, QueueOp, QueueStatus, QueueView, RetryPolicy, Settlement, Submission,
     TaskResult, TaskStatus, TaskTimes, WaitingTask, WaitingTaskPage,
 };
+pub use refusal::Refusal;
 pub use registry::{RegistryOp, ReplicaMove};
 pub use restore::{RestoreOp, RestorePlan};
 pub use schedule::{MissedPolicy, Recurrence, Schedule, ScheduleOp, SchedulePage, ScheduleSpec, ScheduleStep};
 pub use scope::WatchScope;
+pub use terms::{Absence, TermEnd, TermRecord};
 pub use transaction::{ChangeResult, EntryChange, Expectation, Lifetime, Transaction, TransactionResult, number_in};
 
 /// A command with the ID of its request.
@@ -144,33 +148,22 @@ pub enum Command {
 
 impl Command {
     /// Returns the machine version that introduced this command. A partition with an earlier active version rejects it.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub fn version(&self) -> u32 {
         match self {
+            Self::Group { name: _, op } => op.version(),
+            Self::Registry(op) => op.version(),
+            Self::Map { name: _, op } | Self::FencedMap { name: _, fence: _, op } => op.version(),
+            Self::Lock { name: _, op } => op.version(),
             Self::Queue { id: _, op } => op.version(),
-            Self::Group { name: _, op: GroupOp::JoinBrief { .. } }
-            | Self::Registry(RegistryOp::RecordLock { .. })
-            | Self::Lock {
-                name: _,
-                op: LockOp::Reserve | LockOp::ReserveAll | LockOp::Unreserve | LockOp::RaiseTokens(_),
-            } => version::V2,
-            Self::Registry(RegistryOp::SetDefaultGroup { .. }) => version::V3,
-            Self::Registry(RegistryOp::Restore(_)) => version::V6,
-            Self::Map { op: MapOp::Transact(_), .. }
-            | Self::FencedMap { op: MapOp::Transact(_), .. }
-            | Self::Lock { name: _, op: LockOp::AcquireShare { .. } }
-            | Self::ExpireEntries
-            | Self::Schedule { .. } => version::V7,
-            Self::ExpireResults | Self::Registry(RegistryOp::EvictPrimitives { .. }) => version::V8,
+            Self::Schedule { queue: _, name: _, op } => op.version(),
+            Self::ExpireEntries => version::TRANSACTIONS,
+            Self::ExpireResults => version::RESULT_EXPIRY,
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
-            | Self::Group { .. }
-            | Self::Registry(_)
-            | Self::Map { .. }
-            | Self::Lock { .. }
             | Self::RaiseVersion(_)
-            | Self::FencedMap { .. }
-            | Self::Recover(_) => version::V1,
+            | Self::Recover(_) => version::FIRST,
         }
     }
 
@@ -283,6 +276,8 @@ pub enum Reply {
     Schedule(Box<Schedule>),
     /// The attempts of a [`QueueOp::Working`] that its consumer does not hold.
     LostAttempts(Vec<(TaskId, u32)>),
+    /// The stored form of a rejection. [`crate::Machine::apply`] returns it as a [`Rejection`].
+    Refused(Refusal),
 }
 
 impl Envelope {

@@ -56,6 +56,12 @@ impl DueTimes {
             Err(cron::Error::NeverOccurs(expression)) => {
                 Err(invalid("cron", format_args!("is `{expression}`, which matches no date; correct its day or month")))
             }
+            Err(cron::Error::InlineTimeZone(expression)) => Err(invalid(
+                "cron",
+                format_args!(
+                    "is `{expression}`, which starts with a time zone; remove it, and put its name into time_zone"
+                ),
+            )),
             Err(cron::Error::TimeZone(name)) => Err(invalid(
                 "time_zone",
                 format_args!(

@@ -28,6 +28,11 @@ pub const GROUPS_MAX: usize = 100_000;
 /// The groups of one partition that have neither. They fit half of the default memory budget. Exceeded: the longest
 /// empty one without a queue or a schedule is deleted.
 pub const EMPTY_GROUPS_KEPT: usize = 150_000;
+/// The recent terms that are kept for a group, the current one included. Exceeded: the oldest is forgotten.
+pub const TERMS_KEPT: usize = 6;
+/// The groups of one partition whose recent terms are kept. Exceeded: those of the group with the oldest election are
+/// forgotten.
+pub const TERM_HISTORIES_KEPT: usize = 10_000;
 /// The members of a group that states no `max_members`. Exceeded: `limit_reached`.
 pub const GROUP_MEMBERS_DEFAULT: u32 = 10_000;
 /// The highest `max_members`: 10,000 pods with the surge of a rollout. Below machine version 8, it is the default.

@@ -230,7 +230,8 @@ pub fn config(config: &GroupConfig, machine_version: u32) -> Result<(), Rejectio
     let GroupConfig { release_timeout_ms, max_members } = config;
     in_range("config.release_timeout_ms", *release_timeout_ms, 0..=RELEASE_TIMEOUT_MS_MAX, " milliseconds")?;
 
-    let highest = if machine_version >= crate::version::V8 { GROUP_MEMBERS_MAX } else { GROUP_MEMBERS_DEFAULT };
+    let highest =
+        if machine_version >= crate::version::LARGE_GROUPS { GROUP_MEMBERS_MAX } else { GROUP_MEMBERS_DEFAULT };
     in_range("config.max_members", *max_members, 1..=highest, "")
 }
 

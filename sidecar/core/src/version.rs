@@ -17,38 +17,83 @@
 use crate::code::{ErrorCode, Rejection};
 
 /// The newest machine version that this binary supports.
-pub const MACHINE_VERSION: u32 = 9;
+pub const MACHINE_VERSION: u32 = 10;
 
 /// The version that every machine starts with.
-pub const V1: u32 = 1;
+pub const FIRST: u32 = 1;
 
-/// Only begun tasks use attempts and hold time, requeued tasks back off, unread results are kept, and waiting tasks can
-/// be cancelled. Lock names are not recorded, joins can be brief, and replicas report shortages by write class.
-pub const V2: u32 = 2;
+// Each feature has the machine version that introduced it.
 
-/// The unread result of a task that asks for a reply is protected at any size, and the registry records the default
-/// partition group.
-pub const V3: u32 = 3;
+/// Only begun tasks use attempts and hold time, and requeued tasks back off.
+pub const BEGUN_TASKS: u32 = 2;
+/// Unread results are kept.
+pub const UNREAD_RESULTS: u32 = 2;
+/// Waiting tasks can be cancelled.
+pub const CANCELLED_TASKS: u32 = 2;
+/// The names of locks are not recorded. A lock with a replication of its own is reserved in its default partition.
+pub const UNRECORDED_LOCKS: u32 = 2;
+/// The reply to a join can omit the other members.
+pub const BRIEF_JOINS: u32 = 2;
+/// Replicas report shortages by write class.
+pub const WRITE_CLASSES: u32 = 2;
+
+/// The unread result of a task that asks for a reply is protected at any size.
+pub const PROTECTED_REPLIES: u32 = 3;
+/// The registry records the default partition group.
+pub const DEFAULT_PARTITION_GROUP: u32 = 3;
+/// Groups, maps, locks and queues are listed in pages.
+pub const PAGED_LISTINGS: u32 = 3;
 
 /// A task that keeps going to consumers that stop is parked instead of charged.
-pub const V4: u32 = 4;
+pub const PARKED_TASKS: u32 = 4;
 
 /// A partition group that names no number of partitions is created with one, and an existing one may have any number.
+pub const SINGLE_PARTITIONS: u32 = 5;
 /// Raft replicas answer the messages that let followers serve linearizable reads.
-pub const V5: u32 = 5;
+pub const FOLLOWER_READS: u32 = 5;
 
 /// A backup can be restored, and revisions carry a [timeline](crate::timeline).
-pub const V6: u32 = 6;
+pub const TIMELINES: u32 = 6;
 
-/// Locks have shares, entries can end, maps have additions and transactions, and queues have schedules.
-pub const V7: u32 = 7;
+/// Locks have shares.
+pub const SHARES: u32 = 7;
+/// Maps have transactions, and with them additions and entries that end.
+pub const TRANSACTIONS: u32 = 7;
+/// Queues have schedules.
+pub const SCHEDULES: u32 = 7;
 
-/// Client sidecars have a limit of their own, and those of version 7 are still accepted.
-pub const V8: u32 = 8;
+/// Unused names count against no limit, and are evicted.
+pub const UNUSED_NAMES: u32 = 8;
+/// Idle partitions drop old results, and active client IDs have a higher limit.
+pub const RESULT_EXPIRY: u32 = 8;
+/// A group's `max_members` can exceed its default.
+pub const LARGE_GROUPS: u32 = 8;
+/// Client sidecars have a limit of their own, and members publish the topology to them.
+pub const CLIENT_FLEETS: u32 = 8;
+/// Members poll the changes of the registry instead of all of it.
+pub const REGISTRY_CHANGES: u32 = 8;
+/// A lock's tokens cannot be raised into a later timeline.
+pub const BOUNDED_TOKEN_FLOORS: u32 = 8;
 
 /// Consumers report the tasks that they start, deliveries count attempts, and a requeue has a reason and a retry policy.
+pub const DELIVERY_DETAILS: u32 = 9;
 /// Partition leaders queue the waiters of rate limiters.
-pub const V9: u32 = 9;
+pub const PERMIT_QUEUES: u32 = 9;
+/// A client sidecar that supports this version subscribes to the topology.
+pub const SUBSCRIBING_CLIENTS: u32 = 9;
+
+/// A partition records the last terms of its groups, and a sidecar says why it makes a member leave.
+pub const TERM_HISTORY: u32 = 10;
+/// Deduplication stores a [`crate::command::Refusal`] in place of its text.
+pub const REFUSALS: u32 = 10;
+/// Members count the entries of a backup whose time has passed, and can drop them.
+pub const OVERDUE_ENTRIES: u32 = 10;
+
+/// The oldest version of a client sidecar that members accept, up to [`OLDEST_CLIENT_ACCEPTED_UNTIL`]. It has no replica,
+/// and those versions send it nothing that it cannot read.
+pub const OLDEST_CLIENT: u32 = 7;
+/// See [`OLDEST_CLIENT`].
+const OLDEST_CLIENT_ACCEPTED_UNTIL: u32 = 10;
 
 /// The state has an active machine version that this binary does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -74,10 +119,9 @@ pub fn require(feature: &str, needed: u32, current: u32) -> Result<(), Rejection
     Err(Rejection::new(ErrorCode::NotInThisVersion, message))
 }
 
-/// Returns the version that a client sidecar must support while `active` is active. It has no replica, and versions 8
-/// and 9 send it nothing that version 7 cannot read.
+/// Returns the version that a client sidecar must support while `active` is active.
 pub fn required_of_client(active: u32) -> u32 {
-    if (V8..=V9).contains(&active) { V7 } else { active }
+    if active <= OLDEST_CLIENT_ACCEPTED_UNTIL { active.min(OLDEST_CLIENT) } else { active }
 }
 
 /// Returns the rejection of a member whose binary does not support the active `version`.

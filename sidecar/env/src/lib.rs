@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+pub mod causes;
 pub mod clock;
 pub mod disk;
 pub mod latency;
@@ -19,6 +20,7 @@ pub mod real;
 pub mod spawn;
 pub mod thread;
 
+pub use causes::{CauseCounter, Causes};
 pub use clock::Clock;
 pub use disk::{Disk, File, Lock};
 pub use latency::{Latencies, LatencyHistogram};
@@ -45,4 +47,6 @@ pub struct Env {
     pub spawn: Arc<dyn Spawn>,
     /// The latencies that the process reports.
     pub latencies: Arc<Latencies>,
+    /// The losses and elections that the process reports.
+    pub causes: Arc<Causes>,
 }

@@ -2,6 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::time::ClockId;
+
 use crate::Env;
 use crate::clock::Clock;
 use crate::random::Random;
@@ -23,24 +26,36 @@ pub fn real() -> Env {
         network: Arc::new(network::SystemNetwork),
         spawn: Arc::new(spawn::SystemSpawn),
         latencies: Arc::default(),
+        causes: Arc::default(),
     }
 }
 
 /// Raises this process's limit of open files as far as it may. A member holds a connection of every client sidecar, and
-/// the usual soft limit is 1,024.
+/// the usual soft limit is 1,024 on Linux and 256 on macOS.
 pub fn raise_open_files_limit() -> std::io::Result<()> {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
+    Ok(setrlimit(Resource::Nofile, raised(getrlimit(Resource::Nofile)))?)
 }
+
+/// The soft limit of open files where there is no hard limit, as on macOS. Its setrlimit(2) may reject a higher one.
+const OPEN_MAX: u64 = 10_240;
+
+fn raised(Rlimit { current, maximum }: Rlimit) -> Rlimit {
+    Rlimit { current: maximum.or(current.map(|current| current.max(OPEN_MAX))), maximum }
+}
+
+/// The clock that counts while the machine is suspended. On macOS, `CLOCK_MONOTONIC` does, and `Instant` does not.
+#[cfg(target_os = "linux")]
+const SINCE_BOOT: ClockId = ClockId::Boottime;
+#[cfg(target_os = "macos")]
+const SINCE_BOOT: ClockId = ClockId::Monotonic;
 
 /// The machine's clocks.
 struct SystemClock;
 
 impl Clock for SystemClock {
     fn monotonic_ms(&self) -> u64 {
-        // With CLOCK_BOOTTIME, a session that was suspended with its machine has expired when the machine wakes.
-        let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        // With this clock, a session that was suspended with its machine has expired when the machine wakes.
+        let now = rustix::time::clock_gettime(SINCE_BOOT);
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
         let nanoseconds = u64::try_from(now.tv_nsec).unwrap_or(0);
         seconds * 1000 + nanoseconds / 1_000_000
@@ -78,14 +93,7 @@ impl Random for SystemRandom {
 
 fn fetch() -> [u8; BATCH_LEN * size_of::<u64>()] {
     let mut bytes = [0; BATCH_LEN * size_of::<u64>()];
-    let mut filled = 0;
-    while filled < bytes.len() {
-        match rustix::rand::getrandom(&mut bytes[filled..], rustix::rand::GetRandomFlags::empty()) {
-            Ok(count) => filled += count,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("the kernel gives no random numbers: {error}"),
-        }
-    }
+    getrandom::fill(&mut bytes).expect("the kernel gives random numbers");
     bytes
 }
 
@@ -103,5 +111,14 @@ mod tests {
         assert!(env.clock.wall_ms() > 1_600_000_000_000);
         let drawn: std::collections::BTreeSet<u64> = (0..3 * BATCH_LEN).map(|_| env.random.next_u64()).collect();
         assert_eq!(drawn.len(), 3 * BATCH_LEN);
+    }
+
+    #[test]
+    fn the_limit_of_open_files_rises_to_a_value_that_the_system_accepts() {
+        let soft_limit = |current, maximum| raised(Rlimit { current, maximum }).current;
+        assert_eq!(soft_limit(Some(1_024), Some(524_288)), Some(524_288));
+        assert_eq!(soft_limit(Some(256), None), Some(OPEN_MAX));
+        assert_eq!(soft_limit(Some(2 * OPEN_MAX), None), Some(2 * OPEN_MAX));
+        assert_eq!(soft_limit(None, None), None);
     }
 }

@@ -17,7 +17,8 @@ use openraft::raft::AppendEntriesRequest;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Entry, LogId, Membership, Proposal, Stamp, TypeConfig, Vote};
+use crate::layout;
+use crate::types::{Entry, LogId, Membership, Proposal, Stamp, TypeConfig, Vote, log_id};
 
 /// The only format version that this release writes and reads.
 pub(crate) const VERSION: u8 = 6;
@@ -104,7 +105,7 @@ struct RecordHeader {
 #[derive(Serialize, Deserialize)]
 enum RecordKind {
     Blank,
-    Membership(Membership),
+    Membership(#[serde(with = "layout")] Membership),
     /// The commands follow, up to the end of the record.
     Commands(Stamp),
 }
@@ -156,10 +157,6 @@ pub(crate) fn decode_record(index: u64, record: &Bytes) -> Result<Entry, Error> 
         }
     };
     Ok(Entry { log_id: log_id(header.term, header.node, index), payload })
-}
-
-pub(crate) fn log_id(term: u64, node: u64, index: u64) -> LogId {
-    LogId::new(openraft::impls::leader_id_adv::LeaderId { term, node_id: node }, index)
 }
 
 /// The type of a message. A number is never reused for another type.
@@ -226,8 +223,11 @@ pub(crate) fn decode_message<T: DeserializeOwned>(generation: u64, payload: &Byt
 
 #[derive(Serialize, Deserialize)]
 struct AppendHeader {
+    #[serde(with = "layout")]
     vote: Vote,
+    #[serde(with = "layout")]
     prev_log_id: Option<LogId>,
+    #[serde(with = "layout")]
     leader_commit: Option<LogId>,
     /// The number of records that follow, each as a length and its bytes. They are contiguous from the entry after
     /// `prev_log_id`.
@@ -277,6 +277,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
+    use crate::layout::Encoded;
     use crate::types::RaftNode;
 
     fn entries() -> Vec<Entry> {
@@ -315,6 +316,20 @@ mod tests {
         }
     }
 
+    /// The bytes are those that 74ec68a writes.
+    #[test]
+    fn an_append_and_its_records_keep_their_released_bytes() {
+        let (vote, leader_commit) = (Vote::new_committed(3, 7), Some(log_id(1, 7, 1)));
+        let request = AppendEntriesRequest { vote, prev_log_id: None, leader_commit, entries: entries()[..3].to_vec() };
+        let recorded: [&[u8]; 4] = [
+            b"\x06\x04\x03\x07\x01\x00\x01\x01\x07\x01\x03",
+            b"\x0f\0\0\0\x06\x00\x00\x01\x01\x02\x07\x09\x02\x07\x01a\x09\x01b",
+            b"\x04\0\0\0\x06\x01\x07\x00",
+            b"\x29\0\0\0\x06\x01\x07\x02\x05\x03\x10\0\0\0what was encoded\x0b\0\0\0at the edge",
+        ];
+        assert_eq!(encode_append(4, &request), recorded.concat());
+    }
+
     #[test]
     fn append_requests_round_trip() {
         let request = AppendEntriesRequest::<TypeConfig> {
@@ -335,15 +350,17 @@ mod tests {
     fn a_newer_version_and_another_generation_are_rejected_with_the_reason() {
         let newest = |bytes: &Bytes| Bytes::from([&[VERSION + 1], &bytes[1..]].concat());
         let versions = format!("has version {}; this release reads version {VERSION}", VERSION + 1);
-        let error = decode_message::<Vote>(1, &newest(&encode_message(1, &Vote::new(3, 7)))).unwrap_err();
+        let error =
+            decode_message::<Encoded<Vote>>(1, &newest(&encode_message(1, &Encoded(Vote::new(3, 7))))).unwrap_err();
         assert_eq!(error.to_string(), format!("message {versions}"));
-        let error = decode_message::<Vote>(2, &encode_message(1, &Vote::new(3, 7))).unwrap_err();
+        let error = decode_message::<Encoded<Vote>>(2, &encode_message(1, &Encoded(Vote::new(3, 7)))).unwrap_err();
         assert_eq!(error.to_string(), "the message is for generation 1 of the partition; this is generation 2");
         let entry = entries().remove(2);
         let record = newest(&encode_record(&entry));
         let error = decode_record(2, &record).unwrap_err();
         assert_eq!(error.to_string(), format!("log record {versions}"));
-        let error = decode_metadata::<Vote>("vote", &newest(&encode_metadata(&Vote::new(3, 7)))).unwrap_err();
+        let error =
+            decode_metadata::<Encoded<Vote>>("vote", &newest(&encode_metadata(&Encoded(Vote::new(3, 7))))).unwrap_err();
         assert_eq!(error.to_string(), format!("vote {versions}"));
         // The same holds for one record inside an append.
         let request = AppendEntriesRequest::<TypeConfig> {
@@ -368,7 +385,7 @@ mod tests {
         (any::<u64>(), any::<u64>()).prop_map(move |(term, node)| log_id(term, node, index))
     }
 
-    fn payload() -> impl Strategy<Value = EntryPayload<Proposal, u64, RaftNode>> {
+    fn payload() -> impl Strategy<Value = EntryPayload<Proposal, Membership>> {
         let body = vec(any::<u8>(), 0..40).prop_map(Bytes::from);
         let stamp = (any::<u64>(), any::<u64>()).prop_map(|(wall_ms, time_ms)| Stamp { wall_ms, time_ms });
         let proposal = (stamp, vec(body, 0..4))
@@ -436,8 +453,8 @@ mod tests {
             let with_header = [&message(4), &bytes[..]].concat();
             for bytes in [bytes.clone(), [&[VERSION], &bytes[..]].concat(), with_header].map(Bytes::from) {
                 round_trips(&bytes);
-                let _ = decode_message::<Vote>(generation, &bytes);
-                let _ = decode_metadata::<crate::types::SnapshotMeta>("snapshot", &bytes);
+                let _ = decode_message::<Encoded<Vote>>(generation, &bytes);
+                let _ = decode_metadata::<Encoded<crate::types::SnapshotMeta>>("snapshot", &bytes);
                 if let Ok(entry) = decode_record(generation, &bytes) {
                     prop_assert_eq!(decode_record(generation, &encode_record(&entry)).unwrap(), entry);
                 }

@@ -1,7 +1,7 @@
 //! The errors of opening a replica, and of proposals and reads.
 
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection};
-use openraft::errors::Fatal;
+use openraft::errors::RaftError;
 
 use crate::types::TypeConfig;
 
@@ -25,7 +25,7 @@ pub enum Error {
     Timing(#[source] openraft::ConfigError),
     /// Raft cannot start from the stored data.
     #[error("start raft for {0}")]
-    Start(PartitionId, #[source] Fatal<TypeConfig>),
+    Start(PartitionId, #[source] RaftError<TypeConfig, openraft::ConfigError>),
     /// The list of voters lacks this member's identity.
     #[error("form {0}: this member is not among the voters")]
     NotAVoter(PartitionId),

@@ -32,7 +32,7 @@ pub(crate) enum FreeSpace {
     Ample,
     /// The replica accepts only essential commands. The text describes the shortage.
     Short(String),
-    /// The replica accepts some classes of commands. Releases can decode this variant from [`version::V2`] on.
+    /// The replica accepts some classes of commands. Releases can decode this variant from [`version::WRITE_CLASSES`] on.
     Limited { memory: Option<Shortage>, volume: Option<Shortage> },
 }
 
@@ -40,7 +40,7 @@ impl FreeSpace {
     /// Converts the report to a form that every replica of a partition with this machine version can decode.
     pub(crate) fn for_version(self, machine_version: u32) -> Self {
         match self {
-            Self::Limited { memory, volume } if machine_version < version::V2 => {
+            Self::Limited { memory, volume } if machine_version < version::WRITE_CLASSES => {
                 // `Short` would also reject joins and locks.
                 let memory = memory.filter(|shortage| shortage.up_to > WriteClass::Data);
                 volume.or(memory).map_or(Self::Ample, |shortage| Self::Short(shortage.reason))
@@ -173,10 +173,10 @@ mod tests {
             memory: Some(Shortage { up_to, reason: "7 bytes left".to_owned() }),
             volume: None,
         };
-        assert_eq!(limited(WriteClass::Data).for_version(version::V1), FreeSpace::Ample);
+        assert_eq!(limited(WriteClass::Data).for_version(version::FIRST), FreeSpace::Ample);
         let free_space = limited(WriteClass::Coordination);
-        assert_eq!(free_space.clone().for_version(version::V1), short());
-        assert_eq!(free_space.clone().for_version(version::V2), free_space);
+        assert_eq!(free_space.clone().for_version(version::FIRST), short());
+        assert_eq!(free_space.clone().for_version(version::WRITE_CLASSES), free_space);
     }
 
     #[test]

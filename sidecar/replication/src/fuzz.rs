@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec;
 use crate::free_space::{FreeSpace, WithFreeSpace};
+use crate::layout::{Encoded, HasLayout, UnaryAppendResponse};
 use crate::raft::snapshots::{Offer, ReceiverMessage, decode_chunk};
 use crate::types::{Entry, LogId, Membership, Proposal, RaftNode, SnapshotMeta, Stamp, TypeConfig, Vote};
 
@@ -29,10 +30,10 @@ pub fn decode(which: u8, bytes: &Bytes) {
             |it| codec::encode_append(GENERATION, it),
         ),
         1 => round_trip(bytes, |bytes| codec::decode_record(INDEX, bytes), codec::encode_record),
-        2 => message::<VoteRequest<TypeConfig>>(bytes),
-        3 => message::<TransferLeaderRequest<TypeConfig>>(bytes),
-        4 => message::<VoteResponse<TypeConfig>>(bytes),
-        5 => message::<WithFreeSpace<AppendEntriesResponse<TypeConfig>>>(bytes),
+        2 => message::<Encoded<VoteRequest<TypeConfig>>>(bytes),
+        3 => message::<Encoded<TransferLeaderRequest<TypeConfig>>>(bytes),
+        4 => message::<Encoded<VoteResponse<TypeConfig>>>(bytes),
+        5 => message::<WithFreeSpace<UnaryAppendResponse>>(bytes),
         6 => message::<Offer>(bytes),
         7 => message::<ReceiverMessage>(bytes),
         8 => mark::<Vote>(bytes),
@@ -55,8 +56,8 @@ fn message<T: Serialize + DeserializeOwned>(bytes: &Bytes) {
     );
 }
 
-fn mark<T: Serialize + DeserializeOwned>(bytes: &Bytes) {
-    round_trip(bytes, |bytes| codec::decode_metadata::<T>("mark", bytes), codec::encode_metadata);
+fn mark<T: HasLayout>(bytes: &Bytes) {
+    round_trip(bytes, |bytes| codec::decode_metadata::<Encoded<T>>("mark", bytes), codec::encode_metadata);
 }
 
 fn round_trip<T>(bytes: &Bytes, decode: impl Fn(&Bytes) -> Result<T, codec::Error>, encode: impl Fn(&T) -> Bytes) {
@@ -69,7 +70,7 @@ fn round_trip<T>(bytes: &Bytes, decode: impl Fn(&Bytes) -> Result<T, codec::Erro
 /// Returns valid inputs for [`decode`], each prefixed with its selector byte.
 pub fn seeds() -> Vec<Vec<u8>> {
     let vote = Vote::new_committed(3, 7);
-    let log_id = |index| LogId::new(openraft::impls::leader_id_adv::LeaderId { term: 3, node_id: 7 }, index);
+    let log_id = |index| crate::types::log_id(3, 7, index);
     let nodes = BTreeMap::from([(7, RaftNode { member: "a".into() }), (9, RaftNode { member: "b".into() })]);
     let membership = Membership::new(vec![BTreeSet::from([7, 9])], nodes).expect("two voters");
     let bodies = [Bytes::from_static(b"one command"), Bytes::from_static(b"another")];
@@ -91,20 +92,18 @@ pub fn seeds() -> Vec<Vec<u8>> {
         last_log_id: Some(log_id(8)),
         last_membership: crate::types::StoredMembership::new(Some(log_id(1)), membership),
     };
-    let response = WithFreeSpace {
-        response: AppendEntriesResponse::<TypeConfig>::Success,
-        free_space: FreeSpace::Short("x".to_owned()),
-    };
+    let response =
+        WithFreeSpace { response: UnaryAppendResponse::Success, free_space: FreeSpace::Short("x".to_owned()) };
     let request = VoteRequest::<TypeConfig>::new(vote, Some(log_id(8)));
     let mut seeds = vec![
         (0, codec::encode_append(GENERATION, &append)),
-        (2, codec::encode_message(GENERATION, &request)),
+        (2, codec::encode_message(GENERATION, &Encoded(request))),
         (5, codec::encode_message(GENERATION, &response)),
-        (6, codec::encode_message(GENERATION, &(vote, &meta, 2_u64, 40_u64, 7_u32))),
+        (6, codec::encode_message(GENERATION, &(Encoded(vote), Encoded(meta.clone()), 2_u64, 40_u64, 7_u32))),
         (7, codec::encode_message(GENERATION, &ReceiverMessage::Written(3))),
-        (8, codec::encode_metadata(&vote)),
-        (9, codec::encode_metadata(&log_id(8))),
-        (10, codec::encode_metadata(&meta)),
+        (8, codec::encode_metadata(&Encoded(vote))),
+        (9, codec::encode_metadata(&Encoded(log_id(8)))),
+        (10, codec::encode_metadata(&Encoded(meta))),
         (11, Bytes::from_static(b"\x01\x02\x03\x04piece")),
     ];
     seeds.extend(records.into_iter().map(|record| (1, record)));

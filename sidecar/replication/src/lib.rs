@@ -23,7 +23,7 @@
 //! | what both protocols implement | `engine` |
 //! | Raft: leases, reconfiguration, snapshots | `raft` |
 //! | partitions in memory | `memory`, [`coterie_core::primary_backup`] |
-//! | bytes on disk and on the wire | `codec` |
+//! | bytes on disk and on the wire | `codec`, `layout` |
 //! | full memory or a full volume | `capacity`, `free_space`, [`coterie_core::capacity`] |
 //! | watches | `event_hub`, `watcher` |
 //! | timers and limits | `timing` |
@@ -43,6 +43,7 @@ mod freshness;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod key;
+mod layout;
 mod memory;
 mod options;
 mod partition;
@@ -59,6 +60,7 @@ mod watcher;
 
 pub use capacity::Capacity;
 pub use configuration_manager::ConfigurationManager;
+pub use elections::election_causes;
 pub use error::{Error, ProposeError};
 pub use event_hub::{EncodedEvent, WatchItem};
 pub use key::{generation_of, storage_key};

@@ -12,10 +12,9 @@ use coterie_mutants::{Mutant, is_on};
 use tokio::sync::{Notify, watch};
 
 use crate::capacity::FootprintMeter;
-use crate::codec;
 use crate::event_hub::EventHub;
 use crate::freshness::Freshness;
-use crate::types::{LogId, Proposal, SnapshotMeta, Stamp, StoredMembership};
+use crate::types::{LogId, Proposal, SnapshotMeta, Stamp, StoredMembership, log_id};
 
 /// The applied state.
 #[derive(Debug)]
@@ -34,7 +33,7 @@ impl State {
 
     /// Returns the state of a partition in memory that has applied the log up to `index`.
     pub(crate) fn at_index(machine: Machine, index: u64) -> Self {
-        Self { machine, last: Some(codec::log_id(0, 0, index)), membership: StoredMembership::default() }
+        Self { machine, last: Some(log_id(0, 0, index)), membership: StoredMembership::default() }
     }
 
     /// Returns the last applied index and revision.
@@ -275,7 +274,7 @@ impl Replica {
                     let before = envelopes.iter().any(raises_version).then(|| state.machine.clone());
                     let machine = &mut state.machine;
                     machine.set_time(time_ms);
-                    let one = |envelope| apply_one(machine, &mut hub, wall_ms, envelope);
+                    let one = |envelope| apply_one(&self.env, machine, &mut hub, wall_ms, envelope);
                     let applied: Result<Outcomes, version::UnknownMachineVersion> =
                         envelopes.into_iter().map(one).collect();
                     match (applied, before) {
@@ -504,6 +503,7 @@ fn ahead_ms(env: &Env, time_ms: u64) -> i64 {
 
 /// Applies one command at the next revision. Revisions count commands, not entries.
 fn apply_one(
+    env: &Env,
     machine: &mut Machine,
     hub: &mut EventHub,
     ts_ms: u64,
@@ -514,7 +514,7 @@ fn apply_one(
             let revision = Revision(machine.revision().0 + 1);
             let applied = machine.apply(revision, ts_ms, &envelope)?;
             if let Some(partition) = &hub.logs_elections_of {
-                crate::elections::log(partition, machine, &applied.events);
+                crate::elections::report(env, partition, machine, &applied.events);
             }
             hub.publish(applied.events);
             if machine.revision() > revision {

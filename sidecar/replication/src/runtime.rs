@@ -4,7 +4,7 @@ use std::future::Future;
 
 use coterie_env::Env;
 #[cfg(not(feature = "sim"))]
-use openraft_rt_tokio::TokioRuntime;
+use openraft::impls::TokioRuntime;
 
 #[cfg(feature = "sim")]
 mod gated;
@@ -16,7 +16,7 @@ pub(crate) type Runtime = TokioRuntime;
 /// openraft's runtime in the simulator: tokio with seeded randomness, and with tasks that pause with their process.
 /// Every call that makes openraft spawn a task or draw a random number must run inside [`seeded`].
 #[cfg(feature = "sim")]
-pub(crate) type Runtime = openraft_rt::deterministic_rng::DeterministicRng<gated::Gated>;
+pub(crate) type Runtime = openraft::rt::deterministic_rng::DeterministicRng<gated::Gated>;
 
 /// Runs a call into openraft. Outside the simulator openraft uses the thread's random generator, so this only awaits
 /// the call.

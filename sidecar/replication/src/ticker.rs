@@ -1,8 +1,7 @@
 //! One timer for all partitions of a process.
 //!
-//! With its own timer, every partition would wake about fifty times a second. With the ticker, all leaders send their
-//! heartbeats at the same moment, so the heartbeats to one peer share a message. openraft's own timer runs only while
-//! no leader is heard from (see `raft::leadership`), because only elections need fine timing.
+//! With the ticker, all leaders send their heartbeats at the same moment, so the heartbeats to one peer share a
+//! message. openraft's election timer runs only while no leader is heard from (see `raft::leadership`).
 //!
 //! An idle process spends its CPU on waking up. So other periodic work waits with [`Ticker::next_multiple`], and shares
 //! the wake-ups of the ticks.

@@ -98,7 +98,7 @@ const APPEND_TIMEOUT_MIN: Duration = Duration::from_millis(400);
 /// bounds how often leadership moves in a nearly full cluster.
 pub(crate) const FULL_VOLUME_TRANSFER_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of log entries that are kept behind a snapshot, so that a slightly lagging follower needs no snapshot.
-pub(crate) const ENTRIES_KEPT: u64 = 64;
+const ENTRIES_KEPT: u64 = 64;
 /// Bytes of commands in one append request. This keeps a heartbeat behind it on the connection from being late.
 pub(crate) const APPEND_BYTES_MAX: usize = 256 * 1024;
 /// The most append requests in flight to one follower.
@@ -107,8 +107,6 @@ pub(crate) const PIPELINE_MAX: usize = 64;
 pub(crate) const PIPELINE_BYTES_MAX: usize = 1024 * 1024;
 /// How long a commit notice waits for entries that would carry the commit index too.
 pub(crate) const COMMIT_NOTICE_DELAY_MAX: Duration = Duration::from_millis(1);
-/// How long a heartbeat response waits for the follower's disk. This is well below the shortest heartbeat interval.
-pub(crate) const HEARTBEAT_FLUSH_WAIT: Duration = Duration::from_millis(5);
 /// How long a linearizable read waits for a follower to apply what the leader has committed. The leader serves it then.
 pub(crate) const FOLLOWER_READ_WAIT_MAX: Duration = Duration::from_millis(5);
 /// The most entries in one append request.
@@ -159,11 +157,13 @@ pub(crate) fn config(name: String, timing: &Timing) -> Result<Config, ConfigErro
         max_append_entries: Some(APPEND_ENTRIES_MAX),
         // `Replica::count_applied` triggers snapshots, by commands and bytes.
         snapshot_policy: SnapshotPolicy::Never,
-        // Only `raft/compaction.rs` purges. Raft's own policy would move a pending early purge back, which Raft asserts
-        // against.
-        max_in_snapshot_log_to_keep: u64::MAX,
+        max_in_snapshot_log_to_keep: ENTRIES_KEPT,
+        purge_batch_size: ENTRIES_KEPT,
+        // `raft/leadership.rs` triggers the heartbeats, and decides when a replica may campaign.
+        enable_tick: false,
+        enable_elect: false,
         api_channel_size: Some(API_QUEUE),
-        api_batch_capacity: APPEND_ENTRIES_MAX,
+        api_batch_capacity: Some(APPEND_ENTRIES_MAX),
         notification_channel_size: Some(NOTIFICATION_QUEUE),
         state_machine_channel_size: Some(64),
         // These statistics are unused, and would take 150 kB per partition.
@@ -173,7 +173,7 @@ pub(crate) fn config(name: String, timing: &Timing) -> Result<Config, ConfigErro
         enable_pre_vote: Some(true),
         // A restarted leader might serve an older state than it served before the restart.
         enable_leader_restore: Some(false),
-        backoff: timing.backoff(),
+        backoff: Some(timing.backoff()),
         ..Config::default()
     }
     .validate()
@@ -199,11 +199,6 @@ mod tests {
         assert_eq!(Timing::from(config::Timing::default()), Timing::default());
     }
 
-    /// Returns the interval of openraft's election timer (`Config::tick_interval`).
-    fn election_tick(timing: &Timing) -> Duration {
-        Duration::from_millis((timing.heartbeat_ms * 13 / 64).max(1))
-    }
-
     #[test]
     fn a_lost_heartbeat_costs_neither_leadership_nor_the_read_lease() {
         for timing in ALL {
@@ -217,18 +212,14 @@ mod tests {
         for timing in ALL {
             // The ticker's next tick detects the silence, and starts openraft's timer.
             let silence = timing.heartbeat() * (u32::try_from(SILENT_HEARTBEATS).expect("it is small") + 1);
-            assert!(silence + election_tick(&timing) <= timing.lease(), "{timing:?}");
-            // The timeouts of two followers must differ by more than the timer's precision, or every vote would be
-            // split.
-            let spread = timing.lease() - timing.election_min();
-            assert!(spread > election_tick(&timing) * 4, "{timing:?}");
+            assert!(silence <= timing.lease(), "{timing:?}");
         }
     }
 
     #[test]
     fn a_failover_takes_as_long_as_the_documentation_says() {
-        let longest = |timing: Timing| (timing.lease() * 2 + election_tick(&timing)).as_millis();
-        assert_eq!(ALL.map(longest), [820, 205, 1_630]);
+        let longest = |timing: Timing| (timing.lease() * 2).as_millis();
+        assert_eq!(ALL.map(longest), [800, 200, 1_600]);
         for timing in ALL {
             assert!(timing.failover_max() > timing.lease() * 3, "{timing:?}: there is time for a split vote");
             assert!(timing.append_timeout() >= timing.lease(), "{timing:?}");

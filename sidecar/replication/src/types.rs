@@ -22,9 +22,11 @@ impl RaftTypeConfig for TypeConfig {
     type NodeId = u64;
     type Node = RaftNode;
     type Term = u64;
-    type LeaderId = impls::leader_id_adv::LeaderId<u64, u64>;
+    type LeaderId = LeaderId;
     type Vote = impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Proposal, u64, RaftNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, RaftNode>;
+    type Payload = openraft::EntryPayload<Proposal, Membership>;
     type Entry = impls::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = Runtime;
     type Responder<T>
@@ -38,6 +40,7 @@ impl RaftTypeConfig for TypeConfig {
     type ErrorSource = impls::BoxedErrorSource;
 }
 
+pub(crate) type LeaderId = impls::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
 pub(crate) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
@@ -48,9 +51,14 @@ pub(crate) type Membership = openraft::Membership<u64, RaftNode>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type WriteResult = openraft::raft::ClientWriteResult<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
+
+pub(crate) fn log_id(term: u64, node: u64, index: u64) -> LogId {
+    LogId::new(LeaderId { term, node_id: node }, index)
+}
 
 /// The payload of one log entry: the commands that the leader merged, and their time.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Proposal {
     /// When the leader proposed the commands.
     pub stamp: Stamp,
@@ -134,11 +142,11 @@ impl fmt::Display for Proposal {
 }
 
 /// The outcome of each command of an applied entry, in order. Raft's own entries have none.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response(pub Vec<(Revision, Outcome)>);
 
 /// What the Raft membership stores about a voter or learner besides its node ID.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftNode {
     /// The member's name. Its address comes from the cluster view, because pod addresses change.
     pub member: String,

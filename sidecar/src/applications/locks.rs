@@ -39,7 +39,7 @@ use self::entry_turns::EntryTurns;
 use self::requests::{TrackedRequest, TrackedRequests};
 use self::tokens::HolderWatch;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
-use crate::applications::sessions::{Session, Sessions};
+use crate::applications::sessions::{HeldClaim, Session, Sessions};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{HOLDER_CHECK_MS_MAX, HOLDER_WATCHES_MAX};
 use crate::base::rejections::unexpected_reply;
@@ -83,7 +83,10 @@ impl TokenKey {
 struct TokenState {
     /// The number of [`LockGuard`]s. A resent request gets the same token, and so another guard.
     guards: usize,
+    is_share: bool,
     session: Session,
+    /// `None` once this sidecar releases the token.
+    held: Option<HeldClaim>,
     /// A revision at which the partition had the token.
     revision: Revision,
     lease: Option<Arc<Lease>>,
@@ -252,7 +255,7 @@ impl Claim for LockClaim {
         if state == LockRequestState::Ended {
             return Err(key.token_unknown());
         }
-        Ok(Some((self.locks.new_guard(key, &attempt, revision)?, state, attempt.session)))
+        Ok(Some((self.locks.new_guard(key, self.acquire.share.is_some(), &attempt, revision)?, state, attempt.session)))
     }
 
     fn abandon(self, attempt: ClaimAttempt, outcome: ClaimOutcome) {
@@ -338,13 +341,21 @@ impl Locks {
     }
 
     /// Records a token that the partition has issued, and returns a guard for it.
-    fn new_guard(&self, key: TokenKey, attempt: &ClaimAttempt, revision: Revision) -> Result<LockGuard, Rejection> {
+    fn new_guard(
+        &self,
+        key: TokenKey,
+        is_share: bool,
+        attempt: &ClaimAttempt,
+        revision: Revision,
+    ) -> Result<LockGuard, Rejection> {
         let (request, session) = (self.0.requests.track(&key.partition, attempt.request), attempt.session.clone());
         let mut tokens = self.tokens();
         if request.is_abandoned() {
             return Err(key.token_unknown());
         }
-        let state = TokenState { guards: 0, session, revision, lease: None, watch: None, promised_until_ms: 0 };
+        let held = Some(session.hold((&key.lock).into()));
+        let state =
+            TokenState { guards: 0, is_share, session, held, revision, lease: None, watch: None, promised_until_ms: 0 };
         tokens.entry(key.clone()).or_insert(state).guards += 1;
         Ok(LockGuard { locks: self.clone(), key, revision, request })
     }
@@ -461,7 +472,12 @@ impl Locks {
     ) -> Result<Revision, Rejection> {
         let key = TokenKey { partition: partition.clone(), lock: lock.clone(), token };
         let command = Command::Lock { name: lock.clone(), op: LockOp::Release(token) };
+        let is_local = self.tokens().get_mut(&key).map(|entry| entry.held = None).is_some();
+
         let released = self.0.router.write(request, partition, command, deadline).await;
+        if released.is_ok() && !is_local {
+            tracing::info!(%partition, %lock, token = token.0, "lock released for another sidecar's client");
+        }
         match released.as_ref().map_err(|rejection| rejection.code) {
             Ok(_) | Err(ErrorCode::TokenUnknown) => _ = self.remove_token(&key),
             // The holder has stopped acting on the lock, whatever the outcome is.
@@ -489,6 +505,16 @@ impl Locks {
     /// Returns the number of local holders and waiters.
     pub fn count(&self) -> usize {
         self.tokens().len()
+    }
+
+    /// Removes a token that has ended in the partition.
+    fn remove_ended_token(&self, key: &TokenKey) {
+        if let Some(TokenState { held: Some(held), session, .. }) = self.tokens().get(key)
+            && !session.is_lost()
+        {
+            held.report_removal();
+        }
+        self.remove_token(key);
     }
 
     /// Removes a token regardless of its guards. Returns whether it was present.

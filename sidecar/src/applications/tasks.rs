@@ -32,7 +32,7 @@ pub use self::feed::DeliveredTask;
 pub use self::starts::Heartbeat;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::client::shutting_down;
-use crate::applications::sessions::{Session, Sessions};
+use crate::applications::sessions::{HeldClaim, Session, Sessions};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{BACKOFF_MS_MAX, FEED_LINGER_MS};
 use crate::base::rejections::unexpected_reply;
@@ -121,6 +121,7 @@ struct ConsumerGuard {
     address: QueueAddress,
     consumer: ConsumerId,
     tag: Option<Uuid>,
+    _held: HeldClaim,
 }
 
 impl Drop for ConsumerGuard {
@@ -155,7 +156,7 @@ impl Claim for ConsumerClaim {
     async fn propose(&self, attempt: &ClaimAttempt, deadline: Deadline) -> ClaimOutcome {
         let (router, session, member) = (&self.tasks.0.router, attempt.session.id(), self.member);
         let write = |op| router.write(attempt.request, self.partition(), self.address.command(op), deadline);
-        if router.machine_version() >= version::V9 {
+        if router.machine_version() >= version::DELIVERY_DETAILS {
             match write(QueueOp::ConsumeWithDetails { session, member }).await {
                 // The partition lags behind the management group.
                 Err(rejection) if rejection.code == ErrorCode::NotInThisVersion => {}
@@ -169,7 +170,9 @@ impl Claim for ConsumerClaim {
         let Reply::Consumer { consumer, session: _ } = reply else {
             return Err(unexpected_reply("registering a consumer"));
         };
-        let guard = ConsumerGuard { tasks: self.tasks.clone(), address: self.address.clone(), consumer, tag: self.tag };
+        let (tasks, address, held) =
+            (self.tasks.clone(), self.address.clone(), attempt.session.hold((&self.address.queue).into()));
+        let guard = ConsumerGuard { tasks, address, consumer, tag: self.tag, _held: held };
         Ok(Some((attempt.session, guard)))
     }
 

@@ -272,8 +272,8 @@ const _: () = assert!(2 * MESSAGES_SENT_MAX <= REQUESTS_MAX && 2 * MESSAGES_RECE
 pub const EXPORTS_MAX: usize = 4;
 /// The chunks of an export or import between the network and the thread that encodes or decodes them.
 pub const BACKUP_CHUNKS_IN_FLIGHT: usize = 2;
-/// An export or import ends after so long without progress. The caller's object store may retry for three minutes.
-pub const BACKUP_SILENCE_MS: u64 = 300_000;
+/// An export or import ends after so long without progress. The caller's object store may be slow, or down for ten minutes.
+pub const BACKUP_SILENCE_MS: u64 = 3_600_000;
 /// Records of primitives in one command of a restore, which then has about half a megabyte at most.
 pub const RESTORED_PRIMITIVES_PER_COMMAND: usize = 1_000;
 

@@ -35,7 +35,8 @@ pub(super) async fn follow(context: ClusterContext) {
     let (mut known, mut is_refused) = (None, false);
     loop {
         let changed = context.cluster_view().wait_for(|view| {
-            let may_record = view.machine_version >= version::V3 && initial(&context, &view.registry).is_some();
+            let may_record =
+                view.machine_version >= version::DEFAULT_PARTITION_GROUP && initial(&context, &view.registry).is_some();
             (may_record && !is_refused) || view.registry.default_group != known
         });
         let view = changed.await;
@@ -77,7 +78,7 @@ pub(super) async fn pin(
     deadline: Deadline,
 ) -> Result<(), Rejection> {
     let view = context.cluster_view().view()?;
-    if view.machine_version < version::V3 || view.registry.default_group.is_some() {
+    if view.machine_version < version::DEFAULT_PARTITION_GROUP || view.registry.default_group.is_some() {
         return Ok(());
     }
     let registry = super::registry::read_linearizable(context).await?;
@@ -112,7 +113,7 @@ pub(crate) async fn set(
     deadline: Deadline,
 ) -> Result<(), Rejection> {
     let view = context.cluster_view().view()?;
-    version::require("setting the default partition group", version::V3, view.machine_version)?;
+    version::require("setting the default partition group", version::DEFAULT_PARTITION_GROUP, view.machine_version)?;
     let file = from_config(context.config()).filter(|file| file.is_generated);
     let present = routing::resolve(&view.registry, file.as_ref(), None);
     // Without a record, any group may be some member's configured default, unless the operator configures all members.

@@ -24,7 +24,7 @@ pub(crate) fn serve(
     // Forks of an in-memory management group count the same revisions.
     let is_known = (view.revision.0.max(1)..).contains(&request.known_revision) && view.leader_epoch.is_none();
     if !is_known && request.known_revision != u64::MAX {
-        let takes_changes = request.machine_version >= version::V8 && has_changes(&view);
+        let takes_changes = request.machine_version >= version::REGISTRY_CHANGES && has_changes(&view);
         let base = takes_changes.then(|| context.0.sent_views.advance(Revision(request.known_revision), &view));
         (response.directory, response.changes_since) = match base.flatten() {
             Some(base) => (registry_changes::encode(&base.registry, &view.registry).into(), base.revision.0),
@@ -40,7 +40,7 @@ pub(crate) fn serve(
 
 /// Returns whether a view can be followed by its changes: its revision identifies it on every member.
 pub(super) fn has_changes(view: &RegistryView) -> bool {
-    view.machine_version >= version::V8 && view.leader_epoch.is_none()
+    view.machine_version >= version::REGISTRY_CHANGES && view.leader_epoch.is_none()
 }
 
 pub(super) fn encode(registry: &ClusterRegistry) -> bytes::Bytes {

@@ -66,12 +66,12 @@ pub(super) async fn declare_partition_groups(context: &ClusterContext) {
         let Some(candidates) = candidates else { continue };
         // The default depends on the versions of all voters, which a new cluster learns as they register.
         let mut voters = context.config().management.iter().flat_map(|management| &management.members);
-        let is_new = view.machine_version == version::V1;
+        let is_new = view.machine_version == version::FIRST;
         if group.partitions.is_none() && is_new && !voters.all(|voter| view.registry.members.contains_key(voter)) {
             continue;
         }
         let supported = view.registry.members.values().map(|member| member.machine_version).min();
-        let count = group.partitions_to_create(supported.unwrap_or(version::V1));
+        let count = group.partitions_to_create(supported.unwrap_or(version::FIRST));
         let partitions = match placement::place(count, group.replicas, &candidates) {
             Ok(partitions) => partitions,
             Err(rejection) => {

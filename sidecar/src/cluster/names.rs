@@ -60,8 +60,9 @@ pub(super) async fn evict_unused(context: ClusterContext) {
 }
 
 async fn evict_beyond(kept: usize, views: &ClusterView, requests: &impl EvictionRequests) {
-    let is_crowded =
-        |view: &RegistryView| view.machine_version >= version::V8 && view.registry.primitives.live_count() > kept;
+    let is_crowded = |view: &RegistryView| {
+        view.machine_version >= version::UNUSED_NAMES && view.registry.primitives.live_count() > kept
+    };
     let mut pause = PAUSE;
     loop {
         let view = views.wait_for(is_crowded).await;
@@ -146,7 +147,7 @@ pub(super) async fn record_used(context: ClusterContext) {
     loop {
         context.ticker().next_multiple(PAUSE).await;
         let registry_revision =
-            context.cluster_view().wait_for(|view| view.machine_version >= version::V8).await.revision;
+            context.cluster_view().wait_for(|view| view.machine_version >= version::UNUSED_NAMES).await.revision;
 
         let before = std::mem::take(&mut checked);
         for (id, partition) in context.partitions().all() {

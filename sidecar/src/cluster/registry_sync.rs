@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_core::registry::ClusterRegistry;
+use coterie_core::registry::{ClusterRegistry, MemberRecord};
 use coterie_core::{MemberName, PartitionGroupName, PartitionId, Revision, command, version};
 use coterie_proto::peer;
 
@@ -215,7 +215,7 @@ fn decode(answer: &peer::DirectoryResponse, own: Option<&RegistryView>) -> Resul
         }
     };
     registry.default_group = answer.default_partition_group.clone().map(PartitionGroupName);
-    if answer.machine_version >= version::V8 {
+    if answer.machine_version >= version::REGISTRY_CHANGES {
         registry.separate_clients();
     }
     Ok(registry)
@@ -282,7 +282,16 @@ pub(super) fn learn_addresses(context: &ClusterContext, registry: &ClusterRegist
             // The member hosts no replica and may be gone for good. If it returns, it sends a hello first.
             context.peers().set_address(&record.name, "");
         } else if !record.address.is_empty() {
-            context.peers().set_address(&record.name, &record.address);
+            let moved = unregistered_address(context, record);
+            context.peers().set_address(&record.name, moved.as_ref().unwrap_or(&record.address));
         }
     }
+}
+
+/// Returns where a member has restarted since its registration. It can register that address only if a quorum reaches it
+/// there. The configuration must agree, because a copy of its data directory announces a later start too.
+fn unregistered_address(context: &ClusterContext, record: &MemberRecord) -> Option<String> {
+    let announced = context.peer_monitor().address_after_start(&record.name, record.start_counter)?;
+    let configured = context.config().members.get(&record.name)?.address.as_ref()?;
+    (configured.to_string() == announced).then_some(announced)
 }

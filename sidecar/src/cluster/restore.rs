@@ -21,7 +21,7 @@ pub(crate) async fn begin(
     timeline: Option<Timeline>,
 ) -> Result<BeginRestoreResponse, Rejection> {
     let view = context.cluster_view().view()?;
-    version::require("a restore", backup.version().max(version::V6), view.machine_version)?;
+    version::require("a restore", backup.version().max(version::TIMELINES), view.machine_version)?;
     let backup = backup.registry();
     if voters::management_protocol(context) != Protocol::Raft {
         let message = "a restore needs a management group on disks: put the profile `consensus` before `data-grid`";
@@ -43,8 +43,15 @@ pub(crate) async fn begin(
     let timeline_min = Timeline::after(backup.ended_generations).max(begun).max(finished.next()).0;
     let unfinished_timeline = if begun > finished && registry.partition_groups.is_empty() { begun.0 } else { 0 };
     let warnings = default_group_warning(context, backup).into_iter().collect();
-    let response =
-        BeginRestoreResponse { timeline_min, unfinished_timeline, partitions, warnings, ..Default::default() };
+    let knows_overdue_entries = view.machine_version >= version::OVERDUE_ENTRIES;
+    let response = BeginRestoreResponse {
+        timeline_min,
+        unfinished_timeline,
+        partitions,
+        warnings,
+        knows_overdue_entries,
+        ..Default::default()
+    };
     let Some(timeline) = timeline else { return Ok(response) };
 
     validate::timeline(timeline, Timeline(timeline_min))?;

@@ -115,7 +115,7 @@ impl Subscription {
     }
 
     async fn open(&self, member: &MemberName) -> Result<Streaming<peer::Topology>, Status> {
-        if self.context.versions().machine < version::V9 {
+        if self.context.versions().machine < version::SUBSCRIBING_CLIENTS {
             return Err(Status::unimplemented("this sidecar's machine version is capped"));
         }
         let mut client = self.context.peers().client(member).map_err(|it| Status::unavailable(it.message))?;

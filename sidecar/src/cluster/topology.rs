@@ -103,7 +103,7 @@ impl TopologyPublisher {
         let mut state = self.lock();
         let (view, _) =
             state.current.as_ref().ok_or_else(|| Status::unavailable("this member has no cluster view yet"))?;
-        version::require("a subscription", version::V8, view.machine_version)
+        version::require("a subscription", version::CLIENT_FLEETS, view.machine_version)
             .map_err(|rejection| Status::unimplemented(rejection.message))?;
 
         let mut changes = state.subscribers.entry(name.clone()).or_default().subscribe();

@@ -62,7 +62,7 @@ async fn raise(context: &ClusterContext, partition: &Partition) {
 pub(crate) fn expected(context: &ClusterContext, view: &RegistryView) -> u32 {
     // Without a newer version to get, a probe need not visit every client sidecar.
     let management = context.management_replica().filter(|_| view.machine_version < context.versions().machine);
-    management.map_or(version::V1, |management| cluster_wide(context, view, &management)).max(view.machine_version)
+    management.map_or(version::FIRST, |management| cluster_wide(context, view, &management)).max(view.machine_version)
 }
 
 /// Returns the newest version that the whole cluster may activate.
@@ -80,10 +80,10 @@ fn cluster_wide(context: &ClusterContext, view: &RegistryView, management: &Part
 /// registered. Persistent members are never unregistered, so that condition stays true once it holds.
 fn supported_by_all(registry: &ClusterRegistry, voters: &[&MemberName]) -> u32 {
     if !voters.iter().all(|voter| registry.members.contains_key(*voter)) {
-        return version::V1;
+        return version::FIRST;
     }
     let counted = registry.sidecars().filter(|member| registry.is_active(member));
-    counted.map(|member| member.machine_version).min().unwrap_or(version::V1)
+    counted.map(|member| member.machine_version).min().unwrap_or(version::FIRST)
 }
 
 /// Fails if the cluster's active machine version is newer than this binary supports.
@@ -128,7 +128,7 @@ mod tests {
         let voters: Vec<_> = names.iter().collect();
         let mut registry = ClusterRegistry::default();
         registry.members.insert(names[0].clone(), record(&names[0], 2));
-        assert_eq!(supported_by_all(&registry, &voters), version::V1, "nothing is known of b");
+        assert_eq!(supported_by_all(&registry, &voters), version::FIRST, "nothing is known of b");
         assert_eq!(supported_by_all(&registry, &voters[..1]), 2);
         registry.members.insert(names[1].clone(), record(&names[1], 1));
         assert_eq!(supported_by_all(&registry, &voters), 1);

@@ -73,10 +73,10 @@ pub(crate) fn decide(
              minimum timeline and start them"
         ));
     }
-    if let Some(capped) = voters.iter().filter_map(identity).find(|peer| peer.machine_version < version::V6) {
+    if let Some(capped) = voters.iter().filter_map(identity).find(|peer| peer.machine_version < version::TIMELINES) {
         return Decision::Wait(format!(
             "copies need machine version {}; remove the cap of {}",
-            version::V6,
+            version::TIMELINES,
             capped.member
         ));
     }
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     fn original(member: &str) -> peer::Identity {
-        let (cluster_id, machine_version) = (7_u128.to_be_bytes().to_vec().into(), version::V6);
+        let (cluster_id, machine_version) = (7_u128.to_be_bytes().to_vec().into(), version::TIMELINES);
         peer::Identity {
             member: member.into(),
             cluster_id,

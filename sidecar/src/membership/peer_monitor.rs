@@ -199,6 +199,13 @@ impl PeerMonitor {
         self.lock().clone()
     }
 
+    /// Returns the address in a peer's last hello, if the peer is accepted and has restarted since `start_counter`.
+    pub(crate) fn address_after_start(&self, member: &MemberName, start_counter: u64) -> Option<String> {
+        let peers = self.lock();
+        let identity = &peers.get(member).filter(|state| state.refused.is_none())?.identity;
+        (identity.start_counter > start_counter && !identity.address.is_empty()).then(|| identity.address.clone())
+    }
+
     /// Returns whether a peer is reachable, by a member's report or by hellos.
     pub fn reachable(&self, member: &MemberName) -> bool {
         let reported = self.report().as_ref().map(|report| report.reachable.contains(&member.0));
@@ -462,9 +469,9 @@ impl PeerMonitor {
     /// Refuses a peer whose binary lacks the active machine version of a local replica.
     fn check_version(&self, from: &peer::Identity) -> Result<(), Rejection> {
         let replicas = self.0.own.partitions.all();
-        let active = replicas.iter().map(|(_, replica)| replica.machine_version()).max().unwrap_or(version::V1);
+        let active = replicas.iter().map(|(_, replica)| replica.machine_version()).max().unwrap_or(version::FIRST);
         // A peer that reports no version supports the first one.
-        let known = from.machine_version.max(version::V1);
+        let known = from.machine_version.max(version::FIRST);
         let active = if from.voter { active } else { version::required_of_client(active) };
         if known >= active { Ok(()) } else { Err(version::member_too_old(&from.member, known, active)) }
     }

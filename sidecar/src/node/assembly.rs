@@ -1,8 +1,8 @@
 //! Builds the parts of a sidecar, from the lowest layer up.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use coterie_core::config::{Config, Security};
 use coterie_core::registry::MemberKind;
@@ -172,6 +172,7 @@ pub(super) async fn assemble(
         shutdown: Shutdown { stopping, ..Shutdown::default() },
         draining: tokio::sync::Mutex::new(false),
         stopped: AtomicBool::new(false),
+        api_address: OnceLock::new(),
     };
     Ok((inner, refusal))
 }

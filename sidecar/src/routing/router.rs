@@ -127,7 +127,7 @@ impl Router {
 
     /// Returns the management group's active machine version. Other partitions may briefly lag behind it.
     pub fn machine_version(&self) -> u32 {
-        self.0.cluster_view.view().map_or(version::V1, |view| view.machine_version)
+        self.0.cluster_view.view().map_or(version::FIRST, |view| view.machine_version)
     }
 
     /// Returns a new request ID.

@@ -66,12 +66,12 @@ impl Service {
         ReceiverStream::new(receiver).map(Ok).boxed()
     }
 
-    /// Builds a machine from its chunks. With a generation, it becomes the first state of a restored partition.
-    async fn decode(
+    /// Builds a machine from its chunks. `finish` runs on the same thread.
+    async fn decode<T: Send + 'static>(
         &self,
         mut chunks: impl Stream<Item = Result<Bytes, Status>> + Unpin,
-        generation: Option<u64>,
-    ) -> Result<Box<Machine>, Status> {
+        finish: impl FnOnce(Machine) -> Result<T, Rejection> + Send + 'static,
+    ) -> Result<T, Status> {
         let version = self.context.versions().machine;
         let (sender, mut receiver) = mpsc::channel::<Bytes>(limits::BACKUP_CHUNKS_IN_FLIGHT);
         let decode = async move {
@@ -79,8 +79,7 @@ impl Service {
             while let Some(chunk) = receiver.recv().await {
                 restorer.push_chunk(&chunk).map_err(undecodable)?;
             }
-            let machine = restorer.finish().map_err(undecodable)?;
-            generation.into_iter().try_fold(machine, Machine::into_restored).map(Box::new)
+            finish(restorer.finish().map_err(undecodable)?)
         };
         let feed = async move {
             while let Some(chunk) = next(&mut chunks).await? {
@@ -146,7 +145,7 @@ impl Backups for Service {
     ) -> RpcResult<admin::BeginRestoreResponse> {
         let mut messages = from_operator(request)?;
         let admin::BeginRestoreRequest { timeline, dry_run, chunk: _ } = next(&mut messages).await?.unwrap_or_default();
-        let backup = self.decode(messages.map_ok(|message| message.chunk), None).await?;
+        let backup = self.decode(messages.map_ok(|message| message.chunk), |machine| Ok(Box::new(machine))).await?;
         let timeline = (!dry_run).then_some(Timeline(timeline));
         restore::begin(&self.context, &backup, timeline).await.map(Response::new).map_err(to_status)
     }
@@ -156,13 +155,17 @@ impl Backups for Service {
         request: Request<Streaming<admin::ImportPartitionRequest>>,
     ) -> RpcResult<admin::ImportPartitionResponse> {
         let mut messages = from_operator(request)?;
-        let admin::ImportPartitionRequest { partition, generation, memory_bytes, chunk: _ } =
+        let admin::ImportPartitionRequest { partition, generation, memory_bytes, now_ms, drop_overdue, chunk: _ } =
             next(&mut messages).await?.unwrap_or_default();
         let planned = partition.ok_or_else(|| Status::invalid_argument("partition: the first message must name it"))?;
         restore::reserve(&self.context, &planned, generation, memory_bytes).map_err(to_status)?;
-        let machine = self.decode(messages.map_ok(|message| message.chunk), Some(generation)).await?;
+        let finish = move |mut machine: Machine| {
+            let overdue_entries = machine.take_overdue_entries(now_ms, drop_overdue);
+            Ok((Box::new(machine.into_restored(generation)?), overdue_entries))
+        };
+        let (machine, overdue_entries) = self.decode(messages.map_ok(|message| message.chunk), finish).await?;
         restore::stage(&self.context, planned, generation, *machine).await.map_err(to_status)?;
-        Ok(Response::new(admin::ImportPartitionResponse {}))
+        Ok(Response::new(admin::ImportPartitionResponse { overdue_entries }))
     }
 
     async fn finish_restore(

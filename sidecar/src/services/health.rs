@@ -83,6 +83,7 @@ async fn scrape(State(sources): State<Sources>) -> Response {
         led: LedPartitions::collect(sources.context.partitions(), sources.context.name()),
         requests: &sources.counters,
         latencies: &sources.context.env().latencies,
+        causes: &sources.context.env().causes,
         unreachable_members,
         relayed_peers: sources.context.peers().relayed().len(),
         sessions: sources.sessions.count(),

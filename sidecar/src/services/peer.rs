@@ -261,7 +261,10 @@ impl Service {
             Ok((name, local)) => {
                 let result = match self.context.session_trackers().get(&name) {
                     Some(tracker) => {
-                        let leader = || KeepAliveResult::NotLeader(local.leadership().borrow().leader.clone());
+                        let leader = || {
+                            let leadership = local.leadership().borrow().clone();
+                            KeepAliveResult::NotLeader(leadership.leader.filter(|_| leadership.has_quorum))
+                        };
                         match quorum_timeout {
                             Some(quorum_timeout) => tracker.keep_alive(&local, keep_alive, quorum_timeout).await,
                             None => tracker.keep_alive_by_lease(&local, keep_alive).unwrap_or_else(leader),

@@ -123,12 +123,12 @@ async fn a_peer_that_polls_is_sent_only_the_changes_unless_it_is_of_an_earlier_r
         let mut poll = async |machine_version, known_revision| {
             peer.directory(peer::DirectoryRequest { machine_version, known_revision }).await.unwrap().into_inner()
         };
-        let first = poll(version::V8, 0).await;
+        let first = poll(version::REGISTRY_CHANGES, 0).await;
 
         let op = RegistryOp::SetZone { member: "pod".into(), zone: "moved".into() };
         let revision = change_registry(&member.node, op).await;
         view.wait_for(|view| view.revision.0 >= revision).await;
-        let (changes, whole) = (poll(version::V8, first.revision).await, poll(0, first.revision).await);
+        let (changes, whole) = (poll(version::REGISTRY_CHANGES, first.revision).await, poll(0, first.revision).await);
         assert_eq!((changes.changes_since, whole.changes_since), (first.revision, 0));
         let [changes, whole] = [changes, whole].map(|it| String::from_utf8_lossy(&it.directory).into_owned());
         assert!(changes.contains("moved") && !changes.contains("bystander") && whole.contains("bystander"));

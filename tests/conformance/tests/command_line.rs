@@ -8,12 +8,16 @@ use coterie_conformance::{Grpc, Http, Wire as _, eventually, run};
 
 #[path = "command_line/backup.rs"]
 mod backup;
+#[path = "command_line/buckets.rs"]
+mod buckets;
 #[path = "command_line/completion.rs"]
 mod completion;
 #[path = "command_line/copies.rs"]
 mod copies;
 #[path = "command_line/demo.rs"]
 mod demo;
+#[path = "command_line/dev.rs"]
+mod dev;
 #[path = "command_line/group.rs"]
 mod group;
 #[path = "command_line/installed.rs"]
@@ -26,6 +30,8 @@ mod lock;
 mod map;
 #[path = "command_line/output.rs"]
 mod output;
+#[path = "command_line/portable.rs"]
+mod portable;
 #[path = "command_line/queue.rs"]
 mod queue;
 #[path = "command_line/shell.rs"]

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
 
-use crate::http::{Connection, Event, Response};
+use crate::http::{Client, Event, Response};
 use crate::kube::Kubectl;
 use crate::poll;
 
@@ -87,7 +87,7 @@ impl Api {
 
     /// Sends one request on a new connection. A response with an error status is `Ok`.
     pub(crate) fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Response> {
-        Connection::open(self.port, REQUEST_TIMEOUT)?
+        Client::new(self.port, REQUEST_TIMEOUT)
             .request(method, path, body)
             .with_context(|| format!("{method} {path} at {}", self.pod))
     }
@@ -119,7 +119,7 @@ impl Api {
 
     /// Watches a group until this `Api` is dropped.
     pub(crate) fn watch(&self, group: &str) -> Result<Watch> {
-        let mut events = Connection::open(self.port, STREAM_TIMEOUT)?.events(&format!("/v1/groups/{group}/watch"))?;
+        let mut events = Client::new(self.port, STREAM_TIMEOUT).events(&format!("/v1/groups/{group}/watch"))?;
         let seen = Arc::new(Mutex::new(Vec::new()));
         let sink = Arc::clone(&seen);
         std::thread::spawn(move || {
@@ -349,22 +349,22 @@ impl ReadStats {
 }
 
 fn read_and_write_in_loop(kube: &Kubectl, pod: &str, path: &str, stop: &AtomicBool, seen: &Mutex<SharedStats>) {
-    let mut api = None;
     let mut connection = None;
     while !stop.load(Ordering::Relaxed) {
-        let opened = match api.take() {
-            Some(api) => Ok(api),
-            None => Api::open(kube, pod),
+        let opened = match connection.take() {
+            Some(opened) => Ok(opened),
+            None => Api::open(kube, pod).map(|api| (Client::new(api.port, REQUEST_TIMEOUT), api)),
         };
-        let result = opened.and_then(|opened| {
-            let result = read_once(&mut connection, opened.port, path).and_then(|_| write_once(&mut connection, pod));
-            // After a failure the pod may be gone, so drop its port forwarding.
-            api = result.is_ok().then_some(opened);
-            result
+        // After a failure the pod may be gone, so its port forwarding is dropped.
+        let result = opened.and_then(|(client, api)| {
+            client.request("GET", path, None)?.ok()?;
+            client.request("PUT", &format!("/v1/maps/read/entries/{pod}"), Some(&json!("v")))?.ok()?;
+            connection = Some((client, api));
+            Ok(())
         });
         let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
         match result {
-            Ok(_) => {
+            Ok(()) => {
                 let gap = seen.last_success.elapsed();
                 seen.reads.record_success(gap);
                 seen.last_success = Instant::now();
@@ -373,27 +373,20 @@ fn read_and_write_in_loop(kube: &Kubectl, pod: &str, path: &str, stop: &AtomicBo
             Err(reason) => {
                 seen.reads.failed += 1;
                 seen.reads.last_failure = format!("{pod}: {reason:#}");
-                connection = None;
             }
         }
         drop(seen);
-        std::thread::sleep(if api.is_some() { READ_INTERVAL } else { RECONNECT_BACKOFF }); // plays a reader at its pace
+        let pause = if connection.is_some() { READ_INTERVAL } else { RECONNECT_BACKOFF };
+        std::thread::sleep(pause); // plays a reader at its pace
     }
-}
-
-/// Writes on the connection of the preceding read.
-fn write_once(connection: &mut Option<Connection>, pod: &str) -> Result<()> {
-    let connection = connection.as_mut().ok_or_else(|| anyhow!("nothing was read"))?;
-    connection.request("PUT", &format!("/v1/maps/read/entries/{pod}"), Some(&json!("v")))?.ok().map(drop)
 }
 
 fn read_in_loop(port: u16, path: &str, stop: &AtomicBool) -> ReadStats {
     let mut reads = ReadStats::new();
-    let mut connection = None;
+    let client = Client::new(port, REQUEST_TIMEOUT);
     let mut last_success = Instant::now();
     while !stop.load(Ordering::Relaxed) {
-        let result = read_once(&mut connection, port, path);
-        match result {
+        match client.request("GET", path, None).and_then(Response::ok) {
             Ok(_) => {
                 reads.record_success(last_success.elapsed());
                 last_success = Instant::now();
@@ -401,7 +394,6 @@ fn read_in_loop(port: u16, path: &str, stop: &AtomicBool) -> ReadStats {
             Err(reason) => {
                 reads.failed += 1;
                 reads.last_failure = format!("{reason:#}");
-                connection = None;
             }
         }
         std::thread::sleep(READ_INTERVAL); // plays a reader at its pace
@@ -409,12 +401,4 @@ fn read_in_loop(port: u16, path: &str, stop: &AtomicBool) -> ReadStats {
     // The time since the last success is a gap too.
     reads.gap(last_success.elapsed());
     reads
-}
-
-fn read_once(slot: &mut Option<Connection>, port: u16, path: &str) -> Result<Value> {
-    let connection = match slot {
-        Some(connection) => connection,
-        None => slot.insert(Connection::open(port, REQUEST_TIMEOUT)?),
-    };
-    connection.request("GET", path, None)?.ok()
 }

@@ -99,7 +99,7 @@ impl<'a> Fixture<'a> {
 
     /// Returns the ID of the application's container in a pod, without the runtime's prefix.
     pub(crate) fn application_container(&self, pod: &str) -> Result<String> {
-        application_container(&self.context.kube, pod)
+        container(&self.context.kube, pod, CONTAINER)
     }
 
     /// Waits until the pod has been recreated and is ready.
@@ -170,14 +170,14 @@ pub(crate) fn events(context: &Context<'_>, fields: &str) -> Result<Vec<String>>
     Ok(events.filter_map(|event| event["message"].as_str()).map(str::to_owned).collect())
 }
 
-/// See [`Fixture::application_container`].
-pub(crate) fn application_container(kube: &Kubectl, pod: &str) -> Result<String> {
-    container(kube, pod, CONTAINER)
-}
-
 /// Returns the ID of a pod's container, which may be a native sidecar.
 pub(crate) fn container(kube: &Kubectl, pod: &str, name: &str) -> Result<String> {
-    let status = kube.get("pod", pod)?["status"].take();
+    container_in(&kube.get("pod", pod)?, name)
+}
+
+/// Like [`container`], for a pod that was already read.
+pub(crate) fn container_in(pod: &Value, name: &str) -> Result<String> {
+    let (pod, status) = (&pod["metadata"]["name"], &pod["status"]);
     let lists = ["containerStatuses", "initContainerStatuses"].map(|list| status[list].as_array());
     let mut containers = lists.into_iter().flatten().flatten().filter(|container| container["name"] == name);
     let id = containers.find_map(|container| container["containerID"].as_str()?.split("://").nth(1));

@@ -1,11 +1,15 @@
-//! A minimal HTTP/1.1 client: JSON requests on a persistent connection, and event streams.
+//! JSON requests and event streams for scenarios, which are not asynchronous.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
+use reqwest::header::ACCEPT;
 use serde_json::Value;
+use tokio::runtime::Runtime;
+
+/// Drives the connections of all clients.
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("this process can start threads"));
 
 /// An HTTP response.
 #[derive(Debug)]
@@ -33,121 +37,53 @@ pub(crate) struct Event {
     pub(crate) data: Value,
 }
 
-/// A persistent connection.
-pub(crate) struct Connection {
-    stream: BufReader<TcpStream>,
+/// A client of one local port. It reuses its own connection, and shares none with another client.
+pub(crate) struct Client {
+    http: reqwest::Client,
+    endpoint: String,
 }
 
-impl Connection {
-    /// Connects to a local port. `timeout` applies to every read and write.
-    pub(crate) fn open(port: u16, timeout: Duration) -> Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", port)).with_context(|| format!("connect to port {port}"))?;
-        stream.set_read_timeout(Some(timeout)).context("set the timeout")?;
-        stream.set_write_timeout(Some(timeout)).context("set the timeout")?;
-        stream.set_nodelay(true).context("set no delay")?;
-        Ok(Self { stream: BufReader::new(stream) })
+impl Client {
+    /// `timeout` applies to every read.
+    pub(crate) fn new(port: u16, timeout: Duration) -> Self {
+        let http = coterie_workloads::http::builder().connect_timeout(timeout).read_timeout(timeout).build();
+        Self { http: http.expect("the settings are valid"), endpoint: format!("http://127.0.0.1:{port}") }
     }
 
     /// Sends one request, and reads its response.
-    pub(crate) fn request(&mut self, method: &str, path: &str, body: Option<&Value>) -> Result<Response> {
-        self.send(method, path, "application/json", body)?;
-        let head = self.head()?;
-        let mut bytes = Vec::new();
-        match head.length {
-            Some(length) => {
-                bytes.resize(length, 0);
-                self.stream.read_exact(&mut bytes).context("read the body")?;
-            }
-            None if head.chunked => {
-                while let Some(chunk) = self.chunk()? {
-                    bytes.extend(chunk)
-                }
-            }
-            None => {}
+    pub(crate) fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Response> {
+        let url = format!("{}{path}", self.endpoint);
+        let mut request = self.http.request(method.parse()?, url).header(ACCEPT, "application/json");
+        if let Some(body) = body {
+            request = request.json(body);
         }
-        let text = String::from_utf8_lossy(&bytes);
-        let body = if text.trim().is_empty() {
-            Value::Null
-        } else {
-            serde_json::from_str(&text).unwrap_or_else(|_| Value::String(text.into_owned()))
-        };
-        Ok(Response { status: head.status, body })
+
+        RUNTIME.block_on(async {
+            let response = request.send().await?;
+            let status = response.status().as_u16();
+            let text = response.text().await.context("read the body")?;
+            let body = if text.trim().is_empty() { Value::Null } else { json_or_text(text) };
+            Ok(Response { status, body })
+        })
     }
 
     /// Opens an event stream.
-    pub(crate) fn events(mut self, path: &str) -> Result<Events> {
-        self.send("GET", path, "text/event-stream", None)?;
-        let head = self.head()?;
-        if head.status != 200 || !head.chunked {
-            let length = head.length.unwrap_or(0).min(1000);
-            let mut bytes = vec![0; length];
-            self.stream.read_exact(&mut bytes).context("read the body")?;
-            bail!("GET {path}: HTTP {}: {}", head.status, String::from_utf8_lossy(&bytes));
-        }
-        Ok(Events { connection: self, pending: String::new() })
-    }
-
-    fn send(&mut self, method: &str, path: &str, accept: &str, body: Option<&Value>) -> Result<()> {
-        let body = body.map(Value::to_string).unwrap_or_default();
-        let length = body.len();
-        let kind = if body.is_empty() { "" } else { "Content-Type: application/json\r\n" };
-        let text = format!(
-            "{method} {path} HTTP/1.1\r\nHost: localhost\r\nAccept: {accept}\r\n{kind}Content-Length: {length}\r\n\r\n{body}"
-        );
-        self.stream.get_mut().write_all(text.as_bytes()).with_context(|| format!("send {method} {path}"))
-    }
-
-    fn head(&mut self) -> Result<Head> {
-        let first = self.line()?;
-        let status = first
-            .split(' ')
-            .nth(1)
-            .and_then(|code| code.parse().ok())
-            .ok_or_else(|| anyhow!("no HTTP status: {first:?}"))?;
-        let mut head = Head { status, length: None, chunked: false };
-        loop {
-            let line = self.line()?.to_ascii_lowercase();
-            if line.is_empty() {
-                return Ok(head);
+    pub(crate) fn events(&self, path: &str) -> Result<Events> {
+        let request = self.http.get(format!("{}{path}", self.endpoint)).header(ACCEPT, "text/event-stream");
+        RUNTIME.block_on(async {
+            let response = request.send().await?;
+            let status = response.status();
+            if !status.is_success() {
+                bail!("GET {path}: HTTP {status}: {}", response.text().await?);
             }
-            match line.split_once(':').map(|(name, value)| (name, value.trim())) {
-                Some(("content-length", value)) => head.length = Some(value.parse().context("read content-length")?),
-                Some(("transfer-encoding", "chunked")) => head.chunked = true,
-                _ => {}
-            }
-        }
+            Ok(Events { response, pending: String::new() })
+        })
     }
-
-    /// Reads the next chunk. Returns `None` at the end of the body.
-    fn chunk(&mut self) -> Result<Option<Vec<u8>>> {
-        let line = self.line()?;
-        let size = line.split(';').next().unwrap_or_default().trim();
-        let size = usize::from_str_radix(size, 16).with_context(|| format!("read the size of a chunk: {line:?}"))?;
-        let mut bytes = vec![0; size];
-        self.stream.read_exact(&mut bytes).context("read a chunk")?;
-        self.line()?;
-        Ok((size > 0).then_some(bytes))
-    }
-
-    fn line(&mut self) -> Result<String> {
-        let mut line = String::new();
-        if self.stream.read_line(&mut line).context("read a line")? == 0 {
-            bail!("the connection was closed");
-        }
-        line.truncate(line.trim_end_matches(['\r', '\n']).len());
-        Ok(line)
-    }
-}
-
-struct Head {
-    status: u16,
-    length: Option<usize>,
-    chunked: bool,
 }
 
 /// A stream of events.
 pub(crate) struct Events {
-    connection: Connection,
+    response: reqwest::Response,
     pending: String,
 }
 
@@ -161,12 +97,15 @@ impl Events {
                     return Ok(event);
                 }
             }
-            match self.connection.chunk()? {
-                Some(bytes) => self.pending.push_str(&String::from_utf8_lossy(&bytes)),
-                None => bail!("the stream of events ended"),
-            }
+
+            let bytes = RUNTIME.block_on(self.response.chunk())?.context("the stream of events ended")?;
+            self.pending.push_str(&String::from_utf8_lossy(&bytes));
         }
     }
+}
+
+fn json_or_text(text: String) -> Value {
+    serde_json::from_str(&text).unwrap_or(Value::String(text))
 }
 
 /// Parses one block of an event stream. Returns `None` if it has no data.
@@ -183,8 +122,7 @@ fn parse(block: &str) -> Option<Event> {
     if data.is_empty() {
         return None;
     }
-    let text = data.join("\n");
-    event.data = serde_json::from_str(&text).unwrap_or(Value::String(text));
+    event.data = json_or_text(data.join("\n"));
     Some(event)
 }
 
@@ -192,6 +130,7 @@ fn parse(block: &str) -> Option<Event> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
 
     use super::*;
@@ -209,10 +148,11 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
             let text = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nevent\r\n17\r\n: joined\ndata: {}\n\n: hear\r\n6\r\ntbeat\n\r\n0\r\n\r\n";
             stream.write_all(text.as_bytes()).unwrap();
         });
-        let mut events = Connection::open(port, Duration::from_secs(5)).unwrap().events("/").unwrap();
+        let mut events = Client::new(port, Duration::from_secs(5)).events("/").unwrap();
         assert_eq!(events.next().unwrap().kind, "joined");
         assert!(events.next().is_err());
         server.join().unwrap();

@@ -27,6 +27,8 @@ pub(crate) struct Pod {
     pub(crate) uid: String,
     pub(crate) node: String,
     pub(crate) ip: String,
+    /// The IDs of its containers, without sidecars. They differ after a restart, which may keep UID and address.
+    pub(crate) containers: Vec<String>,
     /// Whether the pod is ready and not being deleted.
     pub(crate) ready: bool,
 }
@@ -188,11 +190,13 @@ impl Pod {
     fn read(object: &Value) -> Self {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let alive = object["metadata"]["deletionTimestamp"].is_null();
+        let containers = object["status"]["containerStatuses"].as_array().into_iter().flatten();
         Self {
             name: text(&object["metadata"]["name"]),
             uid: text(&object["metadata"]["uid"]),
             node: text(&object["spec"]["nodeName"]),
             ip: text(&object["status"]["podIP"]),
+            containers: containers.map(|container| text(&container["containerID"])).collect(),
             ready: alive && condition(object, "Ready").is_some_and(|c| c["status"] == "True"),
         }
     }

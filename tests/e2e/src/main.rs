@@ -129,11 +129,9 @@ fn run_one(installation: &Installation<'_>, scenario: &'static Scenario, keep: b
     let started = Instant::now();
     let environment = installation.environment();
     let skip_reason = match scenario.needs {
-        Needs::Nodes if !environment.controls_nodes() => Some("nodes of an external cluster cannot be killed"),
-        Needs::PodNetworks if !environment.can_enter_pod_networks() => {
-            Some("the networks of pods can be entered in tests/kube only")
-        }
-        Needs::Operator | Needs::Nodes | Needs::PodNetworks | Needs::NoOperator => None,
+        Needs::Nodes if !environment.controls_nodes() => Some("nodes of an external cluster cannot be controlled"),
+        Needs::Local if !environment.is_local() => Some("only tests/kube has routes to the pods and an audit log"),
+        Needs::Operator | Needs::Nodes | Needs::Local | Needs::NoOperator => None,
     };
     if let Some(why) = skip_reason {
         return Row { scenario, outcome: Outcome::Skipped(why), duration: Duration::ZERO, measurements: Vec::new() };

@@ -1,9 +1,10 @@
-//! A real S3 server, SeaweedFS, in a pod. The pod runs this machine's `weed`, which is linked statically.
+//! A real S3 server, SeaweedFS, in a pod, with a private CA. The pod runs this machine's `weed`, which is linked statically.
 
 use std::net::SocketAddr;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::json;
 
 use crate::context::Context;
@@ -12,14 +13,16 @@ use crate::manifests::CONTAINER;
 use crate::tunnel::Tunnel;
 use crate::{poll, process};
 
-/// The Secret with the server's address and keys.
+/// The Secret with the server's address, CA and keys.
 pub(crate) const SECRET: &str = "backup-credentials";
-const S3_PORT: u16 = 8333;
+const S3_PORT: u16 = 8443;
 const FILER_PORT: u16 = 8888;
 
 /// A server with the bucket `backups`.
 pub(crate) struct ObjectStorage {
-    ip: String,
+    host: String,
+    /// The certificate of its CA, in PEM.
+    authority: String,
     filer: Tunnel,
 }
 
@@ -30,6 +33,7 @@ impl ObjectStorage {
         let weed = std::env::split_paths(&path).find_map(|directory| directory.join("weed").canonicalize().ok());
         let weed =
             weed.context("weed is missing: install SeaweedFS, for example the package seaweedfs of conda-forge")?;
+        let weed = context.environment.share_program(&weed)?;
         let kube = &context.kube;
         kube.run(&[
             "label",
@@ -41,9 +45,23 @@ impl ObjectStorage {
         let keys = json!([{"accessKey": "test", "secretKey": "test-secret"}]);
         let users =
             json!({"identities": [{"name": "test", "actions": ["Read", "Write", "List"], "credentials": keys}]});
-        kube.run(&["create", "configmap", "s3", &format!("--from-literal=s3.json={users}")])?;
-        let command = "/weed server -dir /tmp -ip 127.0.0.1 -ip.bind 0.0.0.0 -master.peers none \
-            -master.volumeSizeLimitMB 128 -volume.max 32 -s3 -s3.config /config/s3.json";
+        let host = format!("s3.{}.svc", kube.namespace());
+        let (key, authority) = (KeyPair::generate()?, create_authority()?);
+        let certificate = CertificateParams::new([host.clone()])?.signed_by(&key, &authority)?;
+        let files = json!({"s3.json": users.to_string(), "tls.pem": certificate.pem(), "tls.key": key.serialize_pem()});
+        kube.apply(
+            &json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "s3"}, "data": files}).to_string(),
+        )?;
+        let spec = json!({"clusterIP": "None", "selector": {"app": "s3"}});
+        kube.apply(
+            &json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s3"}, "spec": spec}).to_string(),
+        )?;
+
+        let command = format!(
+            "/weed server -dir /tmp -ip 127.0.0.1 -ip.bind 0.0.0.0 -master.peers none -master.volumeSizeLimitMB 128 \
+             -volume.max 32 -s3 -s3.config /config/s3.json -s3.port.https {S3_PORT} -s3.cert.file /config/tls.pem \
+             -s3.key.file /config/tls.key"
+        );
         let mounts = ["weed", "tmp", "config"].map(|name| json!({"name": name, "mountPath": format!("/{name}")}));
         let spec = json!({
             "terminationGracePeriodSeconds": 0,
@@ -67,7 +85,7 @@ impl ObjectStorage {
             kube.pods("app=s3")?.pop().filter(|pod| pod.ready).context("its pod is not ready")
         })?;
         let filer = Tunnel::to_address(context, &pod.name, SocketAddr::from(([127, 0, 0, 1], FILER_PORT)))?;
-        let storage = Self { ip: pod.ip, filer };
+        let storage = Self { host, authority: authority.pem(), filer };
         poll::until("the bucket to store a file", READY_TIMEOUT, || storage.write("probe", b"probe"))?;
         Ok(storage)
     }
@@ -75,8 +93,8 @@ impl ObjectStorage {
     /// Creates [`SECRET`] in a namespace.
     pub(crate) fn admit(&self, context: &Context<'_>) -> Result<()> {
         let variables = json!({
-            "AWS_ENDPOINT_URL": format!("http://{}:{S3_PORT}", self.ip), "AWS_ALLOW_HTTP": "true",
-            "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test-secret",
+            "AWS_ENDPOINT_URL": format!("https://{}:{S3_PORT}", self.host), "COTERIE_STORAGE_CA": self.authority,
+            "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test-secret\n",
         });
         let secret =
             json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": SECRET}, "stringData": variables});
@@ -109,4 +127,11 @@ impl ObjectStorage {
         std::fs::write(&file, bytes)?;
         process::run(self.curl(key).arg("--upload-file").arg(file.path()), None).map(drop)
     }
+}
+
+fn create_authority() -> Result<CertifiedIssuer<'static, KeyPair>> {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, "private");
+    Ok(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?)
 }

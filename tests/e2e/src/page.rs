@@ -75,19 +75,19 @@ mod tests {
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
         "docs/operations/backups-on-kubernetes.md",
-        "docs/operations/backups.md",
         "docs/operations/capacity.md",
         "docs/operations/hibernation.md",
         "docs/operations/kubectl-plugin.md",
         "docs/operations/maintenance-windows.md",
         "docs/operations/migrating.md",
+        "docs/operations/losses.md",
         "docs/operations/monitoring.md",
+        "docs/operations/production.md",
         "docs/operations/scaling.md",
         "docs/operations/security.md",
         "docs/operations/troubleshooting.md",
         "docs/operations/uninstall.md",
         "docs/operations/upgrade.md",
-        "docs/operations/volume-snapshots.md",
         "docs/operations/workloads.md",
     ];
 
@@ -95,7 +95,7 @@ mod tests {
     fn every_sh_block_is_valid_bash_and_named_by_a_scenario() -> Result<()> {
         let operations = std::fs::read_dir(repository()?.join("docs/operations"))?.count();
         assert_eq!(operations + 1, PAGES.len(), "PAGES must list every page of docs/operations");
-        let mut scenarios = String::new();
+        let mut scenarios = std::fs::read_to_string(repository()?.join("tests/e2e/kind.sh"))?;
         read_sources(&repository()?.join("tests/e2e/src/scenarios"), &mut scenarios)?;
         for path in PAGES {
             for (heading, body) in Page::read(path)?.blocks {
@@ -103,6 +103,18 @@ mod tests {
                 assert!(is_named, "no scenario runs `{heading}` of {path}");
                 process::run(Command::new("bash").arg("-n"), Some(&body)).context(heading)?;
             }
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn the_quick_start_shows_the_files_that_it_applies() -> Result<()> {
+        let root = repository()?;
+        let page = std::fs::read_to_string(root.join("docs/quickstart-kubernetes.md"))?;
+        for path in ["manifests/quickstart-cluster.yaml", "manifests/quickstart-deployment.yaml", "python/leader.py"] {
+            let file = std::fs::read_to_string(root.join("examples").join(path))?;
+            let body: String = file.split_inclusive('\n').skip_while(|line| line.starts_with('#')).collect();
+            assert!(page.contains(&format!("\n{body}```")), "the page differs from examples/{path}");
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::environment::repository;
-use crate::http::Connection;
+use crate::http::Client;
 use crate::poll::{self, seconds};
 use crate::process;
 
@@ -90,7 +90,7 @@ impl Prometheus {
     }
 
     fn get(&self, path: &str) -> Result<Value> {
-        Connection::open(self.port, seconds(30))?.request("GET", path, None)?.ok()
+        Client::new(self.port, seconds(30)).request("GET", path, None)?.ok()
     }
 }
 

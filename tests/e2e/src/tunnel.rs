@@ -1,20 +1,18 @@
 //! Tunnels into a pod's network namespace. They reach the sidecar on the pod's loopback address, as an application
-//! does, even while the node is disconnected. They work only with tests/kube.
+//! does, even while the node is disconnected.
 
-use std::io::{self, ErrorKind};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::os::fd::AsFd as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use anyhow::{Context as _, Result, bail};
 
 use crate::api::API_PORT;
 use crate::context::Context;
-use crate::environment::{self, Network};
-use crate::fixture::application_container;
+use crate::environment::{Network, Provider};
+use crate::fixture::container_in;
 use crate::kube::Kubectl;
+use crate::manifests::CONTAINER;
 
 /// The backoff before a missing pod is looked up again. Each kubectl call costs CPU that the cluster needs.
 const LOOKUP_BACKOFF: Duration = Duration::from_millis(500);
@@ -37,6 +35,7 @@ impl Tunnel {
         let port = listener.local_addr().context("listen")?.port();
         let destination = Arc::new(Destination {
             kube: context.kube.clone(),
+            provider: context.environment.provider(),
             pod: pod.to_owned(),
             address,
             network: Mutex::new(NetworkLookup::NotStarted),
@@ -70,6 +69,7 @@ impl Tunnel {
 /// The destination of a tunnel.
 struct Destination {
     kube: Kubectl,
+    provider: Provider,
     pod: String,
     address: SocketAddr,
     network: Mutex<NetworkLookup>,
@@ -86,7 +86,7 @@ enum NetworkLookup {
 
 impl Destination {
     /// Forwards a connection into the pod until either side closes.
-    fn forward(&self, outside: &TcpStream) -> io::Result<()> {
+    fn forward(&self, outside: &TcpStream) -> Result<()> {
         let inside = self.connect()?;
         inside.set_nodelay(true)?;
         outside.set_nodelay(true)?;
@@ -97,42 +97,45 @@ impl Destination {
         Ok(())
     }
 
-    /// Connects from the pod's network namespace. The calling thread stays in that namespace.
-    fn connect(&self) -> io::Result<TcpStream> {
+    /// Connects from the pod's network namespace. The calling thread may stay in that namespace.
+    fn connect(&self) -> Result<TcpStream> {
         let network = self.network()?;
-        move_into_link_name_space(network.file.as_fd(), Some(LinkNameSpaceType::Network))?;
-        let connected = TcpStream::connect(self.address);
+        let connected = network.connect(self.address)?;
+
         let mut lookup = self.network.lock().unwrap_or_else(PoisonError::into_inner);
-        if connected.is_err()
-            && !network.is_used()
-            && matches!(&*lookup, NetworkLookup::Found(at) if Arc::ptr_eq(at, &network))
-        {
+        if connected.is_none() && matches!(&*lookup, NetworkLookup::Found(at) if Arc::ptr_eq(at, &network)) {
             // The pod is gone, and its replacement may start soon.
             *lookup = NetworkLookup::MissingUntil(Instant::now() + LOOKUP_BACKOFF);
         }
-        connected
+        connected.context("the pod is gone")
     }
 
-    fn network(&self) -> io::Result<Arc<Network>> {
+    fn network(&self) -> Result<Arc<Network>> {
         let mut lookup = self.network.lock().unwrap_or_else(PoisonError::into_inner);
         match &*lookup {
             NetworkLookup::Found(network) => return Ok(network.clone()),
-            NetworkLookup::MissingUntil(due) if Instant::now() < *due => return Err(ErrorKind::NotFound.into()),
+            NetworkLookup::MissingUntil(due) if Instant::now() < *due => bail!("{} is missing", self.pod),
             NetworkLookup::NotStarted | NetworkLookup::MissingUntil(_) => {}
         }
-        let found = application_container(&self.kube, &self.pod).and_then(|container| environment::network(&container));
-        let Ok(network) = found.map(Arc::new) else {
-            *lookup = NetworkLookup::MissingUntil(Instant::now() + LOOKUP_BACKOFF);
-            return Err(ErrorKind::NotFound.into());
+
+        let found = self.look_up().map(Arc::new);
+        *lookup = match &found {
+            Ok(network) => NetworkLookup::Found(network.clone()),
+            Err(_) => NetworkLookup::MissingUntil(Instant::now() + LOOKUP_BACKOFF),
         };
-        *lookup = NetworkLookup::Found(network.clone());
-        Ok(network)
+        found
+    }
+
+    fn look_up(&self) -> Result<Network> {
+        let pod = self.kube.get("pod", &self.pod)?;
+        let node = pod["spec"]["nodeName"].as_str().context("the pod has no node")?;
+        self.provider.network(node, &container_in(&pod, CONTAINER)?)
     }
 }
 
 fn copy_until_closed(mut from: &TcpStream, mut to: &TcpStream) {
     // When either direction ends, close both.
-    let _ = io::copy(&mut from, &mut to);
+    let _ = std::io::copy(&mut from, &mut to);
     let _ = to.shutdown(Shutdown::Both);
     let _ = from.shutdown(Shutdown::Both);
 }

@@ -145,7 +145,7 @@ pub fn version_7_envelopes() -> Vec<Envelope> {
     let cron = Recurrence::Cron { expression: "30 2 * * MON".to_owned(), time_zone: "Europe/Berlin".to_owned() };
     let step = ScheduleStep { handled_ms: 2_000_000, submits: true, wake_ms: 2_001_000 };
     let commands = [
-        Command::RaiseVersion(version::V7),
+        Command::RaiseVersion(version::TRANSACTIONS),
         Command::OpenSession { member: "pod-1".into(), incarnation: 1, ttl_ms: 5_000 },
         Command::Group { name: "g".into(), op: GroupOp::Create { config: None } },
         // The 4th, whose revision the step names.

@@ -17,10 +17,10 @@
 //! | marker | meaning |
 //! |---|---|
 //! | `run` | Once for a page: this crate runs the page's blocks. |
-//! | `blocking` | Once for a page: the `client` of its Python snippets is that of `coterie.sync`, and `sync` is imported. |
 //! | `mixed` | Once for a page without shell blocks: its snippets of all languages run on one cluster, from top to bottom. |
 //! | `tested-by: PATH [WORDS]` | Another test covers the block. `PATH` must exist, and contain `WORDS`. |
 //! | `page-tested-by: PATH [WORDS]` | The same for every block of a page that is not run. |
+//! | `copy-of: PATH` | The block is not run. Its lines stand in this file, which a test runs. |
 //! | `varies: 17 278528` | These example values stand for what the cluster returns. The first output that shows one binds it, and later commands and outputs of the page get the real value. |
 //! | `terminal: NAME` | The command or snippet stays open in another terminal until the page ends. A later `console` block with this marker and no command shows further output; its line `^C` presses Ctrl-C. |
 //! | `eventually` | Each command is repeated until it succeeds with the output shown. |
@@ -40,7 +40,8 @@
 //! cluster. A command with another local port or a remote URL is rejected before it runs, and so is `coterie up`.
 //!
 //! **Snippets.** A `rust`, `go` or `python` block is a whole program, or the body of a function that has `client` in scope
-//! (in Go also `ctx`, and it returns an `error`). Each snippet runs as a process of its own.
+//! (in Go also `ctx`, and it returns an `error`). A Rust block may also be one `#[tokio::test]`. Each snippet runs
+//! as a process of its own.
 
 pub mod links;
 pub mod page;

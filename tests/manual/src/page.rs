@@ -47,10 +47,10 @@ pub struct Block {
 
 const MARKERS: &[&str] = &[
     "run",
-    "blocking",
     "mixed",
     "tested-by",
     "page-tested-by",
+    "copy-of",
     "varies",
     "terminal",
     "eventually",
@@ -114,7 +114,7 @@ impl Page {
         let is_run = self.marker("run").is_some();
         self.blocks.iter().filter(move |block| {
             let runs_as = if block.marker("file").is_some() { Some(Language::Shell) } else { block.language() };
-            is_run && runs_as == Some(language) && block.marker("tested-by").is_none()
+            is_run && runs_as == Some(language) && block.marker("tested-by").or(block.marker("copy-of")).is_none()
         })
     }
 

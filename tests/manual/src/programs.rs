@@ -85,7 +85,7 @@ pub fn build_python(directory: &Path) -> Result<PathBuf> {
     recreate(directory)?;
     for page in Page::manual()? {
         for (name, block) in page.snippets(Language::Python) {
-            fs::write(directory.join(format!("{name}.py")), python_file(&page, &block.text))?;
+            fs::write(directory.join(format!("{name}.py")), python_file(&block.text))?;
         }
     }
     // The SDK's test script creates the virtual environment. With this argument it runs no test.
@@ -101,12 +101,9 @@ pub fn python_command(python: &Path, directory: &str, name: &str) -> Vec<OsStrin
     vec![python.into(), "-u".into(), cache.into(), format!("{directory}/{name}.py").into()]
 }
 
-fn python_file(page: &Page, snippet: &str) -> String {
+fn python_file(snippet: &str) -> String {
     if snippet.contains("asyncio.run(") || snippet.contains("Client.from_env(") {
         return snippet.to_owned();
-    }
-    if page.marker("blocking").is_some() {
-        return format!("from coterie import sync\nclient = sync.Client.from_env()\n{snippet}");
     }
     let body: String = snippet.lines().map(|line| format!("        {line}\n")).collect();
     format!(

@@ -23,7 +23,7 @@ use anyhow::{Context as _, Result, ensure};
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan};
 use coterie_client::{Client, ClientOptions};
 use coterie_core::config::builder::{Group, Profile};
-use coterie_core::version::V7;
+use coterie_core::version::{OLDEST_CLIENT, TRANSACTIONS};
 use coterie_workloads::progress::Activity;
 use coterie_workloads::real::Clients;
 use reqwest::Method;
@@ -79,7 +79,7 @@ pub(crate) async fn run(seed: u64, released: &Path, folder: &Path, in_memory: bo
     cluster.wait_ready(WAIT_TIMEOUT).await?;
 
     let http = coterie_workloads::http::builder().timeout(WAIT_TIMEOUT).build()?;
-    let mixes_clients = read_gauge(&http, &cluster, "coterie_supported_machine_version").await? >= Some(V7);
+    let mixes_clients = read_gauge(&http, &cluster, "coterie_supported_machine_version").await? >= Some(OLDEST_CLIENT);
     if mixes_clients {
         cluster.add("new-client", "new-client", |_, builder| builder.profile(Profile::Client))?;
         cluster.restart(NEW_CLIENT).await?;
@@ -134,7 +134,7 @@ impl Upgrade<'_> {
             self.replace(member, current, "this build").await?;
         }
         let version = self.machine_version().await?;
-        if version < V7 {
+        if version < TRANSACTIONS {
             self.expect_refused_features(0).await?;
         }
         let capped = self.write_capped_program(version)?;
@@ -159,7 +159,7 @@ impl Upgrade<'_> {
         self.check_started(0, "this build").await?;
 
         println!("{}", writers.finish().await?);
-        if version < V7 {
+        if version < TRANSACTIONS {
             self.clients.excuse_first_release();
         }
         println!("{}", self.clients.finish().await?);

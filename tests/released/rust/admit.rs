@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+#[allow(dead_code)]
 #[path = "../../../operator/core/tests/core/fixtures.rs"]
 mod fixtures;
 

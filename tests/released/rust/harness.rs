@@ -1,7 +1,9 @@
-//! The signatures of the harness that the released SDK tests import. Those tests are type-checked and never run.
+//! The signatures of the harness that the released SDK tests import. Those tests are compiled and never run.
 //!
 //! The harness was never public, so the present one is free to differ. This crate stands in for `coterie_conformance`,
 //! `coterie_cli` and `coterie_core`.
+
+#![allow(unused_variables)]
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -43,6 +43,10 @@ var groupCalls = table{
 		}
 		return stream(c, c.group().WatchAfter(c.ctx, c.After), groupEvent)
 	},
+	"group.lead": func(c *call) (result any, err error) {
+		err = c.group().Lead(c.ctx, c.joinOptions(), c.leadersWork(&result))
+		return result, err
+	},
 	"group.on_leader": func(c *call) (any, error) {
 		stop := c.group().OnLeader(context.Background(), func(leader coterie.MemberID, term coterie.Term) {
 			c.send("event", object{"leader": leader, "term": term})
@@ -67,13 +71,7 @@ var groupCalls = table{
 		return nil, nil
 	},
 	"member.lead": func(c *call) (result any, err error) {
-		err = c.member().Lead(c.ctx, func(ctx context.Context, term coterie.Term) error {
-			answer, err := c.callBack(ctx, object{"term": term})
-			if result = answer.Result; answer.Error != nil {
-				return &coterie.Error{Code: "callback_failed", Retry: coterie.RetryNever}
-			}
-			return err
-		})
+		err = c.member().Lead(c.ctx, c.leadersWork(&result))
 		return result, err
 	},
 	"member.release": func(c *call) (any, error) { return nil, c.member().Release(c.timed(), c.Term) },
@@ -172,4 +170,15 @@ func groupEvent(event coterie.Event) (fields object) {
 	}
 	fields["position"] = event.ID
 	return fields
+}
+
+// leadersWork returns work that the scenario ends, and that stores its result.
+func (c *call) leadersWork(result *any) func(context.Context, coterie.Term) error {
+	return func(ctx context.Context, term coterie.Term) error {
+		answer, err := c.callBack(ctx, object{"term": term})
+		if *result = answer.Result; answer.Error != nil {
+			return &coterie.Error{Code: "callback_failed", Retry: coterie.RetryNever}
+		}
+		return err
+	}
 }

@@ -192,14 +192,17 @@ class Call:
                 raise
             return None
 
-    async def member_lead(self) -> Json:
-        async def work(term: int) -> Json:
-            answer = await self.call_back(term=term)
-            if answer["error"] is not None:
-                raise Error("callback_failed", "")
-            return answer["result"]
+    async def group_lead(self) -> Json:
+        return await self.group.lead(self.leaders_work)
 
-        return await self.member.lead(work)
+    async def member_lead(self) -> Json:
+        return await self.member.lead(self.leaders_work)
+
+    async def leaders_work(self, term: int) -> Json:
+        answer = await self.call_back(term=term)
+        if answer["error"] is not None:
+            raise Error("callback_failed", "")
+        return answer["result"]
 
     async def member_release(self) -> None:
         await self.member.release(self["term"])

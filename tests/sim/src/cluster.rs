@@ -62,7 +62,7 @@ impl Release {
     pub fn versions(self) -> Versions {
         let older = Versions::default();
         match self {
-            Self::First => older.capped(version::V1),
+            Self::First => older.capped(version::FIRST),
             Self::Older => older,
             Self::Newer => Versions {
                 machine: older.machine + 1,

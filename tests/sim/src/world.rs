@@ -33,6 +33,7 @@ pub fn env(disk: impl Disk, random: &Arc<SeededRandom>, skew: &ClockSkew, proces
         network: Arc::new(SimNetwork(process.clone())),
         spawn: Arc::new(SimSpawn(process.clone())),
         latencies: Arc::default(),
+        causes: Arc::default(),
     }
 }
 

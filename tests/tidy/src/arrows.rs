@@ -18,7 +18,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-env", &[]),
     ("coterie-store", &["coterie-env", "coterie-mutants"]),
     ("coterie-replication", &["coterie-core", "coterie-env", "coterie-mutants", "coterie-store"]),
-    ("base2histogram", &[]),
     (
         "coterie-sidecar",
         &["coterie-core", "coterie-env", "coterie-mutants", "coterie-store", "coterie-replication", "coterie-proto"],
@@ -37,6 +36,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-tidy", &["coterie-crds", "coterie-store"]),
     ("coterie-e2e", &["coterie-workloads"]),
     ("coterie-sdk-driver", &["coterie-client"]),
+    ("coterie-released", &["coterie-client", "coterie-crds", "coterie-operator-core", "coterie-proto"]),
     (
         "coterie-fuzz",
         &[

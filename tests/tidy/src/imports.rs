@@ -19,6 +19,8 @@ struct Module {
     paths: Vec<Vec<String>>,
     /// The names that its `use` items bind.
     aliases: BTreeMap<String, Vec<String>>,
+    /// The modules that are written within it. Their `super` is this module.
+    inline: Vec<(String, Module)>,
 }
 
 /// Returns each pair of a module and a module that it uses. A re-exported name counts for the module that defines it.
@@ -30,8 +32,9 @@ pub(crate) fn imports(sources: &[Source], src: &str) -> BTreeSet<(ModulePath, Mo
         let path: ModulePath = parts.map(str::to_owned).collect();
         if !path.iter().any(|part| part.ends_with("tests")) {
             let syntax = syn::parse_file(&source.text).unwrap_or_else(|error| panic!("{}: {error}", source.path));
-            let module: &mut Module = modules.entry(path).or_default();
+            let mut module = Module::default();
             module.visit_file(&syntax);
+            module.add_to(&mut modules, path);
         }
     }
     let mut imports = BTreeSet::new();
@@ -61,6 +64,16 @@ fn resolve(modules: &BTreeMap<ModulePath, Module>, from: &ModulePath, path: &[St
 }
 
 impl Module {
+    fn add_to(self, modules: &mut BTreeMap<ModulePath, Self>, path: ModulePath) {
+        for (name, inline) in self.inline {
+            inline.add_to(modules, [path.as_slice(), &[name]].concat());
+        }
+        // `lib.rs` and `main.rs` have the same path.
+        let module = modules.entry(path).or_default();
+        module.paths.extend(self.paths);
+        module.aliases.extend(self.aliases);
+    }
+
     fn add_use(&mut self, prefix: &[String], tree: &syn::UseTree) {
         let extended = |name: &syn::Ident| [prefix, &[name.to_string()]].concat();
         let (path, alias) = match tree {
@@ -121,8 +134,10 @@ impl Visit<'_> for Module {
     fn visit_visibility(&mut self, _: &syn::Visibility) {}
 
     fn visit_item_mod(&mut self, item: &syn::ItemMod) {
-        if !item.ident.to_string().ends_with("tests") {
-            visit::visit_item_mod(self, item);
+        if item.content.is_some() && !item.ident.to_string().ends_with("tests") {
+            let mut inline = Self::default();
+            visit::visit_item_mod(&mut inline, item);
+            self.inline.push((item.ident.to_string(), inline));
         }
     }
 }

@@ -80,3 +80,11 @@ fn a_circle_is_found_through_reexports_macros_and_descendants_but_not_through_te
         assert!(circles(b).is_empty(), "{b}");
     }
 }
+
+#[test]
+fn the_imports_of_an_inline_module_do_not_hide_the_items_of_its_file() {
+    let files =
+        [("lib", ""), ("a", "use crate::b::B; pub struct A; mod inner { use super::A; }"), ("b", "use crate::a::A;")];
+    let sources = files.map(|(file, text)| Source { path: format!("src/{file}.rs"), text: text.to_owned() });
+    assert_eq!(circular(&sibling_imports(imports(&sources, "src"))), ["a uses b", "b uses a"]);
+}

@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
-use crate::kubernetes::object::{self, printable};
+use crate::escape;
+use crate::kubernetes::object;
 
 /// How a check ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
@@ -80,7 +81,7 @@ impl fmt::Display for Checklist {
                     Outcome::Warning => "WARN",
                     Outcome::Failed => "FAIL",
                 };
-                writeln!(f, "  {label:4}  {id:width$}  {}", printable(message))?;
+                writeln!(f, "  {label:4}  {id:width$}  {}", escape::line(message))?;
                 if let Some(fix) = fix {
                     writeln!(f, "        {:width$}  fix: {fix}", "")?;
                 }

@@ -4,7 +4,8 @@ use clap::ValueEnum;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::kubernetes::object::{printable, text};
+use crate::escape;
+use crate::kubernetes::object::text;
 use crate::table::or_dash;
 
 /// The level of a log line.
@@ -51,7 +52,7 @@ impl<'a> LogLine<'a> {
                 None => format!(" {key}={value}"),
             };
         }
-        Some((printable(&line), record))
+        Some((escape::line(&line), record))
     }
 }
 

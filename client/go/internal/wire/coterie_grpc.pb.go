@@ -50,6 +50,7 @@ const (
 	Groups_Watch_FullMethodName          = "/coterie.v1.Groups/Watch"
 	Groups_Self_FullMethodName           = "/coterie.v1.Groups/Self"
 	Groups_WaitForMembers_FullMethodName = "/coterie.v1.Groups/WaitForMembers"
+	Groups_ListTerms_FullMethodName      = "/coterie.v1.Groups/ListTerms"
 )
 
 // GroupsClient is the client API for Groups service.
@@ -100,6 +101,8 @@ type GroupsClient interface {
 	// Waits until a group has a number of members, as a barrier does. It also waits for a group that does not exist yet.
 	// Fails with `deadline_exceeded` if the wait ends first.
 	WaitForMembers(ctx context.Context, in *WaitForMembersRequest, opts ...grpc.CallOption) (*WaitForMembersResponse, error)
+	// Lists the last terms of a group, and why each has ended.
+	ListTerms(ctx context.Context, in *ListTermsRequest, opts ...grpc.CallOption) (*ListTermsResponse, error)
 }
 
 type groupsClient struct {
@@ -308,6 +311,16 @@ func (c *groupsClient) WaitForMembers(ctx context.Context, in *WaitForMembersReq
 	return out, nil
 }
 
+func (c *groupsClient) ListTerms(ctx context.Context, in *ListTermsRequest, opts ...grpc.CallOption) (*ListTermsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTermsResponse)
+	err := c.cc.Invoke(ctx, Groups_ListTerms_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // GroupsServer is the server API for Groups service.
 // All implementations must embed UnimplementedGroupsServer
 // for forward compatibility.
@@ -356,6 +369,8 @@ type GroupsServer interface {
 	// Waits until a group has a number of members, as a barrier does. It also waits for a group that does not exist yet.
 	// Fails with `deadline_exceeded` if the wait ends first.
 	WaitForMembers(context.Context, *WaitForMembersRequest) (*WaitForMembersResponse, error)
+	// Lists the last terms of a group, and why each has ended.
+	ListTerms(context.Context, *ListTermsRequest) (*ListTermsResponse, error)
 	mustEmbedUnimplementedGroupsServer()
 }
 
@@ -419,6 +434,9 @@ func (UnimplementedGroupsServer) Self(context.Context, *SelfRequest) (*SelfRespo
 }
 func (UnimplementedGroupsServer) WaitForMembers(context.Context, *WaitForMembersRequest) (*WaitForMembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WaitForMembers not implemented")
+}
+func (UnimplementedGroupsServer) ListTerms(context.Context, *ListTermsRequest) (*ListTermsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTerms not implemented")
 }
 func (UnimplementedGroupsServer) mustEmbedUnimplementedGroupsServer() {}
 func (UnimplementedGroupsServer) testEmbeddedByValue()                {}
@@ -751,6 +769,24 @@ func _Groups_WaitForMembers_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Groups_ListTerms_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTermsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).ListTerms(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_ListTerms_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).ListTerms(ctx, req.(*ListTermsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Groups_ServiceDesc is the grpc.ServiceDesc for Groups service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -821,6 +857,10 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WaitForMembers",
 			Handler:    _Groups_WaitForMembers_Handler,
+		},
+		{
+			MethodName: "ListTerms",
+			Handler:    _Groups_ListTerms_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

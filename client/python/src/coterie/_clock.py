@@ -3,6 +3,7 @@
 import time
 from dataclasses import dataclass
 
+# macOS has no CLOCK_BOOTTIME. Its CLOCK_MONOTONIC counts during sleep, and its `time.monotonic` does not.
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from dataclasses import dataclass
+from typing import Any, TypeVar
 
 from coterie._barrier import Barrier
 from coterie._block import block
+from coterie._error import Error
 from coterie._handle import Handle
 from coterie._member import Member
 from coterie._message import Messages
@@ -31,6 +35,13 @@ from coterie._types import (
 from coterie._worker import GRACE_DEFAULT, Worker
 from coterie.group_event import Connection, Deleted, Event, from_wire
 from coterie.v1 import coterie_pb2 as v1
+
+T = TypeVar("T")
+
+FAILED_JOIN_PAUSE = 1.0
+"""Seconds that `Group.lead` waits after a failed join."""
+
+log = logging.getLogger("coterie")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -125,6 +136,33 @@ class Group(Handle):
             yield member
         finally:
             await member.leave()
+
+    async def lead(
+        self,
+        work: Callable[[Term], Coroutine[Any, Any, T]],
+        metadata: Mapping[str, str] | None = None,
+        *,
+        zone: str = "",
+    ) -> T:
+        """Joins the group, runs `work(term)` while its member leads, and then leaves; see `Member.lead` and `join`.
+
+        It waits for a sidecar, a quorum or a partition group that is not there yet, and joins again whenever the
+        membership ends. It logs each failed join, and fails only with `work`, or if no retry can help.
+        """
+        while True:
+            member = None
+            try:
+                async with self.join(metadata, zone=zone) as member:
+                    try:
+                        return await member.lead(work)
+                    except Error as error:
+                        if error.code != "member_unknown" or member.session is not SessionState.LOST:
+                            raise
+            except Error as error:
+                if member is not None or (error.retry == "never" and error.code != "partition_group_unknown"):
+                    raise
+                log.warning("join of %r failed, retrying: %s", self.name, error)
+                await asyncio.sleep(FAILED_JOIN_PAUSE)
 
     def watch(self, *, after: str = "", brief: bool = False) -> Watch:
         """Watches the group: first its current state, then every change in order.

@@ -156,7 +156,7 @@ class Member:
         Leadership is released after `work` has stopped, so that the next member can lead. When this member is elected
         again, `work` restarts with a higher term.
 
-        Fails with `member_unknown` if the membership has ended. Join again.
+        Fails with `member_unknown` if the membership has ended. `Group.lead` joins again instead.
         """
         while True:
             term = await self.elected()

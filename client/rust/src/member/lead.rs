@@ -1,16 +1,53 @@
 //! Runs work only while a member leads.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Member;
 use super::leadership::{Leadership, ReleaseState, release};
+use super::options::JoinOptions;
 use crate::backoff::Backoff;
 use crate::error::{Error, Retry};
 use crate::group::Group;
 use crate::types::Term;
+
+const FAILED_JOIN_PAUSE: Duration = Duration::from_secs(1);
+
+impl Group {
+    /// Joins the group, runs `work` while its member leads, and then leaves. Returns the result of `work`, which runs as
+    /// in [`Member::lead`].
+    ///
+    /// It waits for a sidecar, a quorum or a partition group that is not there yet, and joins again whenever the
+    /// membership ends. It logs each failed join.
+    ///
+    /// # Errors
+    /// Those of [`Group::join`] that no retry can mend.
+    pub async fn lead<F: Future>(
+        &self,
+        options: JoinOptions,
+        mut work: impl FnMut(Term) -> F,
+    ) -> Result<F::Output, Error> {
+        loop {
+            match self.join(options.clone()).await {
+                Ok(member) => {
+                    if let Ok(returned) = member.lead(&mut work).await {
+                        // The membership ends even if the call fails.
+                        let _ = member.leave().await;
+                        return Ok(returned);
+                    }
+                }
+                Err(error) if error.retry() != Retry::Never || error.code() == "partition_group_unknown" => {
+                    tracing::warn!(group = self.name(), %error, "join failed, retrying");
+                    tokio::time::sleep(FAILED_JOIN_PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
 
 impl Member {
     /// Runs `work` while this member leads, and returns its result. `work` receives the term, for use as a fencing
@@ -34,7 +71,7 @@ impl Member {
     /// ```
     ///
     /// # Errors
-    /// `member_unknown` if the membership has ended. Join again.
+    /// `member_unknown` if the membership has ended. [`Group::lead`] joins again instead.
     pub async fn lead<F: Future>(&self, mut work: impl FnMut(Term) -> F) -> Result<F::Output, Error> {
         loop {
             let term = self.elected().await?;

@@ -6,6 +6,7 @@
 use coterie_crds::backup::BackupStorage;
 use serde_json::{Value, json};
 
+use super::job_state::USAGE_STATUS;
 use super::observed::ObservedState;
 use super::validate::ValidatedCluster;
 use super::{configuration, user_ids};
@@ -14,6 +15,8 @@ use crate::ownership::{self, Owner};
 
 /// The default of every `timeoutSeconds`.
 pub(crate) const TIMEOUT_SECONDS: i32 = 3600;
+/// How often a failed backup is repeated. An eviction does not count.
+const BACKUP_RETRIES: i32 = 2;
 /// How much of its owner's name a Job has. The Job's name is a label, and a prefix of its pod's name.
 const OWNER_CHARS_MAX: usize = 38;
 const IDENTITY_DIRECTORY: &str = "/etc/coterie/identity";
@@ -74,7 +77,7 @@ pub(crate) fn build(cluster: &ValidatedCluster, request: &JobRequest<'_>) -> Val
     if storage.service_account_name.is_some() && directory(storage).to_ascii_lowercase().starts_with("az") {
         metadata["labels"]["azure.workload.identity/use"] = "true".into();
     }
-    json!({
+    let mut job = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": {"name": name(owner), "labels": labels, "ownerReferences": [ownership::controlled_by(kind, owner)]},
@@ -84,7 +87,15 @@ pub(crate) fn build(cluster: &ValidatedCluster, request: &JobRequest<'_>) -> Val
             "activeDeadlineSeconds": request.timeout_seconds.unwrap_or(TIMEOUT_SECONDS),
             "template": {"metadata": metadata, "spec": pod_spec(cluster, request)},
         },
-    })
+    });
+    if kind == "Backup" {
+        job["spec"]["backoffLimit"] = BACKUP_RETRIES.into();
+        job["spec"]["podFailurePolicy"] = json!({"rules": [
+            {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]},
+            {"action": "FailJob", "onExitCodes": {"operator": "In", "values": [USAGE_STATUS]}},
+        ]});
+    }
+    job
 }
 
 fn pod_spec(cluster: &ValidatedCluster, request: &JobRequest<'_>) -> Value {

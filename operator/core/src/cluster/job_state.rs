@@ -8,7 +8,7 @@ use serde_json::Value;
 /// The cause of a failure at the deadline.
 pub(crate) const TIMED_OUT: &str = "the Job did not finish within timeoutSeconds";
 /// The exit status of `coterie` for a command or an option that it does not know.
-const USAGE_STATUS: i32 = 2;
+pub(super) const USAGE_STATUS: i32 = 2;
 
 /// The state of a Job.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -61,8 +61,10 @@ impl JobSummary {
 }
 
 impl JobState {
-    /// Reads the state from a Job and its only pod, which must have been read after the Job.
-    pub fn new(job: &Job, pod: Option<&Pod>) -> Self {
+    /// Reads the state from a Job and its pods, which must have been read after the Job.
+    pub fn new(job: &Job, pods: &[Pod]) -> Self {
+        let has_succeeded = |pod: &Pod| pod.status.as_ref().and_then(|it| it.phase.as_deref()) == Some("Succeeded");
+        let pod = pods.iter().max_by_key(|pod| (has_succeeded(pod), &pod.metadata.creation_timestamp));
         let name = job.metadata.name.as_deref().unwrap_or_default();
         let status = pod.and_then(|pod| pod.status.as_ref());
         let state = status.and_then(|status| status.container_statuses.as_ref()?.first()?.state.clone());

@@ -169,6 +169,7 @@ fn next_job(
     let mut command = vec!["restore".to_owned()];
     command.extend(file.is_none().then(|| "--latest".to_owned()));
     command.extend(source.timeline.map(|timeline| format!("--timeline={timeline}")));
+    command.extend((source.drop_expired == Some(true)).then(|| "--drop-expired".to_owned()));
     let (is_read_only, timeout_seconds) = (source.timeline.is_some(), source.timeout_seconds);
     let owner = ("Cluster", &cluster.owner());
     Ok(job::build(cluster, &JobRequest { owner, command, member, storage, file, is_read_only, timeout_seconds }))

@@ -2,9 +2,10 @@
 
 use coterie_core::config::{CONSENSUS_GROUP, DATA_GRID_GROUP, PARTITIONS_DEFAULT};
 use coterie_crds::cluster::{Cluster, Profile};
+use coterie_crds::cluster_ref::ClusterRef;
 use coterie_crds::partition_group::{
-    ClusterRef, DEDICATED_MEMBERS_MAX, Dedicated, DeletionPolicy, PartitionGroup, PartitionGroupSpec, Protocol,
-    RaftOptions, Replication,
+    DEDICATED_MEMBERS_MAX, Dedicated, DeletionPolicy, PartitionGroup, PartitionGroupSpec, Protocol, RaftOptions,
+    Replication,
 };
 
 use crate::apply_result::ApplyResult;

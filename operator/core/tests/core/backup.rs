@@ -113,9 +113,25 @@ fn a_failed_job_has_the_commands_last_message_or_the_fix() {
         (json!({"exitCode": 137, "reason": "OOMKilled"}), "it ran out of memory"),
     ] {
         let pod = from_value(json!({"status": {"containerStatuses": [{"state": {"terminated": end}}]}})).unwrap();
-        let state = JobState::new(&job, Some(&pod));
+        let state = JobState::new(&job, &[pod]);
         assert!(matches!(&state, JobState::Failed { cause, .. } if cause.starts_with(expected)), "{state:?}");
     }
+}
+
+#[test]
+fn the_newest_pod_of_a_job_decides_unless_another_has_succeeded() {
+    let pod = |second: i64, phase: &str, state| {
+        let status = json!({"phase": phase, "containerStatuses": [{"state": state}]});
+        from_value(json!({"metadata": {"creationTimestamp": time(second).to_string()}, "status": status})).unwrap()
+    };
+    let evicted = || pod(1, "Failed", json!({"terminated": {"exitCode": 1}}));
+    let next = || pod(2, "Pending", json!({"waiting": {"message": "pulling"}}));
+    let summary = json!({"file": "a.backup", "cluster_id": "1", "timeline": 0}).to_string();
+    let done = pod(0, "Succeeded", json!({"terminated": {"exitCode": 0, "message": summary}}));
+    let job = Default::default();
+    assert_eq!(JobState::new(&job, &[evicted()]), JobState::Running);
+    assert!(matches!(JobState::new(&job, &[next(), evicted()]), JobState::Starting(_)));
+    assert!(matches!(JobState::new(&job, &[evicted(), done, next()]), JobState::Succeeded(_)));
 }
 
 #[test]

@@ -49,14 +49,14 @@ impl Error {
 }
 
 /// The highest version byte that this binary accepts in front of an encoded value.
-pub const WIRE_VERSION: u8 = 9;
+pub const WIRE_VERSION: u8 = 10;
 
 const _: () = assert!(WIRE_VERSION as u32 == version::MACHINE_VERSION);
 
 /// Encodes a value, prefixed with version 1, which every binary reads. The caller must send a newer variant only to
 /// binaries that support it. For commands, `Envelope::encode` lets the leader check that.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    encode_as(version::V1, value)
+    encode_as(version::FIRST, value)
 }
 
 pub(super) fn encode_as<T: Serialize>(version: u32, value: &T) -> Vec<u8> {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::terms::Absence;
 use crate::ids::{EventId, GroupName, MemberId, MemberName, Revision, SessionId, Term};
+use crate::version;
 
 /// A change of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +98,35 @@ pub enum GroupOp {
         /// Whether the member may be elected.
         candidate: bool,
     },
+    /// [`GroupOp::Leave`] by the decision of the member's sidecar.
+    LeaveAbsent {
+        /// The group member.
+        member: MemberId,
+        /// Recorded if the member leads.
+        cause: Absence,
+    },
+}
+
+impl GroupOp {
+    /// Returns the machine version that introduced this operation.
+    pub(super) fn version(&self) -> u32 {
+        match self {
+            Self::LeaveAbsent { .. } => version::TERM_HISTORY,
+            Self::JoinBrief { .. } => version::BRIEF_JOINS,
+            Self::Create { .. }
+            | Self::Configure { .. }
+            | Self::Delete
+            | Self::Join { .. }
+            | Self::Leave(_)
+            | Self::SetMetadata { .. }
+            | Self::StepDown { .. }
+            | Self::Release(_)
+            | Self::ReleaseTimedOut(_)
+            | Self::Promote { .. }
+            | Self::Evict { .. }
+            | Self::SetCandidate { .. } => version::FIRST,
+        }
+    }
 }
 
 /// How a sidecar detects that a group member's application is alive (D20).

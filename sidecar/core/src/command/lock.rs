@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{LockName, MemberName, Revision, SessionId, Token};
+use crate::version;
 
 /// A change of one lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,17 @@ pub enum LockOp {
         /// The share.
         share: Share,
     },
+}
+
+impl LockOp {
+    /// Returns the machine version that introduced this operation.
+    pub(super) fn version(&self) -> u32 {
+        match self {
+            Self::AcquireShare { .. } => version::SHARES,
+            Self::Reserve | Self::ReserveAll | Self::Unreserve | Self::RaiseTokens(_) => version::UNRECORDED_LOCKS,
+            Self::Acquire { .. } | Self::Release(_) => version::FIRST,
+        }
+    }
 }
 
 /// A share of a lock.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::entries::{Condition, Entries, Entry};
 use super::transaction::Transaction;
 use crate::ids::{EventId, Revision};
+use crate::version;
 
 /// A change of one map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,16 @@ pub enum MapOp {
     Drop,
     /// Changes several entries together. Creates the map if it stores a value.
     Transact(Box<Transaction>),
+}
+
+impl MapOp {
+    /// Returns the machine version that introduced this operation.
+    pub(super) fn version(&self) -> u32 {
+        match self {
+            Self::Transact(_) => version::TRANSACTIONS,
+            Self::Put { .. } | Self::Delete { .. } | Self::Drop => version::FIRST,
+        }
+    }
 }
 
 /// Deserializes a string into an `Arc` without an intermediate `String`. The format must lend its input, as postcard

@@ -11,6 +11,7 @@ use super::lock::LockView;
 use super::map::EntryPage;
 use super::queue::{DeadLetterPage, Delivery, DeliveryDetails, DueTime, QueueStatus, TaskStatus, WaitingTaskPage};
 use super::schedule::SchedulePage;
+use super::terms::TermRecord;
 use super::transaction::Lifetime;
 use crate::ids::{
     ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, Primitive, PrimitiveKind, QueueId, Revision, Run,
@@ -114,6 +115,8 @@ pub enum Query {
     Usage(Vec<Primitive>),
     /// Up to a page of the locks and queues whose names break the rule for new names. Needs machine version 8.
     NonCanonicalNames,
+    /// The recent terms of a group; `group_unknown` if there is none. Needs machine version 10.
+    Terms(GroupName),
 }
 
 /// The result of a query.
@@ -163,6 +166,8 @@ pub enum QueryResult {
     NonCanonicalNames(Vec<(PrimitiveKind, String, String)>),
     /// The result of [`Query::HeldTasks`] for a consumer that reads details.
     HeldTasksWithDetails(Vec<(Delivery, DeliveryDetails)>),
+    /// The recent terms of a group, the oldest first.
+    Terms(Vec<TermRecord>),
 }
 
 impl QueryResult {

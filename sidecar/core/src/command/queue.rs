@@ -85,20 +85,19 @@ impl QueueOp {
         match self {
             Self::Settle { settlement: Settlement::Errored(_), .. }
             | Self::ConsumeWithDetails { .. }
-            | Self::Working { .. } => version::V9,
-            Self::Settle { settlement: Settlement::Delayed { .. }, .. }
-            | Self::Disconnect(_)
-            | Self::Cancel(_)
-            | Self::MarkRead(_) => version::V2,
+            | Self::Working { .. } => version::DELIVERY_DETAILS,
+            Self::Settle { settlement: Settlement::Delayed { .. }, .. } | Self::Disconnect(_) => version::BEGUN_TASKS,
+            Self::Cancel(_) => version::CANCELLED_TASKS,
+            Self::MarkRead(_) => version::UNREAD_RESULTS,
             Self::Submit(_)
             | Self::Consume { .. }
             | Self::Credit { .. }
             | Self::Leave(_)
-            | Self::Settle { .. }
+            | Self::Settle { settlement: Settlement::Done(_) | Settlement::Failed(_) | Settlement::Requeued, .. }
             | Self::Redrive(_)
             | Self::Purge(_)
             | Self::Extend { .. }
-            | Self::AdvanceTime => version::V1,
+            | Self::AdvanceTime => version::FIRST,
         }
     }
 }

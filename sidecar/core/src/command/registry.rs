@@ -6,6 +6,7 @@ use super::restore::RestoreOp;
 use crate::ids::{MemberName, NodeId, PartitionGroupName, PartitionId, Revision, Run};
 use crate::primary_backup::ChangeRequest;
 use crate::registry::{MemberRecord, PartitionGroupRecord, PartitionRecord, PrimitiveAddress, ReplicationOptions};
+use crate::version;
 
 /// A change of the registry: the cluster's members, partition groups and primitives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,6 +126,34 @@ pub enum RegistryOp {
         /// The registry's revision before the partitions were asked. Later records stay.
         as_of: Revision,
     },
+}
+
+impl RegistryOp {
+    /// Returns the machine version that introduced this operation.
+    pub(super) fn version(&self) -> u32 {
+        match self {
+            Self::EvictPrimitives { .. } => version::UNUSED_NAMES,
+            Self::Restore(RestoreOp::Begin(_) | RestoreOp::AddPrimitives { .. } | RestoreOp::Finish(_)) => {
+                version::TIMELINES
+            }
+            Self::SetDefaultGroup { .. } => version::DEFAULT_PARTITION_GROUP,
+            Self::RecordLock { .. } => version::UNRECORDED_LOCKS,
+            Self::RegisterMember(_)
+            | Self::ForgetMember(_)
+            | Self::CreatePartitionGroup(_)
+            | Self::DeletePartitionGroup { .. }
+            | Self::RecordPrimitive { .. }
+            | Self::ForgetPrimitive(_)
+            | Self::Reconfigure { .. }
+            | Self::ReplaceDataDir { .. }
+            | Self::ConfirmVoters { .. }
+            | Self::Retire { .. }
+            | Self::SetReplication { .. }
+            | Self::MoveReplicas(_)
+            | Self::SetZone { .. }
+            | Self::DiscardFork { .. } => version::FIRST,
+        }
+    }
 }
 
 /// A move of a partition's replicas.

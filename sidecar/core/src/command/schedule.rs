@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::queue::TaskTimes;
 use crate::ids::{Revision, TaskId};
+use crate::version;
 
 /// A change of one schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +23,15 @@ pub enum ScheduleOp {
         /// The decision.
         step: ScheduleStep,
     },
+}
+
+impl ScheduleOp {
+    /// Returns the machine version that introduced this operation.
+    pub(super) fn version(&self) -> u32 {
+        match self {
+            Self::Set(_) | Self::Delete | Self::Advance { .. } => version::SCHEDULES,
+        }
+    }
 }
 
 /// A schedule as its user sets it.

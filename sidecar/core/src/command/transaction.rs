@@ -118,6 +118,18 @@ pub struct Lifetime {
     pub session: Option<SessionId>,
 }
 
+impl Lifetime {
+    /// Corrects `expires_ms` for the time in which partition time stood still, given both clocks' readings. A small
+    /// difference is only the delay of replication, and is ignored so that each read reports the same end.
+    pub fn correct_end(&mut self, time_ms: u64, wall_ms: u64) {
+        const TOLERANCE_MS: u64 = 1_000;
+        let end_ms = wall_ms.saturating_add(self.deadline_ms).saturating_sub(time_ms);
+        if self.ttl_ms > 0 && end_ms.abs_diff(self.expires_ms) > TOLERANCE_MS {
+            self.expires_ms = end_ms;
+        }
+    }
+}
+
 /// Returns the number in an entry, as shells and editors write it: with a byte order mark, spaces or a line end. A missing
 /// or empty entry counts as 0.
 ///

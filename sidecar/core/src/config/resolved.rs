@@ -140,7 +140,7 @@ pub struct PartitionGroup {
 impl PartitionGroup {
     /// Returns the number of partitions to create, in a cluster whose members all support `machine_version`.
     pub fn partitions_to_create(&self, machine_version: u32) -> u32 {
-        self.partitions.unwrap_or(if machine_version >= version::V5 {
+        self.partitions.unwrap_or(if machine_version >= version::SINGLE_PARTITIONS {
             PARTITIONS_DEFAULT
         } else {
             V4_PARTITIONS_DEFAULT

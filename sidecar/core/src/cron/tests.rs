@@ -17,6 +17,9 @@ fn occurrences_follow_the_local_clock_in_both_directions() {
         // A day and a weekday are alternatives.
         ("0 0 1 * 0", "UTC", "2026-01-01T00:00Z", "2026-01-04T00:00Z"),
         ("0 0 */10 * FRI", "UTC", "2026-01-01T00:00Z", "2026-01-02T00:00Z"),
+        // `*/1` restricts nothing, like `*`.
+        ("0 11 */1 * 1-5", "UTC", "2026-01-02T11:00Z", "2026-01-05T11:00Z"),
+        ("0 0 1 * 5,?/1", "UTC", "2026-01-01T00:00Z", "2026-02-01T00:00Z"),
         ("0 9 1-7 * +MON", "UTC", "2026-01-05T09:00Z", "2026-02-02T09:00Z"),
         ("0 0 L * *", "UTC", "2026-01-31T00:00Z", "2026-02-28T00:00Z"),
         // 02:30 is skipped in March, and repeated in October.
@@ -59,5 +62,12 @@ proptest! {
         if let Ok(schedule) = Schedule::parse(&expression, Some("America/New_York")) {
             prop_assert!(schedule.next_after(Timestamp::UNIX_EPOCH) > Some(Timestamp::UNIX_EPOCH));
         }
+    }
+}
+
+#[test]
+fn a_time_zone_in_the_expression_is_refused_with_the_field_to_use() {
+    for expression in ["CRON_TZ=Europe/Berlin 0 2 * * *", " tz=UTC @daily"] {
+        assert!(Schedule::parse(expression, None).unwrap_err().to_string().ends_with("into timeZone"));
     }
 }

@@ -368,7 +368,7 @@ impl Dedup {
     /// Makes space for one more client. A large fleet has more than [`CLIENTS_MAX`] active ones, and evicting those would
     /// raise the horizon past requests that are still in flight.
     fn evict_if_full(&mut self, context: &ApplyContext) {
-        let active_max = if context.version >= version::V8 { ACTIVE_CLIENTS_MAX } else { CLIENTS_MAX };
+        let active_max = if context.version >= version::RESULT_EXPIRY { ACTIVE_CLIENTS_MAX } else { CLIENTS_MAX };
         let is_idle = |request| issued_ms(request).saturating_add(DEADLINE_MS_MAX) < context.proposed_ms;
         for _ in 0..CLIENTS_PER_SWEEP {
             if self.clients.len() >= CLIENTS_MAX
@@ -435,6 +435,7 @@ fn without_members(outcome: &Outcome) -> Outcome {
             | Reply::Schedule(_)
             | Reply::HoldExtended { .. }
             | Reply::LostAttempts(_)
+            | Reply::Refused(_)
             | Reply::Configuration(_),
         )
         | Err(_) => outcome.clone(),

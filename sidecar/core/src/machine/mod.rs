@@ -33,7 +33,8 @@
 //! command that ends the session removes it.
 //!
 //! **The text of a permanent rejection is replicated state**, because deduplication stores it. So is the reason of a
-//! dead letter. Rewording either one needs a new machine version.
+//! dead letter. Rewording either one needs a new machine version. A new rejection is therefore a
+//! [`crate::command::Refusal`].
 //!
 //! The active machine version, which is part of the state, decides how the machine behaves ([`crate::version`]).
 
@@ -73,6 +74,7 @@ mod schedules;
 mod scoped_view;
 mod sessions;
 pub mod snapshot;
+mod term_history;
 mod timeline;
 mod unused_names;
 mod upgrade;
@@ -84,6 +86,7 @@ pub use footprint::Footprint;
 pub use group::PendingRelease;
 pub use schedules::ScheduleId;
 pub use sessions::SessionView;
+pub use timeline::is_attempt_before;
 
 use context::ApplyContext;
 use dedup::{Dedup, Verdict};
@@ -93,6 +96,7 @@ use map::Maps;
 use queue::partition::Queues;
 use schedules::Schedules;
 use sessions::{Session, Sessions};
+use term_history::TermHistories;
 
 /// The result of applying one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,6 +137,7 @@ pub struct Machine {
     releasing: BTreeMap<GroupName, PendingRelease>,
     /// An index of the groups without members and settings, by their last event; not in a snapshot.
     empty_groups: BTreeSet<(Revision, GroupName)>,
+    term_histories: TermHistories,
     maps: Maps,
     locks: ChunkedMap<LockName, Arc<Lock>>,
     /// Locks that the partition does not grant; `None` stands for all of them.
@@ -174,7 +179,7 @@ impl Machine {
 
     fn empty(role: Role, term_floor: Term) -> Self {
         Self {
-            version: version::V1,
+            version: version::FIRST,
             supported_version: MACHINE_VERSION,
             #[cfg(coterie_mutants)]
             counted: 0,
@@ -186,6 +191,7 @@ impl Machine {
             groups: ChunkedMap::default(),
             releasing: BTreeMap::new(),
             empty_groups: BTreeSet::new(),
+            term_histories: TermHistories::default(),
             maps: Maps::default(),
             locks: ChunkedMap::default(),
             reserved_locks: ChunkedMap::default(),
@@ -263,8 +269,14 @@ impl Machine {
                 }
             }
         };
+        let outcome = match outcome {
+            Ok(Reply::Refused(refusal)) => Err(refusal.into()),
+            other => other,
+        };
+
         debug_assert!(outcome.is_ok() || context.events.is_empty(), "a rejected command changes nothing");
         self.index_releases(&context.events);
+        self.record_terms(&context, term_history::cause_of(&envelope.command));
         Ok(Applied { outcome, events: context.events })
     }
 
@@ -372,7 +384,9 @@ impl Machine {
     pub fn frees_space(&self, command: &Command) -> bool {
         match command {
             Command::Group { name, op } => self.groups.get(name).is_some_and(|group| match op {
-                GroupOp::Leave(member) => group.members.contains_key(member),
+                GroupOp::Leave(member) | GroupOp::LeaveAbsent { member, cause: _ } => {
+                    group.members.contains_key(member)
+                }
                 GroupOp::Evict { member, reason: _ } => {
                     group.members.contains_key(member) && group.leader != Some(*member)
                 }
@@ -439,7 +453,7 @@ impl Machine {
 
     /// Returns whether the leader should propose [`Command::ExpireResults`] at this Unix time.
     pub fn are_results_due(&self, wall_ms: u64) -> bool {
-        self.version >= version::V8 && self.dedup.is_due(wall_ms)
+        self.version >= version::RESULT_EXPIRY && self.dedup.is_due(wall_ms)
     }
 
     /// Iterates over the status of all task queues.
@@ -479,6 +493,16 @@ impl Machine {
     /// Returns the member IDs and lock tokens of a session.
     pub fn claim_ids(&self, session: SessionId) -> Vec<u64> {
         self.sessions.claim_ids(session).collect()
+    }
+
+    /// Iterates over the groups, locks and queues in which a session has a member, a request or a consumer.
+    pub fn claimed_primitives(&self, session: SessionId) -> impl Iterator<Item = Primitive> {
+        self.sessions.claimed_primitives(session)
+    }
+
+    /// Returns whether the sidecar of a session has started again, and opened a later one.
+    pub fn is_session_superseded(&self, id: SessionId) -> bool {
+        self.sessions.live().get(&id).is_some_and(|session| self.sessions.of_member(&session.member).next() != Some(id))
     }
 
     /// Returns the number of live sessions.

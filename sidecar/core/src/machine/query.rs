@@ -21,6 +21,7 @@ impl Machine {
             Query::List(list) if matches!(list.kind, ListKind::RecordedMaps(_)) => self.check_is_management()?,
             Query::Revision => {}
             Query::Group(_)
+            | Query::Terms(_)
             | Query::Groups
             | Query::Entry { .. }
             | Query::Entries { .. }
@@ -43,6 +44,8 @@ impl Machine {
                 let view = self.group(name).ok_or_else(|| group::unknown(name))?;
                 Ok(QueryResult::Group(Box::new(view)))
             }
+            Query::Terms(name) if !self.groups.contains_key(name) => Err(group::unknown(name)),
+            Query::Terms(name) => Ok(QueryResult::Terms(self.recent_terms(name).to_vec())),
             Query::HeldTasks { queue, consumer, after } => Ok(self.held_tasks(queue, *consumer, *after)),
             Query::Member { group, member } => {
                 validate::name("group", group.as_str())?;

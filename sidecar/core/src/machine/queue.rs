@@ -396,7 +396,7 @@ impl Queue {
             consumer.bytes += bytes;
             consumer.last_delivery = context.revision;
         });
-        if context.version >= version::V2 {
+        if context.version >= version::BEGUN_TASKS {
             self.record_delivery(context, consumer, task_id);
         } else {
             self.set_hold_timer(context, consumer, task_id, true);
@@ -495,7 +495,7 @@ impl Queue {
         if task.awaits == AwaitMode::Reply && *settlement == Settlement::Done(None) {
             return Err(validate::invalid("reply", "is missing; the producer of this task waits for one"));
         }
-        let backoff_ms = if context.version >= version::V2 { task.backoff_ms() } else { 0 };
+        let backoff_ms = if context.version >= version::BEGUN_TASKS { task.backoff_ms() } else { 0 };
         self.record_report(context, holder, task_id, attempt);
         match settlement {
             Settlement::Requeued => self.requeue(context, id, task_id, holder, backoff_ms),

@@ -129,7 +129,7 @@ fn group(hash: Fingerprint, op: &GroupOp) -> Fingerprint {
         | GroupOp::JoinBrief { session: _, metadata, zone: _, presence: _, candidate } => {
             hash.word(4).word((*candidate).into()).metadata(metadata)
         }
-        GroupOp::Leave(member) => hash.word(5).word(member.0),
+        GroupOp::Leave(member) | GroupOp::LeaveAbsent { member, cause: _ } => hash.word(5).word(member.0),
         GroupOp::SetMetadata { member, metadata, if_term } => {
             hash.word(6).word(member.0).term(*if_term).metadata(metadata)
         }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
-use crate::ids::{ConsumerId, GroupName, LockName, MemberId, MemberName, QueueId, SessionId, Token};
+use crate::ids::{ConsumerId, GroupName, LockName, MemberId, MemberName, Primitive, QueueId, SessionId, Token};
 
 mod commands;
 
@@ -101,7 +101,7 @@ impl Sessions {
     }
 
     /// Iterates over the sessions of a member, newest first.
-    fn of_member(&self, member: &MemberName) -> impl Iterator<Item = SessionId> {
+    pub(super) fn of_member(&self, member: &MemberName) -> impl Iterator<Item = SessionId> {
         let range = (member.clone(), SessionId(0))..=(member.clone(), SessionId(u64::MAX));
         self.by_member.range(range).rev().map(|(_, id)| *id)
     }
@@ -129,6 +129,15 @@ impl Sessions {
             SessionResource::Member(_, member) => Some(member.0),
             SessionResource::LockRequest(_, token) => Some(token.0),
             SessionResource::Consumer(..) => None,
+        })
+    }
+
+    /// Iterates over the primitive of each resource of a session.
+    pub(super) fn claimed_primitives(&self, id: SessionId) -> impl Iterator<Item = Primitive> {
+        self.resources_of(id).map(|(_, resource)| match resource {
+            SessionResource::Member(group, _) => group.into(),
+            SessionResource::LockRequest(lock, _) => lock.into(),
+            SessionResource::Consumer(queue, _) => queue.into(),
         })
     }
 

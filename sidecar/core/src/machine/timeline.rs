@@ -6,7 +6,8 @@ use super::context::ApplyContext;
 use super::recovery::ATTEMPTS_JUMP;
 use super::{Machine, Role};
 use crate::code::Rejection;
-use crate::ids::{TERM_BITS, Term};
+use crate::command::TermEnd;
+use crate::ids::{TERM_BITS, TaskId, Term};
 use crate::registry::MemberKind;
 use crate::timeline::Timeline;
 use crate::{validate, version};
@@ -16,7 +17,26 @@ const ATTEMPT_JUMPS: u32 = 4;
 
 const _: () = assert!(Timeline::MAX.0 * ATTEMPT_JUMPS < u32::MAX / ATTEMPTS_JUMP);
 
+/// Returns whether an attempt of a task was delivered before its partition entered `timeline`.
+pub fn is_attempt_before(timeline: Timeline, task: TaskId, attempt: u32) -> bool {
+    let timelines = timeline.0.saturating_sub(Timeline::of(task.revision()).0);
+    attempt < timelines.saturating_mul(ATTEMPT_JUMPS * ATTEMPTS_JUMP)
+}
+
 impl Machine {
+    /// Returns the number of entries whose time to live would have ended by `wall_ms` if the partition had kept running.
+    /// With `drop`, it deletes them. Call it only on a backup, before [`Machine::into_restored`].
+    pub fn take_overdue_entries(&mut self, wall_ms: u64, drop: bool) -> u64 {
+        let Self { version, revision, now_ms, .. } = *self;
+        let time_ms = self.time_ms.saturating_add(wall_ms.saturating_sub(now_ms));
+        let overdue = self.maps.count_due(time_ms);
+        while drop && self.maps.next_deadline_ms().is_some_and(|deadline_ms| deadline_ms < time_ms) {
+            let events = Vec::new();
+            self.maps.expire(&mut ApplyContext { version, revision, now_ms, proposed_ms: now_ms, time_ms, events });
+        }
+        overdue
+    }
+
     /// Turns a backup into the first state of a restored partition of this generation. All sessions end, and every
     /// counter moves to the generation's timeline. Each replica computes the same state.
     ///
@@ -45,7 +65,7 @@ impl Machine {
             for member in self.registry.members.values_mut() {
                 member.address.clear();
                 // A member that does run an older release is refused when it registers.
-                member.machine_version = member.machine_version.max(version::V6);
+                member.machine_version = member.machine_version.max(version::TIMELINES);
             }
             self.registry.ended_generations = timeline.first_generation();
             self.registry.recover(1);
@@ -57,7 +77,7 @@ impl Machine {
         let (former, timeline) = (Timeline::of(self.revision), Timeline::of_generation(generation));
         let reached = former.max(Timeline::of_generation(self.term_floor.0 >> TERM_BITS));
         validate::timeline(timeline, reached.next())?;
-        self.raise_version(self.version.max(version::V6))?;
+        self.raise_version(self.version.max(version::TIMELINES))?;
         let mut floor = self.term_floor;
         if !is_on(Mutant::RestoreOldTimeline) {
             (floor, self.revision) = (Term(generation << TERM_BITS), timeline.first_revision());
@@ -66,6 +86,7 @@ impl Machine {
         let mut context = ApplyContext { version, revision, now_ms, proposed_ms: now_ms, time_ms, events: Vec::new() };
         self.fence_lost_history(&mut context, floor, (timeline.0 - former.0) * ATTEMPT_JUMPS);
         self.index_releases(&context.events);
+        self.record_terms(&context, TermEnd::Recovered);
         Ok(self)
     }
 }

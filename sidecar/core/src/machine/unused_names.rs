@@ -45,7 +45,7 @@ impl Machine {
     /// Deletes the group that has been empty longest, if there are too many. One with a queue or a schedule stays, and
     /// those have limits of their own.
     pub(super) fn evict_empty_group(&mut self, context: &mut ApplyContext) {
-        if context.version < version::V8 || self.empty_groups.len() <= EMPTY_GROUPS_KEPT {
+        if context.version < version::UNUSED_NAMES || self.empty_groups.len() <= EMPTY_GROUPS_KEPT {
             return;
         }
 

@@ -7,7 +7,7 @@ use crate::code::Rejection;
 use crate::command::{Command, Outcome, Reply};
 use crate::registry::MemberRecord;
 use crate::validate;
-use crate::version::{self, UnknownMachineVersion, V2};
+use crate::version::{self, UnknownMachineVersion};
 
 impl Machine {
     /// Returns the machine as it runs in a binary whose newest version is the given one, instead of
@@ -33,14 +33,22 @@ impl Machine {
 
     pub(super) fn raise_version(&mut self, to: u32) -> Outcome {
         self.check_raise(to)?;
-        if self.version < V2 && to >= V2 {
+
+        let from = self.version;
+        let activates = |feature| from < feature && feature <= to;
+        if activates(version::BEGUN_TASKS) {
             self.queues.adopt_deliveries();
+        }
+        if activates(version::UNRECORDED_LOCKS) {
             self.registry.drop_default_lock_records();
         }
-        if self.version < version::V8 && to >= version::V8 {
+        if activates(version::UNUSED_NAMES) {
             self.registry.complete_options();
+        }
+        if activates(version::CLIENT_FLEETS) {
             self.registry.separate_clients();
         }
+
         self.version = to;
         Ok(Reply::Done)
     }

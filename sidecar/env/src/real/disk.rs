@@ -74,6 +74,7 @@ impl File for SystemFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        // On macOS the standard library uses `F_FULLFSYNC`, because fsync(2) leaves the data in the drive's cache.
         self.0.sync_data()
     }
 

@@ -1,4 +1,6 @@
 //! The memory limit of the process's cgroup, v1 or v2. See cgroups(7) and proc_pid_mountinfo(5).
+//!
+//! A system without /proc, such as macOS, reports no limit and no resident memory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -119,6 +121,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn a_running_process_has_resident_memory() {
         assert!(SystemMemory::default().resident_bytes() > 0);
     }

@@ -67,7 +67,8 @@ struct SystemListener(TcpListener);
 impl Listener for SystemListener {
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
         let (stream, from) = self.0.accept().await?;
-        stream.set_nodelay(true)?;
+        // On macOS this fails if the peer has already reset the connection. That is no failure of the listener.
+        let _ = stream.set_nodelay(true);
         // A dual-stack listener reports an IPv4 peer as ::ffff:a.b.c.d, but loopback checks must see 127.0.0.1.
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         Ok((Box::new(stream), from))

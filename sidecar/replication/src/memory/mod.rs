@@ -26,7 +26,7 @@ use coterie_env::Env;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::codec::{self, Kind, log_id};
+use crate::codec::{self, Kind};
 use crate::configuration_manager::ConfigurationManager;
 use crate::error::{ProposeError, unknown};
 use crate::free_space::FollowerSpace;
@@ -37,7 +37,7 @@ use crate::status::Leadership;
 use crate::ticker::Ticker;
 use crate::timing::{APPEND_BYTES_MAX, Timing, usable_lease};
 use crate::transport::{Target, Transport};
-use crate::types::{LogId, Proposal};
+use crate::types::{LogId, Proposal, log_id};
 
 mod asynchronous;
 mod engine;

@@ -14,11 +14,11 @@ use tokio::time::timeout;
 
 use super::message::{Route, StateHeader, StateMessage, decode_append, encode_response};
 use super::{Dependencies, MemoryEngine};
-use crate::codec::{self, log_id};
+use crate::codec;
 use crate::engine::ResponseStream;
 use crate::replica::State;
 use crate::timing::{APPEND_BYTES_MAX, SNAPSHOT_IDLE_TIMEOUT};
-use crate::types::StoredMembership;
+use crate::types::{StoredMembership, log_id};
 
 /// Why a message is rejected.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use coterie_core::command::{Query, QueryResult};
+use coterie_core::machine::Machine;
 use coterie_core::{Rejection, Revision};
 use coterie_mutants::{Mutant, is_on};
 
@@ -81,7 +82,7 @@ impl Partition {
     pub fn read_stale(&self, query: &Query) -> Result<Read, Rejection> {
         let stale_ms = self.stale_ms();
         let state = self.inner.replica.state();
-        Ok(Read { answer: state.machine.query(query)?, revision: state.machine.revision(), stale_ms })
+        Ok(Read { answer: self.answer(&state.machine, query)?, revision: state.machine.revision(), stale_ms })
     }
 
     /// Returns the milliseconds since this replica last had everything that its leader had committed. Returns 0 on a
@@ -95,8 +96,16 @@ impl Partition {
 
     fn query_all(&self, queries: &[Query], stale_ms: u64) -> Read<Vec<Result<QueryResult, Rejection>>> {
         let state = self.inner.replica.state();
-        let answer = queries.iter().map(|query| state.machine.query(query)).collect();
+        let answer = queries.iter().map(|query| self.answer(&state.machine, query)).collect();
         Read { answer, revision: state.machine.revision(), stale_ms }
+    }
+
+    fn answer(&self, machine: &Machine, query: &Query) -> Result<QueryResult, Rejection> {
+        let mut answer = machine.query(query)?;
+        if let QueryResult::EndingEntry(found) = &mut answer {
+            found.1.correct_end(self.inner.replica.time_ms(), self.inner.replica.env.clock.wall_ms());
+        }
+        Ok(answer)
     }
 
     /// Returns the term in which this replica leads, once it has applied everything that was acknowledged in earlier

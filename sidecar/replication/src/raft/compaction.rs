@@ -11,20 +11,19 @@ use super::RaftEngine;
 use super::snapshots::SnapshotFile;
 use super::state_machine::Raft;
 use crate::replica::Replica;
-use crate::timing::ENTRIES_KEPT;
 
 /// The backoff after a snapshot that is due had to be postponed.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(1);
 /// The backoff after a snapshot has filled the volume, which briefly blocks all writes to that volume.
 const FULL_VOLUME_BACKOFF: Duration = Duration::from_secs(10);
-/// How long Raft may take to register a snapshot. After this timeout, purging is left to the next snapshot.
+/// How long Raft may take to register a snapshot.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A snapshot is not written early to free less than this.
 const FREED_BYTES_MIN: u64 = 64 << 10;
 
 impl RaftEngine {
-    /// Writes a snapshot whenever one is due, registers it with Raft, and purges the log behind it. A snapshot that
+    /// Writes a snapshot whenever one is due, and registers it with Raft, which purges the log behind it. A snapshot that
     /// does not fit the volume is retried. Any other failure stops the replica, as a failure of its log does.
     pub(super) async fn run_compaction(self: Arc<Self>) {
         let Self { raft, replica, file, log, .. } = &*self;
@@ -74,24 +73,18 @@ impl RaftEngine {
                 tokio::select! {
                     biased;
                     _ = closed.changed() => return,
-                    () = purge_behind_snapshot(raft, file) => {}
+                    () = registered(raft, file) => {}
                 }
             }
         }
     }
 }
 
-/// Waits until Raft has registered the current snapshot. Then purges all but [`ENTRIES_KEPT`] of the entries that it
-/// covers, if that purges at least as many.
-async fn purge_behind_snapshot(raft: &Raft, file: &SnapshotFile) {
-    let Some(last) = file.current().and_then(|(meta, _)| meta.last_log_id) else { return };
-    let wait = raft.wait(Some(REGISTRATION_TIMEOUT));
-    let Ok(metrics) = wait.metrics(|metrics| metrics.snapshot >= Some(last), "snapshot").await else { return };
-    let (start, end) = (metrics.purged.map_or(0, |id| id.index + 1), (last.index + 1).saturating_sub(ENTRIES_KEPT));
-    if start + ENTRIES_KEPT <= end {
-        // This fails only if Raft has stopped.
-        let _ = raft.trigger().purge_log(end - 1).await;
-    }
+/// Waits until Raft has registered the current snapshot.
+async fn registered(raft: &Raft, file: &SnapshotFile) {
+    let last = file.current().and_then(|(meta, _)| meta.last_log_id);
+    // After a timeout, Raft registers the next snapshot instead.
+    let _ = raft.wait(Some(REGISTRATION_TIMEOUT)).metrics(|metrics| metrics.snapshot >= last, "snapshot").await;
 }
 
 /// Returns whether a snapshot of the applied state would release the log's sealed segments, or be clearly smaller than

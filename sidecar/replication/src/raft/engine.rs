@@ -10,7 +10,6 @@ use coterie_core::{MemberName, NodeId};
 use coterie_store::log::Demand;
 use futures_util::stream::BoxStream;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::impls::leader_id_adv::LeaderId;
 use tokio::sync::{mpsc, watch};
 
 use super::RaftEngine;
@@ -22,7 +21,7 @@ use crate::proposer::InFlightBatch;
 use crate::replica::Replica;
 use crate::runtime::seeded;
 use crate::status::{Leadership, Membership};
-use crate::types::{CallbackResponder, Proposal, WriteResult};
+use crate::types::{CallbackResponder, LeaderId, Proposal, WriteResult};
 
 impl Engine for RaftEngine {
     fn replica(&self) -> &Arc<Replica> {

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use coterie_core::MemberName;
 use coterie_mutants::{Mutant, Point, is_on, rarely};
@@ -91,10 +90,9 @@ impl RaftEngine {
             let leads = now.raft_leader;
             quorum_lost = (leads && !now.leadership.has_quorum).then(|| quorum_lost.unwrap_or_else(Instant::now));
             let pauses = quorum_lost.is_some_and(|since| timing.pauses_heartbeats(since.elapsed()));
-            lease.are_heartbeats_paused.store(pauses, Ordering::Relaxed);
-            // A follower that hears its leader needs no election timer. A leader needs none either, because the ticker
-            // sends its heartbeats. After two missed heartbeats, openraft's timer still starts before the lease
-            // expires.
+            lease.are_heartbeats_paused.send_if_modified(|paused| std::mem::replace(paused, pauses) != pauses);
+            // A follower that hears its leader needs no election timer. After two missed heartbeats, openraft's timer
+            // still starts before the lease expires.
             let silent = now.silent_ms > SILENT_HEARTBEATS * timing.heartbeat_ms && !is_on(Mutant::TrustSilentLeader)
                 || rarely(Point::EarlyTimer);
             // An unreadable log stops the replica through another path.
@@ -103,7 +101,11 @@ impl RaftEngine {
             let defers_to_others = now.is_departing && u128::from(now.silent_ms) < 2 * timing.lease().as_millis();
             let must_not_campaign =
                 (holdoff.is_active() && !now.is_only_voter) || lacks_dropped_log || defers_to_others;
-            raft.runtime_config().tick(!leads && !must_not_campaign && (silent || now.leadership.leader.is_none()));
+            let may_campaign = !leads && !must_not_campaign && (silent || now.leadership.leader.is_none());
+            // Every call wakes Raft's core.
+            if raft.runtime_config().is_elect_enabled() != may_campaign {
+                raft.runtime_config().elect(may_campaign);
+            }
             now.leadership.publish(&sender);
             tokio::select! {
                 biased;

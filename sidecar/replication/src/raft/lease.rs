@@ -15,7 +15,7 @@
 //! the longest lease of any timing.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_env::Clock;
@@ -23,16 +23,13 @@ use coterie_mutants::{Mutant, Point, is_on, rarely};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::acks::Acks;
 use crate::timing::{LEASE_MAX, SUSPENDED_MS, usable_lease};
 
 /// The state of a leader's lease.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    /// The acknowledgements from which the lease counts.
-    pub(crate) acks: watch::Sender<Acks>,
     /// Set while the leader lets its followers' leases expire. See [`crate::Timing::pauses_heartbeats`].
-    pub(crate) are_heartbeats_paused: AtomicBool,
+    pub(crate) are_heartbeats_paused: watch::Sender<bool>,
     /// The highest commit index that was sent to a follower, which may have applied it before this leader has.
     pub(crate) announced_commit: AtomicU64,
     length: Duration,
@@ -55,8 +52,7 @@ impl Lease {
         let created = Instant::now();
         let awake = Mutex::new(AwakePeriod { since: created, ahead_ms: clock.monotonic_ms() });
         Self {
-            acks: watch::Sender::default(),
-            are_heartbeats_paused: AtomicBool::new(false),
+            are_heartbeats_paused: watch::Sender::default(),
             announced_commit: AtomicU64::new(0),
             length,
             created,

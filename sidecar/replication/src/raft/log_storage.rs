@@ -15,6 +15,7 @@ use openraft::{OptionalSend, RaftLogReader};
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
+use crate::layout::{self, Encoded};
 use crate::timing::APPEND_BYTES_MAX;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -29,9 +30,11 @@ pub(crate) struct LogStorage {
 /// The state that a replica keeps even when it drops its log.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct VoteRecord {
+    #[serde(with = "layout")]
     vote: Option<Vote>,
     /// The last log ID at the time the replica dropped its log ([`drop_log`]). Commits may have counted on that log, so
     /// the ID is kept until the replica has caught up with it.
+    #[serde(with = "layout")]
     dropped_last_id: Option<LogId>,
 }
 
@@ -85,7 +88,8 @@ pub fn last_log_position(log: &PartitionLog) -> io::Result<Option<RaftLogPositio
 impl LogStorage {
     /// Opens the log and reads its vote.
     pub(crate) fn open(log: PartitionLog) -> io::Result<Self> {
-        let vote_record = decode_optional("vote", log.state().vote)?.unwrap_or_default();
+        let vote_record = log.state().vote.map(|bytes| codec::decode_metadata("vote", &bytes));
+        let vote_record = vote_record.transpose()?.unwrap_or_default();
         Ok(Self { log, vote_record: Arc::new(RwLock::new(vote_record)) })
     }
 
@@ -101,7 +105,7 @@ impl LogStorage {
     /// Returns the ID of the last entry, even if that entry is purged.
     pub(crate) fn last_id(&self) -> io::Result<Option<LogId>> {
         let state = self.log.state();
-        let purged = decode_optional("purged log id", state.purged.map(|(_, mark)| mark))?;
+        let purged = decode_log_id("purged log id", state.purged.map(|(_, mark)| mark))?;
         let last = state.last.map(|last| self.entries(last, last + 1, usize::MAX)).transpose()?;
         Ok(last.and_then(|mut entries| entries.pop()).map(|entry| entry.log_id).or(purged))
     }
@@ -161,8 +165,9 @@ impl LogStorage {
     }
 }
 
-fn decode_optional<T: serde::de::DeserializeOwned>(what: &'static str, mark: Option<Bytes>) -> io::Result<Option<T>> {
-    Ok(mark.map(|bytes| codec::decode_metadata(what, &bytes)).transpose()?)
+fn decode_log_id(what: &'static str, mark: Option<Bytes>) -> io::Result<Option<LogId>> {
+    let decoded = mark.map(|bytes| codec::decode_metadata(what, &bytes)).transpose()?;
+    Ok(decoded.map(|Encoded(id)| id))
 }
 
 /// Converts a range to `start..end`.
@@ -224,7 +229,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let last_purged_log_id = decode_optional("purged log id", self.log.state().purged.map(|(_, mark)| mark))?;
+        let last_purged_log_id = decode_log_id("purged log id", self.log.state().purged.map(|(_, mark)| mark))?;
         Ok(LogState { last_purged_log_id, last_log_id: self.last_id()? })
     }
 
@@ -243,13 +248,13 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
-            self.log.save_committed(codec::encode_metadata(&committed));
+            self.log.save_committed(codec::encode_metadata(&Encoded(committed)));
         }
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        decode_optional("committed log id", self.log.state().committed)
+        decode_log_id("committed log id", self.log.state().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
@@ -267,7 +272,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        self.log.purge(upto.index, codec::encode_metadata(&upto)).await
+        self.log.purge(upto.index, codec::encode_metadata(&Encoded(upto))).await
     }
 }
 

@@ -11,7 +11,7 @@ use coterie_mutants::{Mutant, Point, is_on, rarely};
 use coterie_store::log::Demand;
 use futures_util::stream::{BoxStream, StreamExt as _, poll_fn, unfold};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
@@ -21,9 +21,10 @@ use super::state_machine::Snapshot;
 use crate::codec::{self, Kind};
 use crate::engine::ResponseStream;
 use crate::free_space::WithFreeSpace;
+use crate::layout::{Encoded, UnaryAppendResponse};
 use crate::runtime::seeded;
-use crate::timing::{HEARTBEAT_FLUSH_WAIT, SNAPSHOT_RESPONSES_MAX};
-use crate::types::{TypeConfig, Vote, VoteRequest};
+use crate::timing::SNAPSHOT_RESPONSES_MAX;
+use crate::types::{AppendResult, TypeConfig, Vote, VoteRequest};
 
 /// Why a message is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -57,41 +58,39 @@ impl RaftEngine {
         match Kind::try_from(kind)? {
             Kind::Append => {
                 let request = self.append_request(&payload)?;
-                let response = self.handle_append(request).await?;
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                    self.replica.note_leader_contact();
-                }
-                Ok(self.encode_append_response(response))
+                let result = raft.append_entries(request).await.map_err(raft_error)?;
+                self.note_append(&result);
+                Ok(self.encode_append_response(UnaryAppendResponse::new(&result)))
             }
             Kind::Configuration => Err(codec::Error::Kind(kind).into()),
             Kind::StoredVote => {
                 codec::decode_message::<()>(generation, &payload)?;
-                Ok(codec::encode_message(generation, &self.log.stored_vote()))
+                Ok(codec::encode_message(generation, &Encoded(self.log.stored_vote())))
             }
             Kind::ReadIndex => {
                 let index = self.index_for_follower(codec::decode_message(generation, &payload)?).await;
                 Ok(codec::encode_message(generation, &index))
             }
             Kind::Vote => {
-                let request: VoteRequest = codec::decode_message(generation, &payload)?;
-                if self.holdoff.is_active() && !request.leadership_transfer {
+                let Encoded(request) = codec::decode_message(generation, &payload)?;
+                if self.holdoff.is_active() && !self.is_current_transfer(&request) {
                     return Err(Error::VoteHoldoff);
                 }
                 self.check_candidate_log(&request)?;
                 let response = raft.vote(request).await.map_err(raft_error)?;
-                Ok(codec::encode_message(generation, &response))
+                Ok(codec::encode_message(generation, &Encoded(response)))
             }
             Kind::PreVote if self.holdoff.is_active() => Err(Error::VoteHoldoff),
             Kind::PreVote => {
-                let request: VoteRequest = codec::decode_message(generation, &payload)?;
+                let Encoded(request) = codec::decode_message(generation, &payload)?;
                 self.check_candidate_log(&request)?;
                 let response = raft.pre_vote(request).await.map_err(raft_error)?;
-                Ok(codec::encode_message(generation, &response))
+                Ok(codec::encode_message(generation, &Encoded(response)))
             }
             Kind::TransferLeader => {
-                let request = codec::decode_message(generation, &payload)?;
+                let Encoded(request) = codec::decode_message(generation, &payload)?;
                 let response = raft.handle_transfer_leader(request).await.map_err(raft_error)?;
-                Ok(codec::encode_message(generation, &response))
+                Ok(codec::encode_message(generation, &Encoded(response)))
             }
         }
     }
@@ -114,11 +113,9 @@ impl RaftEngine {
         let responses = seeded(&self.env, async { self.raft.stream_append(requests) }).await;
         let engine = self.clone();
         let responses = responses.map(move |response| match response {
-            Ok(response) => {
-                if !matches!(response, Err(StreamAppendError::HigherVote(_))) {
-                    engine.replica.note_leader_contact();
-                }
-                Ok(engine.encode_append_response(response))
+            Ok(result) => {
+                engine.note_append(&result);
+                Ok(engine.encode_append_response(Encoded(result)))
             }
             Err(fatal) => Err(fatal.to_string()),
         });
@@ -162,26 +159,10 @@ impl RaftEngine {
         }
     }
 
-    /// Handles an append that arrived outside an append stream.
-    ///
-    /// openraft responds to a heartbeat only after all earlier entries are flushed, so slow follower disks would cost the
-    /// leader its lease. A heartbeat response promises nothing about entries. It is enough that Raft has processed the
-    /// heartbeat and that the vote is on disk.
-    async fn handle_append(
-        &self,
-        request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Error> {
-        let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
-        let is_accepted = async {
-            tokio::time::sleep(HEARTBEAT_FLUSH_WAIT).await;
-            // Raft processes this call after the heartbeat.
-            let follows = self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
-            follows.unwrap_or(false) && self.flushed_vote() == vote
-        };
-        tokio::select! {
-            biased;
-            response = self.raft.append_entries(request) => response.map_err(raft_error),
-            true = is_accepted, if is_heartbeat => Ok(AppendEntriesResponse::Success),
+    /// Records the contact with a leader, unless Raft has rejected the sender of an append.
+    fn note_append(&self, result: &AppendResult) {
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
+            self.replica.note_leader_contact();
         }
     }
 
@@ -194,6 +175,11 @@ impl RaftEngine {
 
     fn flushed_vote(&self) -> Vote {
         self.raft.server_metrics().borrow_watched().vote
+    }
+
+    /// Returns whether a candidate campaigns at the request of a leader, and this replica has acknowledged no later one.
+    fn is_current_transfer(&self, request: &VoteRequest) -> bool {
+        request.leadership_transfer_from.is_some_and(|leader| !is_higher(&self.flushed_vote(), &leader))
     }
 
     /// Rejects a candidate whose log is shorter than the log that this replica dropped. Such a candidate may lack committed
@@ -252,12 +238,6 @@ impl RaftEngine {
         let response = raft.install_full_snapshot(vote, snapshot).await.map_err(raft_error)?;
         if !is_higher(&response.vote, &vote) {
             replica.note_leader_contact();
-            // The leader treats the response as durable, but openraft responds at once if the snapshot's entries are
-            // committed here, even unflushed. It responds to an append only after a flush.
-            let barrier = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-            if let AppendEntriesResponse::HigherVote(ours) = raft.append_entries(barrier).await.map_err(raft_error)? {
-                return Ok(done(*generation, SnapshotResponse::new(ours)));
-            }
         }
         Ok(done(*generation, response))
     }

@@ -2,10 +2,10 @@
 //!
 //! | subject | module |
 //! |---|---|
-//! | openraft's storage, state machine and network | `log_storage`, `state_machine`, `network`, `pipeline`, `heartbeats` |
+//! | openraft's storage, state machine and network | `log_storage`, `state_machine`, `network`, `pipeline` |
 //! | messages from other replicas | `messages` |
 //! | heartbeats, elections and leadership transfer | `leadership` |
-//! | reads and leases | `read`, `read_rounds`, `lease`, `acks` |
+//! | reads and leases | `read`, `read_rounds`, `lease` |
 //! | membership changes | `reconfigure`, `reconfiguration_plan` |
 //! | snapshots and purging the log | `snapshots`, `compaction` |
 //! | the first state of a restored or copied replica | `seed`, `copied` |
@@ -33,12 +33,10 @@ use crate::timing::{self, Timing};
 use crate::transport::Target;
 use crate::types::{RaftNode, StoredMembership};
 
-mod acks;
 mod compaction;
 pub(crate) mod copied;
 mod engine;
 mod errors;
-mod heartbeats;
 #[cfg(feature = "sim")]
 mod inspect;
 mod leadership;
@@ -174,7 +172,9 @@ impl RaftEngine {
         match seeded(&self.env, self.raft.initialize(voters)).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(RaftError::APIError(InitializeError::NotInMembers(_))) => Err(Error::NotAVoter(id.clone())),
-            Err(RaftError::Fatal(fatal)) => Err(Error::Form(id.clone(), fatal.to_string())),
+            Err(error @ (RaftError::APIError(InitializeError::InvalidMembership(_)) | RaftError::Fatal(_))) => {
+                Err(Error::Form(id.clone(), error.to_string()))
+            }
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,25 +12,22 @@ use futures_util::stream::{BoxStream, Stream, StreamExt as _};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;
 use openraft::network::stream_append_sequential;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse};
 use openraft::type_config::TypeConfigExt as _;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, StorageError};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::heartbeats::Heartbeats;
 use super::lease::Lease;
-use super::pipeline::{AppendResult, Pipeline};
+use super::pipeline::Pipeline;
 use super::quorum_override::QuorumOverride;
 use super::response_observer::{ResponseObserver, unreachable};
 use super::snapshots::{Offer, SendError, SnapshotData, SnapshotFile, SnapshotSender};
 use super::state_machine::Snapshot;
 use crate::codec::{self, Kind};
 use crate::free_space::FollowerSpace;
+use crate::layout::{Encoded, HasLayout, UnaryAppendResponse};
 use crate::transport::{Target, Transport};
-use crate::types::{RaftNode, TypeConfig, Vote, VoteRequest, VoteResponse};
+use crate::types::{AppendResult, RaftNode, TypeConfig, Vote, VoteRequest, VoteResponse};
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -45,7 +41,7 @@ pub(crate) struct Network {
     pub(crate) append_timeout: Duration,
     /// Collects the free space that the followers report.
     pub(crate) follower_space: Arc<FollowerSpace>,
-    /// Collects the acknowledgements, and is revoked by a leadership transfer.
+    /// Is revoked by a leadership transfer.
     pub(crate) lease: Arc<Lease>,
     /// The snapshot for followers that are too far behind.
     pub(crate) file: SnapshotFile,
@@ -74,7 +70,7 @@ impl Network {
             lease: self.lease.clone(),
             env: self.env.clone(),
         };
-        PeerClient { network: self.clone(), appends, observer, heartbeats: Heartbeats::new() }
+        PeerClient { network: self.clone(), appends, observer }
     }
 }
 
@@ -91,7 +87,6 @@ pub(crate) struct PeerClient {
     network: Network,
     appends: AppendMode,
     observer: ResponseObserver,
-    heartbeats: Heartbeats<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>>,
 }
 
 impl PeerClient {
@@ -99,27 +94,16 @@ impl PeerClient {
         self.network.quorum_override.overrides(self.observer.from.node.0)
     }
 
-    fn exchange<A: DeserializeOwned>(
-        &self,
-        kind: Kind,
-        payload: Bytes,
-        timeout: Duration,
-    ) -> impl Future<Output = RpcResult<A>> + use<A> {
-        let (transport, partition) = (self.network.transport.clone(), self.network.partition.clone());
-        let (to, generation) = (self.observer.from.clone(), self.network.generation);
-        async move {
-            let response = transport.send(&to, &partition, kind as u32, payload, timeout).await;
-            codec::decode_message(generation, &response.map_err(unreachable)?).map_err(unreachable)
-        }
+    async fn exchange<A: DeserializeOwned>(&self, kind: Kind, payload: Bytes, timeout: Duration) -> RpcResult<A> {
+        let Network { transport, partition, generation, .. } = &self.network;
+        let response = transport.send(&self.observer.from, partition, kind as u32, payload, timeout).await;
+        codec::decode_message(*generation, &response.map_err(unreachable)?).map_err(unreachable)
     }
 
-    async fn call<Q: Serialize, A: DeserializeOwned>(
-        &self,
-        kind: Kind,
-        request: &Q,
-        option: &RPCOption,
-    ) -> RpcResult<A> {
-        self.exchange(kind, codec::encode_message(self.network.generation, request), option.soft_ttl()).await
+    async fn call<Q: HasLayout, A: HasLayout>(&self, kind: Kind, request: Q, option: &RPCOption) -> RpcResult<A> {
+        let payload = codec::encode_message(self.network.generation, &Encoded(request));
+        let Encoded(response) = self.exchange(kind, payload, option.soft_ttl()).await?;
+        Ok(response)
     }
 
     /// Requests a vote or a pre-vote. A replica that is declared lost grants it without being asked.
@@ -127,56 +111,44 @@ impl PeerClient {
         if self.overrides() {
             return Ok(VoteResponse::new(request.vote, request.last_log_id, true));
         }
-        self.call(kind, &request, option).await
+        self.call(kind, request, option).await
     }
 }
 
 impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotData;
 
+    /// Sends a heartbeat. It has the timeout of an append, because a late response still renews the lease.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-        let Network { generation, append_timeout, .. } = self.network;
-        let sent = self.observer.record_send(&request);
+        _option: RPCOption,
+    ) -> RpcResult<AppendResult> {
+        let Network { generation, append_timeout, ref lease, .. } = self.network;
+        self.observer.record_send(&request);
         if self.overrides() {
-            self.observer.record_ack(sent);
-            return Ok(AppendEntriesResponse::Success);
-        }
-        if request.entries.is_empty() && self.network.lease.are_heartbeats_paused.load(Ordering::Relaxed) {
-            // One that still waits for a connection would renew the follower's lease.
-            self.heartbeats = Heartbeats::new();
-            return Err(unreachable("heartbeats pause while the leader has no quorum"));
+            return Ok(Ok(request.last_log_id()));
         }
 
-        let exchange = self.exchange(Kind::Append, codec::encode_append(generation, &request), append_timeout);
-        let observer = self.observer.clone();
-        let append = async move {
-            let response = exchange.await?;
-            // This process was paused, and another replica may lead by now.
-            if sent.at.elapsed() > append_timeout {
-                return Err(unreachable("the response to an append arrived after its timeout"));
-            }
-            let response = observer.record_free_space(response);
-            if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                observer.record_ack(sent);
-            }
-            Ok(response)
+        // A heartbeat that still waits for a connection when a pause begins would renew the follower's lease.
+        let mut pauses = lease.are_heartbeats_paused.subscribe();
+        let paused = async { drop(pauses.wait_for(|is_paused| *is_paused).await) };
+        let response = tokio::select! {
+            biased;
+            () = paused => return Err(unreachable("heartbeats pause while the leader has no quorum")),
+            response = self.exchange(Kind::Append, codec::encode_append(generation, &request), append_timeout) => response?,
         };
-        if !request.entries.is_empty() {
-            return append.await;
-        }
-        let response = self.heartbeats.send(request.prev_log_id, append, option.soft_ttl()).await;
-        response.unwrap_or_else(|| Err(unreachable("no response to a heartbeat has arrived")))
+
+        let response: UnaryAppendResponse = self.observer.record_free_space(response);
+        let result = response.into_result(request.prev_log_id, request.last_log_id());
+        result.ok_or_else(|| unreachable("the response does not fit the append"))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         mut requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, AppendResult>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -247,6 +219,6 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         // Revoke the lease first: voters that receive this request stop waiting for it to expire.
         self.network.lease.revoke(request.from_leader().leader_id.term);
-        self.call(Kind::TransferLeader, &request, &option).await
+        self.call(Kind::TransferLeader, request, &option).await
     }
 }

@@ -14,21 +14,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{Fuse, Stream, StreamExt as _, unfold};
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::AppendEntriesRequest;
 use tokio::time::Instant;
 
-use super::acks::SendStamp;
 use super::response_observer::{ResponseObserver, unreachable};
 use crate::codec;
+use crate::layout::Encoded;
 use crate::timing::{COMMIT_NOTICE_DELAY_MAX, PIPELINE_BYTES_MAX, PIPELINE_MAX};
 use crate::transport::{AppendStream, Error};
-use crate::types::{LogId, TypeConfig};
+use crate::types::{AppendResult, LogId, TypeConfig};
 
 /// The number of commit notices that are sent at once after a delay that saved nothing.
 const UNDELAYED_NOTICES: usize = 64;
 
-/// The result of one append.
-pub(crate) type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+/// The response to one append, or why there is none.
+type Response = Result<AppendResult, RPCError<TypeConfig>>;
 
 /// The appends of one replication session.
 pub(crate) struct Pipeline<S: Stream> {
@@ -37,7 +37,7 @@ pub(crate) struct Pipeline<S: Stream> {
     generation: u64,
     timeout: Duration,
     /// The send time and the size of each append in flight.
-    in_flight: VecDeque<(SendStamp, usize)>,
+    in_flight: VecDeque<(Instant, usize)>,
     bytes: usize,
     /// The delayed commit notice and its deadline.
     delayed: Option<(Instant, AppendEntriesRequest<TypeConfig>)>,
@@ -78,7 +78,7 @@ where
 
     /// Returns the responses in order. The response to a request also stands for the commit notices that the request
     /// replaced. The stream ends with the first error.
-    pub(crate) fn into_stream(self) -> impl Stream<Item = AppendResult> + Send + 'static {
+    pub(crate) fn into_stream(self) -> impl Stream<Item = Response> + Send + 'static {
         unfold(Some(self), |pipeline| async {
             let mut pipeline = pipeline?;
             match pipeline.next().await? {
@@ -88,10 +88,10 @@ where
         })
     }
 
-    async fn next(&mut self) -> Option<AppendResult> {
+    async fn next(&mut self) -> Option<Response> {
         loop {
             let can_send = self.in_flight.len() < PIPELINE_MAX && self.bytes < PIPELINE_BYTES_MAX;
-            let oldest = self.in_flight.front().map(|(sent, _)| sent.at + self.timeout);
+            let oldest = self.in_flight.front().map(|(sent, _)| *sent + self.timeout);
             let delayed = self.delayed.as_ref().map(|(until, _)| *until);
             if self.exhausted && oldest.is_none() && delayed.is_none() {
                 return None;
@@ -134,20 +134,12 @@ where
     }
 
     /// Handles the response to the oldest append in flight.
-    fn receive(&mut self, response: Result<Bytes, Error>) -> AppendResult {
-        let (sent, bytes) =
-            self.in_flight.pop_front().expect("a response is awaited only while an append is in flight");
+    fn receive(&mut self, response: Result<Bytes, Error>) -> Response {
+        let (_, bytes) = self.in_flight.pop_front().expect("a response is awaited only while an append is in flight");
         self.bytes -= bytes;
-        // This process was paused, and another replica may lead by now. The response says nothing about later requests.
-        if sent.at.elapsed() > self.timeout {
-            return Err(unreachable("the response to an append arrived after its timeout"));
-        }
         let response = codec::decode_message(self.generation, &response.map_err(unreachable)?).map_err(unreachable)?;
-        let response: StreamAppendResult<TypeConfig> = self.observer.record_free_space(response);
-        if !matches!(response, Err(StreamAppendError::HigherVote(_))) {
-            self.observer.record_ack(sent);
-        }
-        Ok(response)
+        let Encoded(result) = self.observer.record_free_space(response);
+        Ok(result)
     }
 
     /// Delays a request without entries if it is a commit notice. A probe for the follower's position is sent at once.
@@ -171,8 +163,9 @@ where
 
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Error> {
         let payload = codec::encode_append(self.generation, request);
-        self.last_sent = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.in_flight.push_back((self.observer.record_send(request), payload.len()));
+        self.last_sent = request.last_log_id();
+        self.observer.record_send(request);
+        self.in_flight.push_back((Instant::now(), payload.len()));
         self.bytes += payload.len();
         self.stream.send(payload)
     }

@@ -11,7 +11,6 @@ use openraft::{LinearizerOption, ReadPolicy};
 use tokio::time::Instant;
 
 use super::RaftEngine;
-use super::acks::{Acks, SendStamp};
 use super::errors::not_leader;
 use super::state_machine::Raft;
 use crate::error::{ProposeError, no_quorum, shutting_down};
@@ -26,11 +25,9 @@ impl RaftEngine {
 
     /// Returns how long ago this leader sent the newest append of `term` that a quorum has acknowledged.
     pub(super) fn quorum_ack_age(&self, term: u64) -> Option<Duration> {
-        // openraft's time may be too late, but openraft learns of a new membership first. Use the older of the two
-        // times.
-        let by_raft = self.raft.data_metrics().borrow_watched().last_quorum_acked?.elapsed();
-        let by_acks = quorum_time(&self.raft, &self.lease.acks.borrow(), term)?.elapsed();
-        Some(by_raft.max(by_acks))
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.last_quorum_acked.filter(|_| metrics.vote.leader_id.term == term).map(|sent| sent.elapsed())
     }
 
     /// Confirms leadership with a majority, and waits until the commit index of that moment is applied.
@@ -77,26 +74,15 @@ impl RaftEngine {
 
     /// Returns the index that a read must see, once a majority has acknowledged a heartbeat within `wait`.
     async fn index_by_heartbeats(&self, wait: Duration, timeout: Duration) -> Result<u64, ProposeError> {
-        let since = Instant::now();
         let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(wait);
-        let confirm = self.raft.get_read_linearizer(option);
-        let (term, index) = match tokio::time::timeout(timeout, confirm).await {
-            Ok(Ok(linearizer)) => {
-                (linearizer.read_log_id().committed_leader_id().term, linearizer.read_log_id().index())
-            }
+        match tokio::time::timeout(timeout, self.raft.get_read_linearizer(option)).await {
+            Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                return Err(not_leader(self.node, forward));
+                Err(not_leader(self.node, forward))
             }
-            Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) | Err(_) => return Err(no_quorum()),
-            Ok(Err(RaftError::Fatal(fatal))) => return Err(self.fatal(&fatal)),
-        };
-        // openraft may have taken a late response for the confirmation (see `acks.rs`).
-        let mut acks = self.lease.acks.subscribe();
-        let confirmed = acks.wait_for(|acks| quorum_time(&self.raft, acks, term) >= Some(since));
-        if tokio::time::timeout(remaining(since, wait), confirmed).await.is_err() {
-            return Err(no_quorum());
+            Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) | Err(_) => Err(no_quorum()),
+            Ok(Err(RaftError::Fatal(fatal))) => Err(self.fatal(&fatal)),
         }
-        Ok(index)
     }
 
     async fn wait_until_applied(&self, index: u64, timeout: Duration) -> Result<(), ProposeError> {
@@ -114,14 +100,6 @@ impl RaftEngine {
             )),
         }
     }
-}
-
-/// Returns when this leader sent the newest append of `term` that a quorum has acknowledged.
-fn quorum_time(raft: &Raft, acks: &Acks, term: u64) -> Option<Instant> {
-    let metrics = raft.server_metrics();
-    let server = metrics.borrow_watched();
-    let voter_sets = server.membership_config.membership().get_joint_config();
-    acks.quorum_time(server.id, SendStamp { term, at: Instant::now() }, voter_sets)
 }
 
 /// Returns whether the partition has no other replica, not even a learner. No acknowledgement is needed then, and none

@@ -26,6 +26,7 @@ use tokio::sync::{Notify, watch};
 
 use super::RaftEngine;
 use crate::codec::{self, Kind};
+use crate::layout::{self, Encoded};
 use crate::transport::{Target, Transport};
 use crate::types::{StoredMembership, Vote};
 
@@ -59,13 +60,14 @@ pub(super) struct ConfirmedIndex {
 pub(super) struct ReadIndexRequest {
     follower: u64,
     /// The follower's stored vote, after its reads have arrived.
+    #[serde(with = "layout")]
     vote: Vote,
 }
 
 impl RaftEngine {
     /// Waits for a round that starts after this call, and returns its result.
     pub(super) async fn next_read_round(&self) -> Option<ConfirmedIndex> {
-        if self.replica.version() < version::V5 || !self.leadership.borrow().has_quorum {
+        if self.replica.version() < version::FOLLOWER_READS || !self.leadership.borrow().has_quorum {
             return None;
         }
         let ReadRounds { started, needed, wanted, finished } = &self.read_rounds;
@@ -107,7 +109,7 @@ impl RaftEngine {
         let index = self.leader_index(&vote)?;
         let membership = &*membership;
         let ask = |voter| async move {
-            let theirs: Vote = self.ask(transport, membership, voter, Kind::StoredVote, &()).await?;
+            let Encoded::<Vote>(theirs) = self.ask(transport, membership, voter, Kind::StoredVote, &()).await?;
             (theirs.leader_id == vote.leader_id).then_some(voter)
         };
         let mut asked: FuturesUnordered<_> = membership.voter_ids().filter(|voter| *voter != own).map(ask).collect();

@@ -68,7 +68,7 @@ pub(crate) fn next_step(
         [] => Err(InvalidMembership::NotFormed),
         [voters] if !voters.contains(&own) => Ok(transfer_to_one_of(voters, is_caught_up)),
         [voters] => {
-            if membership.learner_ids().any(|learner| !goal.contains(&learner)) {
+            if membership.non_write_voter_ids().any(|learner| !goal.contains(&learner)) {
                 return Ok(ReconfigurationStep::Append(uniform(membership, voters, &goal)));
             }
             if *voters == goal {

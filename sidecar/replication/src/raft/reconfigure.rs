@@ -153,7 +153,10 @@ impl RaftEngine {
                     ChangeMembershipError::EmptyMembership(_)
                     | ChangeMembershipError::LearnerNotFound(_)
                     | ChangeMembershipError::UnsupportedMembershipTransition(_)
-                    | ChangeMembershipError::NodeMetadataChanged(_),
+                    | ChangeMembershipError::NodeMetadataChanged(_)
+                    | ChangeMembershipError::WriteVoterWithoutReceiveLogs(_)
+                    | ChangeMembershipError::UserDefined(_)
+                    | ChangeMembershipError::UnprovenReadWriteIntersection(_),
                 ) => Err(ProposeError::rejected(ErrorCode::Internal, error.to_string())),
             },
             Err(_) => Err(unknown("it was not committed in time")),

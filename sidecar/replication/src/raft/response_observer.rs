@@ -6,15 +6,13 @@ use std::sync::atomic::Ordering;
 use coterie_env::Env;
 use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::AppendEntriesRequest;
-use tokio::time::Instant;
 
-use super::acks::SendStamp;
 use super::lease::Lease;
 use crate::free_space::{FollowerSpace, WithFreeSpace};
 use crate::transport::Target;
 use crate::types::TypeConfig;
 
-/// Records which appends a follower has acknowledged, and the free space that it reports.
+/// Records the commit index that a follower is told, and the free space that it reports.
 #[derive(Clone)]
 pub(crate) struct ResponseObserver {
     pub(super) from: Target,
@@ -24,15 +22,9 @@ pub(crate) struct ResponseObserver {
 }
 
 impl ResponseObserver {
-    /// Records an append that is about to be sent, and returns its stamp.
-    pub(crate) fn record_send(&self, request: &AppendEntriesRequest<TypeConfig>) -> SendStamp {
+    /// Records an append that is about to be sent.
+    pub(crate) fn record_send(&self, request: &AppendEntriesRequest<TypeConfig>) {
         self.lease.announced_commit.fetch_max(request.leader_commit.map_or(0, |id| id.index), Ordering::SeqCst);
-        SendStamp { term: request.vote.leader_id.term, at: Instant::now() }
-    }
-
-    /// Records that the follower responded to an append without reporting a higher vote.
-    pub(crate) fn record_ack(&self, sent: SendStamp) {
-        self.lease.acks.send_modify(|acks| acks.record(self.from.node.0, sent));
     }
 
     pub(crate) fn record_free_space<A>(&self, response: WithFreeSpace<A>) -> A {

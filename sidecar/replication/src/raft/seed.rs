@@ -11,10 +11,9 @@ use openraft::storage::RaftLogStorage as _;
 
 use super::log_storage::LogStorage;
 use super::snapshots::SnapshotFile;
-use crate::codec;
 use crate::replica::{LogGrowth, SnapshotSource};
 use crate::transport::Target;
-use crate::types::{Membership, RaftNode, SnapshotMeta, StoredMembership, Vote};
+use crate::types::{Membership, RaftNode, SnapshotMeta, StoredMembership, Vote, log_id};
 
 /// The term of the seeded state. A replica that formed the partition from nothing has term 0, so it cannot win a vote.
 const TERM: u64 = 1;
@@ -56,7 +55,7 @@ pub(super) async fn write_snapshot(
 ) -> io::Result<()> {
     let nodes: BTreeMap<u64, RaftNode> =
         voters.into_iter().map(|voter| (voter.node.0, RaftNode { member: voter.member.0 })).collect();
-    let last_log_id = Some(codec::log_id(term, NO_NODE, index));
+    let last_log_id = Some(log_id(term, NO_NODE, index));
     let meta =
         SnapshotMeta { last_log_id, last_membership: StoredMembership::new(last_log_id, Membership::from(nodes)) };
     let source = SnapshotSource { meta, image: machine.image(), counted: LogGrowth::default() };

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use coterie_env::pause;
 use openraft::OptionalSend;
-use openraft_rt::AsyncRuntime;
-use openraft_rt_tokio::TokioRuntime;
+use openraft::impls::TokioRuntime;
+use openraft::rt::AsyncRuntime;
 
 /// Delegates to [`TokioRuntime`], except for [`AsyncRuntime::spawn`].
 #[derive(Debug)]

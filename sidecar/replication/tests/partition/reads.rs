@@ -28,7 +28,7 @@ async fn read_as_follower(cluster: &Cluster, node: u64) -> Option<Revision> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_a_write_that_was_just_acknowledged() {
     for replicas in [3, 5] {
-        let (cluster, _, followers) = at_version(replicas, version::V5).await;
+        let (cluster, _, followers) = at_version(replicas, version::FOLLOWER_READS).await;
         // A follower may leave any read to the leader, as it does on a busy machine.
         within(async {
             let (mut writes, mut served) = (0, 0);
@@ -47,7 +47,7 @@ async fn a_follower_reads_a_write_that_was_just_acknowledged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_and_one_follower_of_five_serve_no_read() {
-    let (cluster, leader, followers) = at_version(5, version::V5).await;
+    let (cluster, leader, followers) = at_version(5, version::FOLLOWER_READS).await;
     followers[1..].iter().for_each(|node| cluster.cut(*node));
     assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
     cluster.replica(leader).read(&Query::Revision, ReadKind::Linearizable, TIMEOUT).await.unwrap_err();
@@ -55,7 +55,7 @@ async fn a_leader_and_one_follower_of_five_serve_no_read() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_cut_off_serves_no_read() {
-    let (cluster, _, followers) = at_version(3, version::V5).await;
+    let (cluster, _, followers) = at_version(3, version::FOLLOWER_READS).await;
     cluster.cut(followers[0]);
     cluster.commit(create("a")).await;
     assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
@@ -63,7 +63,7 @@ async fn a_follower_that_is_cut_off_serves_no_read() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_leader_serves_reads_while_older_releases_may_be_members() {
-    let (cluster, leader, followers) = at_version(3, version::V4).await;
+    let (cluster, leader, followers) = at_version(3, version::FOLLOWER_READS - 1).await;
     assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
     cluster.replica(leader).read(&Query::Revision, ReadKind::Linearizable, TIMEOUT).await.unwrap();
 }

@@ -50,7 +50,7 @@ async fn a_replica_stops_at_an_unsupported_version_and_resumes_with_a_newer_rele
     let old = cluster.replica(3);
     assert_eq!(old.unreadable_reason(), Some(unreadable_message()));
     assert_eq!(old.failure(), None, "it is no failure");
-    assert_eq!(old.machine_version(), version::V1);
+    assert_eq!(old.machine_version(), version::FIRST);
     assert!(!groups(&old).contains(&"c".to_owned()), "nothing is applied from there on");
     cluster.commit(create("d")).await;
 

@@ -5,7 +5,7 @@
 
 use coterie_core::command::{EventKind, LockEvent, LockRequestState, PrimitiveView, WatchScope};
 use coterie_core::machine::Machine;
-use coterie_core::{EventId, Revision};
+use coterie_core::{EventId, LockName, PartitionId, Revision, Token};
 use coterie_mutants::{Mutant, is_on};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -18,6 +18,13 @@ pub(super) struct HolderWatch {
 }
 
 impl Locks {
+    /// Returns whether a token is the ID of a share. Returns `None` if this sidecar has neither the token nor a replica.
+    pub fn is_share(&self, partition: &PartitionId, lock: &LockName, token: Token) -> Option<bool> {
+        let key = TokenKey { partition: partition.clone(), lock: lock.clone(), token };
+        let held = self.tokens().get(&key).map(|entry| entry.is_share);
+        held.or_else(|| self.0.router.with_local_machine(partition, |machine| machine.is_lock_share(lock, token)))
+    }
+
     /// Waits until a waiter is granted the lock (`true`) or leaves the queue (`false`).
     pub(super) async fn wait_for_grant(&self, guard: &LockGuard) -> bool {
         // The waiter is in the queue at this position, so its outcome comes later.
@@ -41,7 +48,7 @@ impl Locks {
         };
         if let Some(state) = self.0.router.with_local_machine(&key.partition, read).flatten() {
             if state == LockRequestState::Ended {
-                self.remove_token(key);
+                self.remove_ended_token(key);
             }
             return None;
         }
@@ -66,7 +73,7 @@ impl Locks {
                 LockRequestState::Waiting => {}
                 // The resync that follows says whether the token has survived.
                 LockRequestState::Ended if matches!(item, WatchUpdate::NewLineage(_)) => {}
-                LockRequestState::Ended => _ = self.remove_token(&key),
+                LockRequestState::Ended => self.remove_ended_token(&key),
                 LockRequestState::Granted if permit.is_ok() => answered.cancel(),
                 LockRequestState::Granted => break,
             }

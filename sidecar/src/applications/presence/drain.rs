@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::Term;
-use coterie_core::command::{Command, GroupOp, Reply};
+use coterie_core::command::{Absence, Command, GroupOp, Reply};
 use futures_util::future::join_all;
 
 use super::Presences;
@@ -38,12 +38,12 @@ impl Presences {
         membership.withdraw_and_wait().await;
         let limit = Deadline::for_request(&self.0.env).remaining(&self.0.env);
         let left = tokio::select! {
-            left = tokio::time::timeout(limit, self.leave_until_done(membership)) => left.is_ok(),
+            left = tokio::time::timeout(limit, self.leave_until_done(membership, Some(Absence::Drained))) => left.is_ok(),
             () = membership.wait_session_deadline() => false,
         };
         if !left && !membership.has_ended() {
             tracing::warn!(group = %membership.group, member = membership.id.0, "leave during drain was not committed in time");
-            self.leave_in_background(membership);
+            self.leave_in_background(membership, Some(Absence::Drained));
         }
     }
 

@@ -66,7 +66,7 @@ impl Claim for JoinClaim {
             let command = Command::Group { name: join.location.group_name(), op };
             router.write(attempt.request, self.partition(), command, deadline)
         };
-        match propose(join.is_brief && router.machine_version() >= version::V2).await {
+        match propose(join.is_brief && router.machine_version() >= version::BRIEF_JOINS).await {
             Err(rejection) if rejection.code == ErrorCode::NotInThisVersion => propose(false).await,
             outcome => outcome,
         }

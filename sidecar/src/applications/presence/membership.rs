@@ -11,7 +11,7 @@ use tokio::sync::{Notify, watch};
 use super::reflector::GroupReflector;
 use super::state::{MembershipControl, SelfState, SessionLimits, decide};
 use crate::applications::sessions::claim::wait_out;
-use crate::applications::sessions::{Session, SessionStatus};
+use crate::applications::sessions::{HeldClaim, Session, SessionStatus};
 use crate::base::session_state::SessionState;
 use crate::routing::location::GroupAddress;
 
@@ -65,6 +65,7 @@ pub(super) struct Membership {
     pub(super) kind: PresenceKind,
     env: Env,
     session: Session,
+    held: HeldClaim,
     pub(super) reflector: Arc<GroupReflector>,
     control: Mutex<MembershipControl>,
     control_changed: Notify,
@@ -99,6 +100,7 @@ impl Membership {
         let limits = SessionLimits { status, release_until_ms: None, is_removed: false };
         let state = watch::Sender::new(reflector.with(|group_state| decide(id, group_state, limits, &control, now_ms)));
         Self {
+            held: session.hold((&group).into()),
             id,
             partition,
             group,
@@ -233,8 +235,18 @@ impl Membership {
 
     /// Ends the membership for an outside reason, and stops promising leadership.
     pub(super) fn end_externally(&self, end: MembershipEnd) {
+        if end == MembershipEnd::Gone {
+            self.report_removal();
+        }
         self.withdraw();
         self.end(end);
+    }
+
+    /// Reports that the member has left its group, unless this sidecar has made it leave.
+    fn report_removal(&self) {
+        if !self.lock().withdrawn && !self.has_ended() && !self.session.is_lost() {
+            self.held.report_removal();
+        }
     }
 
     /// Waits until the session is lost or past its deadline.
@@ -297,6 +309,7 @@ impl Membership {
         if next.session == SessionState::Lost {
             self.end(MembershipEnd::Lost);
         } else if self.reflector.with(|group_state| group_state.is_gone(self.id)) {
+            self.report_removal();
             self.end(MembershipEnd::Gone);
         }
         self.state.send_if_modified(|state| {

@@ -20,8 +20,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use coterie_core::command::{Command, GroupOp, GroupView, Presence, Reply};
-use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, Term};
+use coterie_core::command::{Absence, Command, GroupOp, GroupView, Presence, Reply};
+use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, Term, version};
 use coterie_env::Env;
 use futures_util::stream::{self, Stream};
 use tokio::sync::watch;
@@ -145,14 +145,14 @@ impl MembershipGuard {
 
 impl Drop for MembershipGuard {
     fn drop(&mut self) {
-        let leaves = match self.membership.kind {
-            PresenceKind::Stream => true,
-            PresenceKind::Lease { .. } => false,
+        let absence = match self.membership.kind {
+            PresenceKind::Stream => Some(Absence::StreamClosed),
+            PresenceKind::Lease { .. } => None,
             // A drain stops the probe, and ends its membership gracefully.
-            PresenceKind::Probe => !self.presences.0.probing.is_cancelled(),
+            PresenceKind::Probe => (!self.presences.0.probing.is_cancelled()).then_some(Absence::ProbeFailed),
         };
-        if leaves && !self.membership.has_ended() {
-            self.presences.leave_in_background(&self.membership);
+        if absence.is_some() && !self.membership.has_ended() {
+            self.presences.leave_in_background(&self.membership, absence);
         }
     }
 }
@@ -224,7 +224,12 @@ impl Presences {
     fn spawn_membership(&self, membership: Arc<Membership>) {
         let this = self.clone();
         self.spawn("presence-membership", async move {
-            let end = membership.run(|| this.leave_in_background(&membership)).await;
+            let expired = || {
+                let (group, member, ttl_ms) = (&membership.group, membership.id.0, membership.kind.ttl_ms());
+                tracing::info!(%group, member, ttl_ms, "member lease expired, leaving group");
+                this.leave_in_background(&membership, Some(Absence::LeaseExpired));
+            };
+            let end = membership.run(expired).await;
             if end == MembershipEnd::Lost {
                 tracing::warn!(group = %membership.group, member = membership.id.0, "session lost, membership ended");
             }
@@ -272,7 +277,7 @@ impl Presences {
             (Ok(_), Some(membership)) => membership.end(MembershipEnd::Left),
             // The member may have left, so it stays withdrawn and the leave is completed in the background.
             (Err(rejection), Some(membership)) if rejection.code == ErrorCode::Unknown => {
-                self.leave_in_background(membership)
+                self.leave_in_background(membership, None)
             }
             (Err(_), Some(membership)) => membership.reinstate(),
             (_, None) => {}
@@ -386,20 +391,35 @@ impl Presences {
         })
     }
 
-    /// Withdraws a membership and leaves in the background.
-    fn leave_in_background(&self, membership: &Arc<Membership>) {
+    /// Withdraws a membership and leaves in the background. `absence` is `None` if the application has asked for it.
+    fn leave_in_background(&self, membership: &Arc<Membership>, absence: Option<Absence>) {
         membership.withdraw();
         let this = self.clone();
         let membership = Arc::clone(membership);
-        self.spawn("presence-leave", async move { this.leave_until_done(&membership).await });
+        self.spawn("presence-leave", async move { this.leave_until_done(&membership, absence).await });
     }
 
     /// Proposes the leave until it is committed or the membership has ended.
-    async fn leave_until_done(&self, membership: &Membership) {
-        let command = Command::Group { name: membership.group.clone(), op: GroupOp::Leave(membership.id) };
+    async fn leave_until_done(&self, membership: &Membership, absence: Option<Absence>) {
+        let (router, member) = (&self.0.router, membership.id);
+        let write = async |op| {
+            let command = Command::Group { name: membership.group.clone(), op };
+            router.write_until_done(&membership.partition, &command, &self.0.stopping).await
+        };
+        let leave = async {
+            if let Some(cause) = absence.filter(|_| router.machine_version() >= version::TERM_HISTORY) {
+                match write(GroupOp::LeaveAbsent { member, cause }).await {
+                    // The partition lags behind the management group.
+                    Some(Err(rejection)) if rejection.code == ErrorCode::NotInThisVersion => {}
+                    left => return left,
+                }
+            }
+            write(GroupOp::Leave(member)).await
+        };
+
         let mut ended = membership.ended();
         let left = tokio::select! {
-            left = self.0.router.write_until_done(&membership.partition, &command, &self.0.stopping) => left,
+            left = leave => left,
             _ = ended.wait_for(Option::is_some) => return,
         };
         match left {

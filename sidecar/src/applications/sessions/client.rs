@@ -3,6 +3,7 @@
 mod keep_alives;
 mod listed_claims;
 mod releases;
+mod report;
 mod schedule;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,15 +11,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::command::{Command, Reply};
-use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection, SessionId};
+use coterie_core::{ErrorCode, MemberName, PartitionId, Primitive, Rejection, SessionId};
 use coterie_env::Env;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::report::SessionReport;
 use self::schedule::ScheduleRequest;
 
 pub use self::listed_claims::ListedClaims;
 pub use self::releases::Releases;
+pub use self::report::HeldClaim;
 use super::deadlines::RATE_MARGIN;
 use crate::applications::sessions::tracker::SessionTrackers;
 use crate::base::deadline::Deadline;
@@ -58,6 +61,7 @@ pub struct Session {
     disruptions: watch::Receiver<SessionStatus>,
     releases: Arc<Releases>,
     claims: Arc<ListedClaims>,
+    report: Arc<SessionReport>,
     schedule: mpsc::UnboundedSender<ScheduleRequest>,
 }
 
@@ -101,6 +105,11 @@ impl Session {
     /// Returns the claims that the partition's leader has last listed. The list is at least as new as the status.
     pub fn listed_claims(&self) -> &ListedClaims {
         &self.claims
+    }
+
+    /// Names a primitive in the session's log lines, for as long as the result is kept.
+    pub fn hold(&self, primitive: Primitive) -> HeldClaim {
+        self.report.hold(primitive)
     }
 
     /// Sends a keep-alive at once, because the tracker waits for the ack of a release.
@@ -222,7 +231,9 @@ impl Sessions {
         let (sender, status) = watch::channel(if is_new { confirmed } else { unproven });
         let (disrupted, disruptions) = watch::channel(*status.borrow());
         let (releases, claims, schedule) = (Arc::default(), Arc::default(), self.schedule.clone());
-        let session = Session { partition: partition.clone(), id, status, disruptions, releases, claims, schedule };
+        let report = SessionReport::new(&parts.env, partition, id, parts.ttl_ms, sent_ms);
+        let session =
+            Session { partition: partition.clone(), id, status, disruptions, releases, claims, report, schedule };
         let mut table = self.lock();
         if table.closed {
             // The tracker expires the new session.

@@ -47,6 +47,8 @@ pub(super) struct Deadlines {
     /// Added to the timeout of each session that the current check loads.
     grace_ms: u64,
     sessions: DeadlineQueue<SessionId>,
+    /// Has the same keys as `sessions`.
+    renewed_ms: BTreeMap<SessionId, u64>,
     expiring: BTreeMap<SessionId, ProposalState>,
     releases: DeadlineQueue<(GroupName, Term)>,
     /// Whether the last expired timers are being proposed.
@@ -106,9 +108,14 @@ impl Deadlines {
             return Renewal::Expiring;
         }
         let ttl_ms = if is_on(Mutant::ExpireEarly) { ttl_ms / 8 } else { ttl_ms };
-        let now_ms = self.tracker_time_ms(now_ms);
-        self.sessions.set(session, now_ms + ttl_ms);
+        self.sessions.set(session, self.tracker_time_ms(now_ms) + ttl_ms);
+        self.renewed_ms.insert(session, now_ms);
         Renewal::Alive
+    }
+
+    /// Returns when a session was last renewed or, before that, loaded. The time is that of the monotonic clock.
+    pub(super) fn renewed_ms(&self, session: SessionId) -> Option<u64> {
+        self.renewed_ms.get(&session).copied()
     }
 
     /// Returns the time by the tracker clock, which never runs faster than the monotonic clock.
@@ -159,6 +166,7 @@ impl Deadlines {
             // The client of an expiring session is told that it is lost, so there is nothing to wait for.
             let left_ms = if self.expiring.contains_key(&id) { 0 } else { ttl_ms + self.grace_ms };
             self.sessions.set_new(id, self.tick_ms + left_ms);
+            self.renewed_ms.entry(id).or_insert(self.checked_ms);
             self.newest = self.newest.max(id);
         }
         if self.releases.is_empty() {
@@ -181,6 +189,7 @@ impl Deadlines {
     pub(super) fn sweep(&mut self, live: usize, is_live: impl Fn(SessionId) -> bool) {
         if self.sessions.len() > 2 * live + SWEEP_MIN {
             self.sessions.retain(|id| is_live(*id));
+            self.renewed_ms.retain(|id, _| is_live(*id));
             self.expiring.retain(|id, _| is_live(*id));
         }
     }
@@ -211,6 +220,7 @@ impl Deadlines {
         }
         for session in gone {
             self.sessions.remove(&session);
+            self.renewed_ms.remove(&session);
             self.expiring.remove(&session);
         }
         for session in &sessions {

@@ -12,11 +12,12 @@
 
 pub(crate) mod claim;
 pub mod client;
+pub(crate) mod losses;
 mod timers;
 pub mod tracker;
 
 mod deadlines;
 
-pub use client::{Releases, Session, SessionStatus, Sessions};
+pub use client::{HeldClaim, Releases, Session, SessionStatus, Sessions};
 pub use deadlines::RATE_MARGIN;
 pub use tracker::ReleaseAck;

@@ -13,6 +13,7 @@ use coterie_replication::{Partition, ProposeError, Ticker};
 use tokio_util::sync::CancellationToken;
 
 use super::deadlines::{Deadlines, ExpiredTimers, MachineTimers, ProposalState, Renewal};
+use super::losses::{ExpiryCause, describe_held};
 use super::timers;
 use crate::base::limits;
 
@@ -99,7 +100,10 @@ impl SessionTracker {
         }
         match partition.confirm_leadership(timeout).await {
             Ok(()) => self.renew(partition, keep_alive),
-            Err(ProposeError::NotLeader(leader)) => KeepAliveResult::NotLeader(leader),
+            // A follower remembers its last leader for as long as no other is elected.
+            Err(ProposeError::NotLeader(leader)) => {
+                KeepAliveResult::NotLeader(leader.filter(|_| partition.leadership().borrow().has_quorum))
+            }
             Err(ProposeError::Rejected(_)) => KeepAliveResult::NotLeader(None),
         }
     }
@@ -202,7 +206,12 @@ impl SessionTracker {
             if sessions.is_empty() {
                 return ProposalState::NotProposed;
             }
-            propose(partition, term, "sessions", Command::ExpireSessions(sessions.clone())).await
+            // The command removes what the log lines name.
+            let expiries = self.describe_expiries(partition, &sessions);
+            let proposed = propose(partition, term, "sessions", Command::ExpireSessions(sessions.clone())).await;
+            let has_ended = |expiry: &&Expiry| !partition.with_machine(|machine| machine.has_session(expiry.session));
+            expiries.iter().filter(has_ended).for_each(|expiry| expiry.report(&self.env, partition.id()));
+            proposed
         };
         let releases = releases.into_iter().map(|(name, of)| {
             let op = GroupOp::ReleaseTimedOut(of);
@@ -213,6 +222,41 @@ impl SessionTracker {
         // Concurrently, so that a proposal without a quorum delays no other.
         let (outcome, _) = tokio::join!(expire, futures_util::future::join_all(others));
         self.lock().proposed(term, &sessions, outcome);
+    }
+
+    fn describe_expiries(&self, partition: &Partition, sessions: &[SessionId]) -> Vec<Expiry> {
+        let (deadlines, now_ms) = (self.lock(), self.env.clock.monotonic_ms());
+        partition.with_machine(|machine| {
+            let describe = |&session: &SessionId| {
+                let is_restarted = machine.is_session_superseded(session);
+                Some(Expiry {
+                    session,
+                    sidecar: machine.session(session)?.member,
+                    cause: if is_restarted { ExpiryCause::Restarted } else { ExpiryCause::Silent },
+                    silent_ms: now_ms.saturating_sub(deadlines.renewed_ms(session)?),
+                    held: describe_held(machine.claimed_primitives(session)),
+                })
+            };
+            sessions.iter().filter_map(describe).collect()
+        })
+    }
+}
+
+/// The fields of the log line for an expired session.
+struct Expiry {
+    session: SessionId,
+    sidecar: MemberName,
+    cause: ExpiryCause,
+    /// The time since its last keep-alive, or since this leader's election if it has had none.
+    silent_ms: u64,
+    held: String,
+}
+
+impl Expiry {
+    fn report(&self, env: &Env, partition: &PartitionId) {
+        let Self { session: SessionId(session), sidecar, cause, silent_ms, held } = self;
+        env.causes.expiries.count(cause.label());
+        tracing::warn!(%partition, session, %sidecar, cause = cause.label(), silent_ms, held, "session expired");
     }
 }
 

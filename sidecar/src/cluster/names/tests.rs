@@ -57,7 +57,7 @@ impl FakeCluster {
             registry,
             revision: Revision(self.revision.get()),
             cluster_id: 1,
-            machine_version: version::V8,
+            machine_version: version::UNUSED_NAMES,
             leader_epoch: None,
             is_partial: false,
         });

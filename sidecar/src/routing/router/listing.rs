@@ -51,7 +51,8 @@ impl Router {
         deadline: Deadline,
     ) -> Result<ListPage, Rejection> {
         let version = self.machine_version();
-        let reads_all = query.kind == ListKind::Groups && (query.limit == ALL_GROUPS || version < version::V3);
+        let reads_all =
+            query.kind == ListKind::Groups && (query.limit == ALL_GROUPS || version < version::PAGED_LISTINGS);
         let sent = if reads_all { Query::Groups } else { Query::List(Box::new(query.clone())) };
         match self.read(partition, sent, ReadKind::Linearizable, deadline).await.map(|read| read.answer) {
             Ok(QueryResult::List(page)) => Ok(page),
@@ -62,7 +63,7 @@ impl Router {
             Ok(_) => Err(unexpected_reply("a listing")),
             // An older leader cannot decode the query.
             Err(rejection) if rejection.code == ErrorCode::InvalidArgument => {
-                version::require("this listing", version::V3, version).and(Err(rejection))
+                version::require("this listing", version::PAGED_LISTINGS, version).and(Err(rejection))
             }
             Err(rejection) => Err(rejection),
         }

@@ -44,7 +44,7 @@ impl Router {
         self.retry_while_outdated(deadline, || async {
             let view = self.0.cluster_view.view()?;
             let (location, group) = self.locate_lock(&view, location)?;
-            if view.machine_version < version::V2 {
+            if view.machine_version < version::UNRECORDED_LOCKS {
                 Box::pin(self.record(location, deadline)).await
             } else if location.is_recorded || group.default_lock_set().is_some() {
                 Ok(location)
@@ -102,7 +102,7 @@ impl Router {
     ) -> Result<PrimitiveLocation, Rejection> {
         let view = self.0.cluster_view.view()?;
         let (location, group) = self.locate_lock(&view, location)?;
-        if view.machine_version < version::V2 || location.is_recorded {
+        if view.machine_version < version::UNRECORDED_LOCKS || location.is_recorded {
             return self.record_as(&location, wanted, deadline).await;
         }
         // Reserve nothing for a request that the registry is known to reject.
@@ -181,7 +181,7 @@ impl Router {
             self.check_partitions_empty(group, deadline).await?;
         }
         let mut active = registry.members.values().filter(|member| registry.is_active(member));
-        if active.any(|member| member.machine_version < version::V2) {
+        if active.any(|member| member.machine_version < version::UNRECORDED_LOCKS) {
             // The active machine version is 1, where every lock in use has a record.
             return Ok(Vec::new());
         }

@@ -212,6 +212,20 @@ pub fn queue(id: QueueId, status: QueueStatus, partition_group: String, revision
     v1::Queue { name, group, partition_group, ready, held, dead, consumers, oldest_ms, revision, stale_ms: 0, delayed }
 }
 
+/// Converts one term of a group.
+pub fn term_record(record: coterie_core::command::TermRecord) -> v1::TermRecord {
+    let (ended_ms, cause) = record.end.map_or((0, ""), |(ended_ms, cause)| (ended_ms, cause.label()));
+    v1::TermRecord {
+        term: record.term.0,
+        leader: record.leader.0,
+        sidecar: record.sidecar.0,
+        elected_ms: record.elected_ms,
+        ended_ms,
+        cause: cause.to_owned(),
+        reason: record.reason,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

@@ -144,6 +144,7 @@ impl Groups for Services {
     method!(watch(WatchRequest) -> WatchStream<GroupEvent> = watch, first_frame::respond);
     method!(self_(SelfRequest) -> SelfResponse = self_state);
     method!(wait_for_members(WaitForMembersRequest) -> WaitForMembersResponse = wait_for_members);
+    method!(list_terms(ListTermsRequest) -> ListTermsResponse = list_terms);
 }
 
 impl Maps for Services {

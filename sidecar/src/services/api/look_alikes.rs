@@ -102,7 +102,7 @@ async fn ask_partitions(
         for (index, _) in (1..).zip(&record.partitions) {
             let partition = PartitionId { group: group.clone(), index };
             reads.push(async move {
-                let read = match router.machine_version() >= version::V8 {
+                let read = match router.machine_version() >= version::UNUSED_NAMES {
                     true => router.read(&partition, query.clone(), ReadKind::Stale, deadline).await,
                     false => router.read_locally(&partition, query)?,
                 };

@@ -67,6 +67,7 @@ struct Inner {
     watches: Arc<Semaphore>,
     fan_out: FanOut,
     operations: Arc<InFlightOperations>,
+    timelines: fences::PartitionTimelines,
 }
 
 /// The operations in flight on all streams.
@@ -155,6 +156,7 @@ impl Ops {
             waits: Arc::new(Semaphore::new(WAITS_MAX)),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             operations: Arc::default(),
+            timelines: fences::PartitionTimelines::default(),
         };
         Self { inner: Arc::new(inner), permit: None, is_stream: false }
     }

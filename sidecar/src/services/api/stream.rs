@@ -16,7 +16,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use coterie_core::{PrimitiveKind, Rejection};
-use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use coterie_proto::{shared, v1};
 use futures_util::future::{AbortHandle, Abortable, BoxFuture, Pending, abortable, pending};
@@ -35,18 +34,19 @@ use crate::base::traces::{Span, SpanContext};
 
 mod batching;
 mod coalescing;
+mod dispatch;
 mod encoding;
 mod locations;
 mod locks;
+mod reads;
 mod tasks;
-mod unary;
 
 use batching::{CompletedOperation, Completion, OperationTicket, PendingBatches};
 use coalescing::ResultCoalescer;
+use dispatch::value_bytes;
 use encoding::{RESULT_OVERHEAD_BYTES, encoded_size, failure, response, too_large};
 use locations::LocationCache;
 use locks::{LockGrant, OwnedLock};
-use unary::value_bytes;
 
 /// One message of a watch.
 enum WatchMessage {
@@ -198,66 +198,21 @@ impl OperationStream {
     ) -> Result<(), Rejection> {
         let v1::Operation { id, timeout_ms, client_id, request_id, request, traceparent: _ } = operation;
         let request = request.ok_or_else(|| invalid("request", "is missing, or not known to this version"))?;
-        if let Request::Cancel(v1::Cancel {}) = request {
-            if let Some(cancel) = self.cancels.get(&id) {
-                cancel.abort();
-            }
-            self.window -= 1;
-            return Ok(());
-        }
         let call = RequestMetadata { trace, ..RequestMetadata::from_fields(&client_id, &request_id, timeout_ms)? };
-        let Some(request) = self.start_unary(id, bytes, call, request)? else { return Ok(()) };
-        self.ops.check_state(OperationClass::Ordinary)?;
-        let capacity = self.ops.admit_operation(bytes)?;
-        let ticket = |capacity| OperationTicket { id, bytes, call, _capacity: capacity };
-        let request = match request {
-            Request::Put(put) => return self.start_write(ticket(capacity), put),
-            Request::Delete(delete) => return self.start_write(ticket(capacity), delete),
-            Request::Get(get) => return self.start_get(ticket(capacity), get),
-            request => request,
-        };
-        let (ops, started) = (self.ops.clone(), Instant::now());
-        let mut caller = self.ops.stream_caller(call);
-        match request {
-            Request::List(request) => {
-                let location = self.locations.find(&ops, PrimitiveKind::Map, &request.map, &request.partition_group)?;
-                let span = ops.start_span("list_entries", trace, &mut caller);
-                self.run(id, bytes, "list_entries", span, Response::List, async move {
-                    let _capacity = capacity;
-                    (ops.list_entries_at(&caller, &location, request).await, ops)
-                });
-            }
-            Request::GetLock(request) => {
-                let location =
-                    self.locations.find(&ops, PrimitiveKind::Lock, &request.lock, &request.partition_group)?;
-                let span = ops.start_span("get_lock", trace, &mut caller);
-                self.run(id, bytes, "get_lock", span, Response::GetLock, async move {
-                    let _capacity = capacity;
-                    (ops.get_lock_at(&caller, &location, &request).await, ops)
-                });
-            }
-            Request::GetGroup(request) => {
-                let span = ops.start_span("get", trace, &mut caller);
-                self.run(id, bytes, "get", span, |group| Response::GetGroup(Box::new(group)), async move {
-                    let _capacity = capacity;
-                    (ops.read_group(&caller, &request).await, ops)
-                })
-            }
-            Request::Watch(request) => {
-                let location = self.locations.find(&ops, PrimitiveKind::Map, &request.map, &request.partition_group)?;
-                let permit = ops.watch_permit()?;
-                self.watch(id, bytes, async move {
-                    let _capacity = capacity;
-                    let span = ops.start_span("watch_map", trace, &mut caller);
-                    let opened = ops.watch_map_at(&caller, &location, request, permit).await;
-                    span.finish(&opened);
-                    ops.count("watch_map", started.elapsed(), &opened);
-                    Ok(opened?.map(WatchMessage::Map).boxed())
-                })?;
-            }
-            _ => unreachable!("handled above"),
+        self.dispatch(id, bytes, call, request)
+    }
+
+    fn cancel(&mut self, id: u64) {
+        if let Some(cancel) = self.cancels.get(&id) {
+            cancel.abort();
         }
-        Ok(())
+        self.window -= 1;
+    }
+
+    /// Admits an operation that the stream serves without its unary call.
+    fn admit(&self, id: u64, bytes: usize, call: RequestMetadata) -> Result<OperationTicket, Rejection> {
+        self.ops.check_state(OperationClass::Ordinary)?;
+        Ok(OperationTicket { id, bytes, call, _capacity: self.ops.admit_operation(bytes)? })
     }
 
     /// Adds a write to a batch. A write that needs the management group first runs as its unary call.

@@ -80,6 +80,14 @@ metrics! {
         "Peers that this sidecar reaches only through a relay. Above 0, a network link is broken.";
     SESSIONS = gauge "coterie_sessions" []
         "Sessions that this sidecar holds, one for each partition that it uses.";
+    SESSION_SUSPENSIONS = counter "coterie_session_suspensions_total" ["cause"]
+        "Sessions of this sidecar that were not confirmed in time.";
+    LOSSES = counter "coterie_losses_total" ["cause"]
+        "Sessions that this sidecar has lost, and with the cause `removed`, its members and locks that another client has removed.";
+    SESSION_EXPIRIES = counter "coterie_session_expiries_total" ["cause"]
+        "Sessions that this member has expired as a partition's leader.";
+    GROUP_ELECTIONS = counter "coterie_group_elections_total" ["cause"]
+        "Elections in the groups of the partitions that this member leads, by why the previous term ended.";
     MEMBERSHIPS = gauge "coterie_memberships" ["presence"]
         "Group memberships that this sidecar holds.";
     CERTIFICATE_EXPIRY = gauge "coterie_certificate_expiry_timestamp_seconds" []

@@ -7,13 +7,15 @@ use coterie_core::capacity::{MemoryUsage, VolumeUsage};
 use coterie_core::command::{Presence, QueueStatus};
 use coterie_core::machine::group_leadership::GroupLeadership;
 use coterie_core::{PartitionGroupName, QueueId};
-use coterie_env::{Latencies, LatencyHistogram};
+use coterie_env::{CauseCounter, Causes, Latencies, LatencyHistogram};
 use coterie_proto::v1::{PartitionStatus, StatusResponse};
+use coterie_replication::election_causes;
 use prometheus::TextEncoder;
 use prometheus::proto::{self, MetricType};
 
 use super::catalog::{self, Metric};
 use super::led_partitions::LedPartitions;
+use crate::applications::sessions::losses::{ExpiryCause, LossCause};
 use crate::base::state::SidecarState;
 use crate::services::api::counters::RequestCounters;
 
@@ -26,6 +28,7 @@ pub(super) struct Scrape<'a> {
     pub(super) led: LedPartitions,
     pub(super) requests: &'a RequestCounters,
     pub(super) latencies: &'a Latencies,
+    pub(super) causes: &'a Causes,
     pub(super) unreachable_members: usize,
     pub(super) relayed_peers: usize,
     pub(super) sessions: usize,
@@ -66,6 +69,11 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
     text.histograms(&catalog::PEER_ROUND_TRIP, [([], &scrape.latencies.peer_round_trip)]);
     text.single(&catalog::PEERS_RELAYED, Some(count(scrape.relayed_peers)));
     text.single(&catalog::SESSIONS, Some(count(scrape.sessions)));
+    let Causes { suspensions, losses, expiries, elections } = scrape.causes;
+    text.causes(&catalog::SESSION_SUSPENSIONS, suspensions, LossCause::OF_SUSPENSIONS.map(LossCause::label));
+    text.causes(&catalog::LOSSES, losses, LossCause::OF_LOSSES.map(LossCause::label));
+    text.causes(&catalog::SESSION_EXPIRIES, expiries, ExpiryCause::ALL.map(ExpiryCause::label));
+    text.causes(&catalog::GROUP_ELECTIONS, elections, election_causes());
     let memberships = scrape.memberships.map(|(presence, number)| ([presence_label(presence)], count(number)));
     text.family(&catalog::MEMBERSHIPS, memberships);
     text.single(&catalog::CERTIFICATE_EXPIRY, scrape.certificate_expires_s);
@@ -137,6 +145,11 @@ impl Text {
         if let Some(value) = value {
             self.family::<0, &str>(metric, [([], value)]);
         }
+    }
+
+    /// Writes a counter for every cause, also those at 0: Prometheus sees no increase in a series that starts at 1.
+    fn causes(&mut self, metric: &Metric<1>, counter: &CauseCounter, causes: impl IntoIterator<Item = &'static str>) {
+        self.family(metric, causes.into_iter().map(|cause| ([cause], counter.get(cause))));
     }
 
     /// Writes a gauge for each partition with a replica on this member.
@@ -253,6 +266,7 @@ mod tests {
             },
             requests: &requests,
             latencies: &Latencies::default(),
+            causes: &Causes::default(),
             unreachable_members: 0,
             relayed_peers: 1,
             sessions: 2,

@@ -31,6 +31,7 @@ pub(super) fn may_propose(partitions: &Partitions, by: &Caller, request: &peer::
 
 /// Returns whether a client sidecar may propose a command. It may not act for another sidecar, nor decide what a member
 /// or a partition's leader decides.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn is_own(
     body: &[u8],
     may_be: impl Fn(&MemberName) -> bool,
@@ -44,7 +45,10 @@ fn is_own(
         | Command::Recover(_)
         | Command::ExpireEntries
         | Command::ExpireResults => false,
-        Command::Schedule { queue: _, name: _, op } => !matches!(op, ScheduleOp::Advance { .. }),
+        Command::Schedule { queue: _, name: _, op } => match op {
+            ScheduleOp::Advance { .. } => false,
+            ScheduleOp::Set(_) | ScheduleOp::Delete => true,
+        },
         Command::Queue { id: _, op } => match op {
             QueueOp::AdvanceTime => false,
             QueueOp::Consume { session, member: _ } | QueueOp::ConsumeWithDetails { session, member: _ } => {
@@ -66,7 +70,16 @@ fn is_own(
             GroupOp::ReleaseTimedOut(_) => false,
             GroupOp::Release(_) => may_release(&name),
             GroupOp::Join { session, .. } | GroupOp::JoinBrief { session, .. } => holds(session),
-            _ => true,
+            GroupOp::Create { .. }
+            | GroupOp::Configure { .. }
+            | GroupOp::Delete
+            | GroupOp::Leave(_)
+            | GroupOp::LeaveAbsent { .. }
+            | GroupOp::SetMetadata { .. }
+            | GroupOp::StepDown { .. }
+            | GroupOp::Promote { .. }
+            | GroupOp::Evict { .. }
+            | GroupOp::SetCandidate { .. } => true,
         },
         Command::Registry(op) => match op {
             RegistryOp::RegisterMember(record) => record.kind == MemberKind::Ephemeral && may_be(&record.name),
@@ -87,14 +100,16 @@ fn is_own(
             | RegistryOp::Reconfigure { .. } => false,
         },
         Command::OpenSession { member, .. } => may_be(&member),
-        Command::CloseSession(session)
-        | Command::Lock { name: _, op: LockOp::Acquire { session, .. } | LockOp::AcquireShare { session, .. } } => {
-            holds(session)
-        }
-        Command::Lock { name: _, op: LockOp::ReserveAll } => false,
-        Command::Map { op: MapOp::Transact(transaction), .. }
-        | Command::FencedMap { op: MapOp::Transact(transaction), .. } => transaction.session.is_none_or(holds),
-        Command::Map { .. } | Command::FencedMap { .. } | Command::Lock { .. } => true,
+        Command::CloseSession(session) => holds(session),
+        Command::Lock { name: _, op } => match op {
+            LockOp::ReserveAll => false,
+            LockOp::Acquire { session, .. } | LockOp::AcquireShare { session, .. } => holds(session),
+            LockOp::Release(_) | LockOp::Reserve | LockOp::Unreserve | LockOp::RaiseTokens(_) => true,
+        },
+        Command::Map { name: _, op } | Command::FencedMap { name: _, fence: _, op } => match op {
+            MapOp::Transact(transaction) => transaction.session.is_none_or(holds),
+            MapOp::Put { .. } | MapOp::Delete { .. } | MapOp::Drop => true,
+        },
     }
 }
 

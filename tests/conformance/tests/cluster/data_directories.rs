@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use coterie_cli::local::{LocalCluster, LocalMember, sharded_groups};
+use coterie_cli::local::{HomeDir, LocalCluster, LocalMember, Plan, sharded_groups};
 use coterie_conformance::harness::{grpc, member_names, prepare_cluster, start, start_cluster};
 use coterie_conformance::wire::JoinParams;
 use coterie_conformance::{Wire, eventually, run};
@@ -81,6 +81,27 @@ fn assert_contains(reason: &str, words: &[&str]) {
 /// Waits until a member with a new data directory votes in every partition.
 pub(crate) async fn wait_until_accepted(cluster: &LocalCluster, index: usize) {
     cluster.wait_member(index, Duration::from_secs(60)).await.unwrap_or_else(|error| panic!("{error}"));
+}
+
+#[test]
+fn members_that_all_restart_at_new_addresses_find_each_other() {
+    run(async {
+        let directory = tempfile::tempdir().expect("a directory");
+        let plan = Plan { home: HomeDir::At(directory.path().to_owned()), ..Plan::new(3) };
+        let before = LocalCluster::prepare(&plan).expect("prepare");
+        start(&before, [0, 1, 2]).await;
+        grpc(&before, 0).create("kept", None).await.expect("create");
+        before.stop_all().await.expect("stop");
+
+        // Members 1 and 2 have read the former address of member 3 from the registry when it starts.
+        let after = LocalCluster::prepare(&plan).expect("prepare");
+        assert_ne!(after.member(2).peer_address(), before.member(2).peer_address());
+        start(&after, [0, 1]).await;
+        after.kill(1).expect("kill");
+        start(&after, [2]).await;
+
+        grpc(&after, 2).get("kept").await.expect("the group survived");
+    });
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod failures;
 mod formats;
 mod lifetimes;
 mod lock_names;
+mod losses;
 mod members;
 mod metrics;
 mod names;

@@ -205,3 +205,63 @@ fn a_restore_warns_if_the_new_cluster_has_another_default_partition_group() {
             .await;
     });
 }
+
+#[test]
+fn d19_an_attempt_from_before_a_restore_cannot_write() {
+    run(async {
+        let (directory, cluster) = (tempfile::tempdir().expect("a directory"), start_one().await);
+        let write = |fence: &str| format!("curl -s -X PUT \"$API/maps/m/entries/k?fence=task/g/{fence}\" -d v");
+        let consume =
+            "coterie queue consume g q --count 1 -- sh -c 'echo $COTERIE_TASK/$COTERIE_ATTEMPT >fence' && cat fence";
+        let former = Terminal(&cluster, directory.path());
+        former.exits(0, "coterie group g --create && coterie queue submit g q task").await;
+        former.exits(0, "coterie backup a.backup").await;
+        let before = former.exits(0, consume).await;
+        former.prints(0, &write(&before), "revision").await;
+
+        let cluster = start_one().await;
+        let restored = Terminal(&cluster, directory.path());
+        restored.prints(0, "coterie restore a.backup", "exceed 2^53").await;
+        restored.prints(0, &write(&before), "began before a restore").await;
+        // The restored task, and then a new one.
+        for _ in 0..2 {
+            let fence = restored.exits(0, consume).await;
+            restored.prints(0, &write(&fence), "revision").await;
+            restored.exits(0, "coterie queue submit g q task").await;
+        }
+    });
+}
+
+#[test]
+fn a_restore_counts_expired_entries_drops_them_on_request_and_reports_the_true_end() {
+    run(async {
+        let (directory, cluster) = (tempfile::tempdir().expect("a directory"), start_one().await);
+        let get = |key: &str| format!("curl -si $API/maps/m/entries/{key}");
+        let former = Terminal(&cluster, directory.path());
+        former
+            .exits(
+                0,
+                "coterie map put m long v --ttl 1h && coterie map put m short v --ttl 5s && coterie backup a.backup",
+            )
+            .await;
+        eventually("the entry ends", || async {
+            let response = former.exits(0, &get("short")).await;
+            if response.contains("entry_unknown") { Ok(()) } else { Err(response) }
+        })
+        .await;
+        let end = |response: String| -> u64 {
+            let header = response.lines().find_map(|line| line.strip_prefix("coterie-expires-ms: "));
+            header.expect("the header").trim().parse().expect("a number")
+        };
+        let former_end = end(former.exits(0, &get("long")).await);
+
+        for (flag, message, status) in [("", "since the backup: 1", "200 OK"), ("--drop-expired", "dropped: 1", "404")]
+        {
+            let cluster = start_one().await;
+            let restored = Terminal(&cluster, directory.path());
+            restored.prints(0, &format!("coterie restore a.backup {flag}"), message).await;
+            restored.prints(0, &get("short"), status).await;
+            assert!(end(restored.exits(0, &get("long")).await) > former_end + 1_000, "the time stood still");
+        }
+    });
+}

@@ -1,11 +1,11 @@
 //! What the commands print, and what `coterie up` does when a member dies.
 
-use coterie_client::Client;
+use coterie_client::{Client, JoinOptions};
 use coterie_conformance::{eventually, run};
 use serde_json::Value;
 
 use crate::kill;
-use crate::shell::Shell;
+use crate::shell::{Job, Shell, exits, sh};
 
 #[test]
 fn a_killed_member_is_reported_and_restarted_with_its_data() {
@@ -35,6 +35,20 @@ fn the_log_level_reaches_the_members_and_an_unknown_one_is_rejected() {
         }
         let mut up = shell.spawn("coterie up --log-level DEBUG --members 1 --api-port 0 --json");
         shell.exits(0, &format!("grep -q DEBUG {}", up.json().await["members"][0]["log"])).await;
+    });
+}
+
+#[test]
+fn the_number_of_threads_reaches_the_members() {
+    run(async {
+        for threads in [1, 3] {
+            let line = format!("COTERIE_THREADS={threads} exec coterie up --log debug --members 1 --api-port 0 --json");
+            let mut up = Job::spawn(sh(&line));
+            let log = &up.json().await["members"][0]["log"];
+            exits(sh(&format!("grep -q 'runtime started threads={threads}' {log}")), 0).await;
+        }
+        let message = exits(sh("COTERIE_THREADS=0 coterie up --members 1 --api-port 0 2>&1"), 1).await;
+        assert!(message.contains("COTERIE_THREADS a number from 1 to 64"), "{message}");
     });
 }
 
@@ -84,5 +98,54 @@ fn the_documented_commands_run_and_print_json() {
             let output = shell.exits(0, &format!("coterie -o json {line}")).await;
             assert!(output.parse::<Value>().is_ok(), "{line}: {output}");
         }
+    });
+}
+
+#[test]
+fn text_from_others_is_escaped_in_tables_and_events() {
+    run(async {
+        let (shell, text) = (Shell::new(1).await, "a\u{1b}[2J\u{9b}\u{202e}\nb");
+        let metadata = [("name".to_owned(), text.to_owned())].into();
+        let group = shell.client.group("g");
+        group.create(None).await.expect("create");
+        let mut watch = shell.spawn("coterie group g --watch");
+        watch.line().await;
+        let _member = group.join(JoinOptions { metadata, ..Default::default() }).await.expect("join");
+        shell.client.map("m").put("k", text).await.expect("put");
+        let (members, entries) = (shell.exits(0, "coterie group g").await, shell.exits(0, "coterie map list m").await);
+        for shown in [watch.line().await, members, entries] {
+            assert!(shown.contains(r"a\u{1b}[2J\u{9b}\u{202e}\nb"), "{shown}");
+        }
+    });
+}
+
+#[test]
+fn keys_are_escaped_on_a_terminal_and_unchanged_in_a_pipe() {
+    run(async {
+        let (shell, key) = (Shell::new(1).await, "a\u{202e}b");
+        shell.client.map("m").put(key, "value").await.expect("put");
+        assert_eq!(shell.exits(0, "coterie map list m --keys").await, key);
+        let shown = shell.exits(0, "script -qec 'coterie map list m --keys' /dev/null").await;
+        assert!(shown.contains(r"a\u{202e}b"), "{shown}");
+    });
+}
+
+#[test]
+fn a_closed_output_skips_no_work_with_the_status_0() {
+    run(async {
+        let shell = Shell::new(1).await;
+        // The only reader of descriptor 4 is closed.
+        let closed = |line: &str| format!("rm -f pipe; mkfifo pipe; exec 3<>pipe 4>pipe 3<&-; {line} >&4");
+        shell.exits(0, "coterie backup backups && coterie backup backups && coterie group g --create").await;
+        for (status, line) in
+            [(0, "coterie backup backups --keep 1"), (1, "coterie backup backups --keep 1 >/dev/full; exit")]
+        {
+            shell.exits(status, &closed(line)).await;
+            assert_eq!(shell.exits(0, "ls backups | wc -l").await, "1", "{line}");
+        }
+        shell.exits(0, &closed("coterie group g --watch")).await;
+        shell.client.group("g").queue("q").submit("task").await.expect("submit");
+        shell.exits(1, &closed("coterie queue consume g q --count 1")).await;
+        shell.exits(1, &closed("coterie up --members 1 --api-port 0")).await;
     });
 }

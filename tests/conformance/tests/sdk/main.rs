@@ -16,5 +16,6 @@ mod proxy;
 mod schedules;
 mod shares;
 mod tasks;
+mod testing;
 mod transactions;
 mod worker;

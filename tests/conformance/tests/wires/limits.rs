@@ -204,7 +204,7 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
 }
 
 /// Every path of the HTTP API.
-const PATHS: [&str; 57] = [
+const PATHS: [&str; 58] = [
     "/v1/maps",
     "/v1/locks",
     "/v1/queues",
@@ -241,6 +241,7 @@ const PATHS: [&str; 57] = [
     "/v1/groups/{group}/release",
     "/v1/groups/{group}/self",
     "/v1/groups/{group}/step-down",
+    "/v1/groups/{group}/terms",
     "/v1/groups/{group}/wait",
     "/v1/groups/{group}/watch",
     "/v1/locks/{lock}",

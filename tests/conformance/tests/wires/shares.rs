@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use coterie_conformance::harness::clients;
 use coterie_conformance::wire::CallResult;
-use coterie_conformance::wire::primitives::{acquire, share};
+use coterie_conformance::wire::primitives::{acquire, put, share};
 use coterie_conformance::{Wire, all_wires, unique_name};
 use coterie_proto::v1;
 use futures_util::future::{FutureExt as _, LocalBoxFuture, join_all};
@@ -104,6 +104,15 @@ all_wires! {
             assert!(granted.token == 0 && granted.share != 0, "{permits} of {of}: {granted:?}");
             let seen = b.lock(&lock).await.expect("get");
             assert_eq!((seen.token, seen.shares, seen.permits), (0, 1, permits.into()));
+            for wire in [&a, &b] {
+                let failure = wire.release_lock(&lock, granted.share).await.expect_err("it is no token");
+                failure.assert_rejects("invalid_argument", "token", &["send it as `share`"]);
+            }
+            let failure = a.renew_lock(&lock, granted.share).await.expect_err("it is no token");
+            failure.assert_rejects("invalid_argument", "token", &["send it as `share`"]);
+            let fence = Some(v1::Fence { lock: lock.clone(), token: granted.share, ..Default::default() });
+            let failure = a.put(v1::PutRequest { fence, ..put(&lock, "k", "v") }).await.expect_err("it is no fence");
+            failure.assert_rejects("invalid_argument", "fence", &["acquire the whole lock"]);
             a.release_share(&lock, granted.share).await.expect("release");
         }
         let whole = a.acquire(acquire(&lock, 0, 60_000)).await.expect("acquire");

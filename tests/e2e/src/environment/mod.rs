@@ -1,10 +1,10 @@
 //! The Kubernetes cluster that the scenarios run on.
 //!
-//! | kind | used when | nodes can be killed |
+//! | provider | used when | runs the scenarios that need |
 //! |---|---|---|
-//! | external | `KUBECONFIG` is set | no, unless it is that of tests/kube |
-//! | kind | `kind` and `docker` are installed | yes |
-//! | local | otherwise: tests/kube, which needs root | yes |
+//! | external | `KUBECONFIG` is set, and is not that of the two below | only the operator |
+//! | kind | `kind` is installed, and Docker or Podman responds | also control of the nodes |
+//! | local | otherwise: tests/kube, which needs root | also routes to the pods, or the audit log |
 //!
 //! The [`watchdog`] stops whatever is started here, however this process exits.
 
@@ -12,8 +12,7 @@ mod kind;
 mod local;
 mod watchdog;
 
-pub(crate) use local::{Network, network};
-
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,12 +23,13 @@ use crate::context::LABEL;
 use crate::install::{NAMESPACE, OPERATOR, RELEASE};
 use crate::kube::Kubectl;
 use crate::process;
+use kind::Kind;
 use watchdog::Watchdog;
 
 /// The number of nodes that the scenarios need.
 const NODES: usize = 3;
-/// The name of the control plane's network link in tests/kube.
-const CONTROL_PLANE: &str = "control";
+/// The data directory of a sidecar.
+const DATA: &str = "/var/lib/coterie";
 /// The number of free volumes that a scenario may use.
 const VOLUMES_MIN: usize = 9;
 
@@ -43,13 +43,43 @@ pub(crate) struct Environment {
 }
 
 /// What provides the nodes.
-enum Provider {
+#[derive(Clone, Copy)]
+pub(crate) enum Provider {
     /// Another party, so the nodes cannot be controlled.
     External,
-    /// Docker containers.
-    Kind,
+    /// Containers of Docker or Podman.
+    Kind(Kind),
     /// Network namespaces of this machine.
     Local,
+}
+
+impl Provider {
+    /// Looks up a container's network namespace.
+    pub(crate) fn network(self, node: &str, container: &str) -> Result<Network> {
+        match self {
+            Self::External => bail!("the networks of pods cannot be entered here"),
+            Self::Kind(kind) => kind.network(node, container).map(Network::Kind),
+            Self::Local => local::Network::of(container).map(Network::Local),
+        }
+    }
+}
+
+/// A container's network namespace.
+pub(crate) enum Network {
+    /// One inside a node of kind.
+    Kind(kind::Network),
+    /// One of this machine.
+    Local(local::Network),
+}
+
+impl Network {
+    /// Connects to `address`. Returns `None` if the container is gone. The calling thread may stay in the namespace.
+    pub(crate) fn connect(&self, address: SocketAddr) -> Result<Option<TcpStream>> {
+        match self {
+            Self::Kind(network) => Ok(network.connect(address)),
+            Self::Local(network) => network.connect(address),
+        }
+    }
 }
 
 /// A prepared SIGKILL. The slow lookups are done, so that a scenario can time the kill.
@@ -76,26 +106,24 @@ impl Environment {
         link_plugin().context("link kubectl-coterie")?;
         let external = std::env::var_os("KUBECONFIG").filter(|value| !value.is_empty()).map(PathBuf::from);
         let local = local::kubeconfig()?;
-        match external {
-            Some(kubeconfig) if kubeconfig == local => Self::local(kubeconfig, None),
-            Some(kubeconfig) => Self::external(kubeconfig, keep),
-            None if process::is_installed("kind") && process::is_installed("docker") => {
-                let kubeconfig = kind::up()?;
-                let watchdog = if keep { None } else { Some(Watchdog::start(&kind::down_command())?) };
-                Ok(Self {
-                    kubeconfig,
-                    kubectl: require_program("kubectl")?,
-                    helm: require_program("helm")?,
-                    provider: Provider::Kind,
-                    watchdog,
-                })
-            }
-            None => {
+        match (external, Kind::find()) {
+            (Some(kubeconfig), _) if kubeconfig == local => Self::local(kubeconfig, None),
+            (Some(kubeconfig), Some(kind)) if kubeconfig == kind::kubeconfig() => Self::kind(kind, true),
+            (Some(kubeconfig), _) => Self::external(kubeconfig, keep),
+            (None, Some(kind)) => Self::kind(kind, keep),
+            (None, None) => {
                 let watchdog = if keep { None } else { Some(Watchdog::start(&local::down_command())?) };
                 local::up(NODES)?;
                 Self::local(local, watchdog)
             }
         }
+    }
+
+    fn kind(kind: Kind, keep: bool) -> Result<Self> {
+        let (kubectl, helm) = (require_program("kubectl")?, require_program("helm")?);
+        let watchdog = if keep { None } else { Some(Watchdog::start(&kind.down_command())?) };
+        kind.up().context("start a kind cluster")?;
+        Ok(Self { kubeconfig: kind::kubeconfig(), kubectl, helm, provider: Provider::Kind(kind), watchdog })
     }
 
     fn local(kubeconfig: PathBuf, watchdog: Option<Watchdog>) -> Result<Self> {
@@ -119,7 +147,7 @@ impl Environment {
     pub(crate) fn describe(&self) -> String {
         let kind = match self.provider {
             Provider::External => "an external cluster",
-            Provider::Kind => "kind",
+            Provider::Kind(_) => "kind",
             Provider::Local => "tests/kube",
         };
         format!("{kind}, KUBECONFIG={}", self.kubeconfig.display())
@@ -170,7 +198,7 @@ impl Environment {
             Provider::External => {
                 bail!("an external cluster pulls its images: push the image and name it with COTERIE_E2E_IMAGE")
             }
-            Provider::Kind => kind::load(archive),
+            Provider::Kind(kind) => kind.load(archive),
             Provider::Local => local::run(&["load", &archive.to_string_lossy()]),
         }
     }
@@ -179,7 +207,7 @@ impl Environment {
     pub(crate) fn kill_node(&self, node: &str) -> Result<()> {
         match self.provider {
             Provider::External => bail!("nodes cannot be killed here"),
-            Provider::Kind => kind::kill_node(node),
+            Provider::Kind(kind) => kind.kill_node(node),
             Provider::Local => local::run(&["kill", node]),
         }
     }
@@ -188,81 +216,128 @@ impl Environment {
     pub(crate) fn start_node(&self, node: &str) -> Result<()> {
         match self.provider {
             Provider::External => bail!("nodes cannot be started here"),
-            Provider::Kind => kind::start_node(node),
+            Provider::Kind(kind) => kind.start_node(node),
             Provider::Local => local::run(&["start", node]),
         }
     }
 
     /// Disconnects a node from the network. The node keeps running.
     pub(crate) fn cut_node(&self, node: &str) -> Result<()> {
-        self.set_link("cut", node)
+        match self.provider {
+            Provider::External => bail!("nodes cannot be cut off here"),
+            Provider::Kind(kind) => kind.cut(node),
+            Provider::Local => local::run(&["cut", node]),
+        }
     }
 
     /// Reconnects a node.
     pub(crate) fn heal_node(&self, node: &str) -> Result<()> {
-        self.set_link("heal", node)
+        match self.provider {
+            Provider::External => bail!("nodes cannot be reconnected here"),
+            Provider::Kind(kind) => kind.heal(node),
+            Provider::Local => local::run(&["heal", node]),
+        }
     }
 
     /// Disconnects the API server and DNS. All nodes and pods keep running.
     pub(crate) fn cut_control_plane(&self) -> Result<()> {
-        self.set_link("cut", CONTROL_PLANE)
+        self.cut_node(self.control_plane())
     }
 
     /// Reconnects the API server and DNS.
     pub(crate) fn heal_control_plane(&self) -> Result<()> {
-        self.set_link("heal", CONTROL_PLANE)
+        self.heal_node(self.control_plane())
     }
 
-    fn set_link(&self, action: &str, node: &str) -> Result<()> {
+    fn control_plane(&self) -> &'static str {
+        if self.is_local() { "control" } else { kind::CONTROL_PLANE }
+    }
+
+    /// Returns whether the cluster is that of tests/kube.
+    pub(crate) fn is_local(&self) -> bool {
+        matches!(self.provider, Provider::Local)
+    }
+
+    /// Returns what provides the nodes.
+    pub(crate) fn provider(&self) -> Provider {
+        self.provider
+    }
+
+    /// Runs a script on a node, as root.
+    pub(crate) fn run_on_node(&self, node: &str, script: &str) -> Result<String> {
         match self.provider {
-            Provider::External | Provider::Kind => bail!("nodes cannot be cut off here"),
-            Provider::Local => local::run(&[action, node]),
+            Provider::External => bail!("nodes cannot be entered here"),
+            Provider::Kind(kind) => process::run(&mut kind.shell(node, script), None),
+            Provider::Local => process::run(Command::new("bash").args(["-euc", script]), None),
         }
     }
 
-    /// Returns whether this process can enter the network namespaces of pods.
-    pub(crate) fn can_enter_pod_networks(&self) -> bool {
-        matches!(self.provider, Provider::Local)
+    /// Returns the ID that a container's first process has on its node.
+    fn process_of(&self, node: &str, container: &str) -> Result<i32> {
+        match self.provider {
+            Provider::External => bail!("processes cannot be reached here"),
+            Provider::Kind(kind) => kind.process_of(node, container),
+            Provider::Local => local::process_of(container),
+        }
     }
 
     /// Prepares the kill of a container's first process.
     pub(crate) fn kill_container(&self, node: &str, container: &str) -> Result<Kill> {
+        let process = self.process_of(node, container)?;
         match self.provider {
-            Provider::External => bail!("processes cannot be killed here"),
-            Provider::Kind => kind::kill_container(node, container).map(Kill::Command),
-            Provider::Local => local::process_of(container).map(Kill::Process),
+            Provider::Kind(kind) => Ok(Kill::Command(kind.shell(node, &format!("kill -9 {process}")))),
+            Provider::External | Provider::Local => {
+                Pid::from_raw(process).map(Kill::Process).context("no process is 0")
+            }
         }
     }
 
     /// Exhausts a container's memory from another process, so that the kernel kills the container's first process.
-    pub(crate) fn exhaust_memory(&self, container: &str) -> Result<()> {
-        match self.provider {
-            Provider::Local => local::exhaust_memory(local::process_of(container)?),
-            Provider::External | Provider::Kind => bail!("memory can be exhausted in tests/kube only"),
-        }
+    pub(crate) fn exhaust_memory(&self, node: &str, container: &str) -> Result<()> {
+        let process = self.process_of(node, container)?;
+        // In cgroup v1 each controller has its own hierarchy, and only v2 has no name (cgroups(7)).
+        let script = format!(
+            r#"group=$(sed -n 's|^[0-9]*:memory:|/sys/fs/cgroup/memory|p' /proc/{process}/cgroup)
+            group=${{group:-$(sed -n 's|^0::|/sys/fs/cgroup|p' /proc/{process}/cgroup)}}
+            echo 1000 > /proc/{process}/oom_score_adj
+            (echo $BASHPID > "$group/cgroup.procs" && exec tail /dev/zero) || [ $? = 137 ]"#
+        );
+        self.run_on_node(node, &script).map(drop).context("exhaust the container's memory")
     }
 
     /// Starts enforcing NetworkPolicies.
     pub(crate) fn enforce_policies(&self) -> Result<()> {
         match self.provider {
+            Provider::External => bail!("policy enforcement cannot be controlled here"),
+            // kindnet always enforces them.
+            Provider::Kind(_) => Ok(()),
             Provider::Local => local::run(&["enforce"]),
-            Provider::External | Provider::Kind => bail!("policy enforcement can be controlled in tests/kube only"),
         }
     }
 
     /// Creates one volume of this size on each node, as a file system that can fill up. A claim of that size binds it.
     pub(crate) fn create_small_volumes(&self, size: &str) -> Result<()> {
         match self.provider {
+            Provider::External => bail!("volumes cannot be created here"),
+            Provider::Kind(kind) => self.kubectl().apply(&kind.create_small_volumes(size)?).map(drop),
             Provider::Local => local::run(&["volumes", size]),
-            Provider::External | Provider::Kind => bail!("volumes can be created in tests/kube only"),
         }
     }
 
-    /// Returns the host path of a file in a running container.
-    pub(crate) fn path_in(&self, container: &str, path: &str) -> Result<PathBuf> {
+    /// Fills the small volume of a sidecar's container with a file, and returns the file's path on the node.
+    pub(crate) fn fill_volume(&self, node: &str, container: &str) -> Result<String> {
+        let filler = format!("/proc/{}/root{DATA}/filler", self.process_of(node, container)?);
+        let fill = format!("LC_ALL=C head --bytes 1G /dev/zero 2>&1 >{filler} | grep 'No space left'");
+        self.run_on_node(node, &fill).context("the volume did not fill up")?;
+        Ok(filler)
+    }
+
+    /// Makes a program of this machine available on every node, and returns its path there.
+    pub(crate) fn share_program(&self, program: &Path) -> Result<PathBuf> {
         match self.provider {
-            Provider::Local => local::path_in(local::process_of(container)?, path),
-            Provider::External | Provider::Kind => bail!("container files can be reached in tests/kube only"),
+            Provider::External => bail!("files cannot be copied to the nodes here"),
+            Provider::Kind(kind) => kind.copy_program(program),
+            Provider::Local => Ok(program.to_owned()),
         }
     }
 
@@ -270,13 +345,13 @@ impl Environment {
     pub(crate) fn audit_log(&self) -> Result<String> {
         match self.provider {
             Provider::Local => local::log("audit"),
-            Provider::External | Provider::Kind => bail!("the audit log can be read in tests/kube only"),
+            Provider::External | Provider::Kind(_) => bail!("the audit log can be read in tests/kube only"),
         }
     }
 
     /// Creates volumes if too few are free for a scenario.
     pub(crate) fn ensure_volumes(&self) -> Result<()> {
-        if !matches!(self.provider, Provider::Local) {
+        if !self.is_local() {
             return Ok(());
         }
         let volumes = self.kubectl().list("persistentvolumes", "")?;
@@ -322,7 +397,7 @@ fn link_plugin() -> std::io::Result<()> {
 
 fn require_program(program: &str) -> Result<PathBuf> {
     if !process::is_installed(program) {
-        bail!("{program} is missing: install it, or unset KUBECONFIG to use tests/kube, which brings its own");
+        bail!("{program} is missing: install it, or use tests/kube, which brings its own");
     }
     Ok(PathBuf::from(program))
 }

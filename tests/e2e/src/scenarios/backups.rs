@@ -25,6 +25,7 @@ pub(super) fn scheduled_backups(context: &Context<'_>) -> Result<()> {
         context.step(&page.run(context, heading)?);
     }
     check_retention(context)?;
+    check_evicted_job(context)?;
 
     schedule_failing(context)?;
     let shown = shell(context, "kubectl coterie status; kubectl coterie check")?;
@@ -79,6 +80,33 @@ pub(super) fn schedule_failing(context: &Context<'_>) -> Result<()> {
     let message = context.kube.wait_event(("ScheduledBackup", "broken"), "BackupFailed", READY_TIMEOUT)?;
     ensure!(message.contains("/secrets/missing/passphrase"), "the event does not name the Secret: {message}");
     Ok(())
+}
+
+/// Evicts the pod of a backup while it waits for its claim.
+fn check_evicted_job(context: &Context<'_>) -> Result<()> {
+    let backup = json!({
+        "apiVersion": "coterie.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "evicted"},
+        "spec": {"clusterRef": {"name": CLUSTER}, "storage": {"claimName": "late"}},
+    });
+    context.kube.apply(&backup.to_string())?;
+    let pod = poll::until("the Job's pod", READY_TIMEOUT, || {
+        let mut pods = context.kube.pods("coterie.dev/role=backup")?.into_iter();
+        pods.find(|pod| pod.name.starts_with("evicted-")).context("there is none")
+    })?;
+    let (name, namespace) = (&pod.name, context.kube.namespace());
+    let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
+    shell(
+        context,
+        &format!("echo '{eviction}' | kubectl create --raw /api/v1/namespaces/{namespace}/pods/{name}/eviction -f -"),
+    )?;
+
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let claim =
+        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "late"}, "spec": spec});
+    context.kube.apply(&claim.to_string())?;
+    context.kube.wait_condition((BACKUPS, "evicted"), "Complete", "True", READY_TIMEOUT)?;
+    context.step("a backup completed although its first pod was evicted");
+    context.kube.run(&["delete", BACKUPS, "evicted"]).map(drop)
 }
 
 /// Returns the files that the Backups name.

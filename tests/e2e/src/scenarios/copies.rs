@@ -1,17 +1,15 @@
 //! A Cluster on copies of another one's volumes, with the commands of its page.
 
-use std::process::Command;
-
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::context::Context;
+use crate::diagnose;
 use crate::fixture::{self, CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT};
 use crate::manifests::{self, CLUSTER, PARTITION_GROUP};
 use crate::page::Page;
 use crate::poll::{self, seconds};
-use crate::{diagnose, process};
 
 /// A Raft group on a dedicated pod.
 const DEDICATED: &str = "ledger";
@@ -33,7 +31,7 @@ pub(super) fn copied_volumes(context: &Context<'_>) -> Result<()> {
 }
 
 fn check_copy(context: &Context<'_>, original: &Fixture<'_>, restored: &Context<'_>) -> Result<()> {
-    let page = Page::read("docs/operations/volume-snapshots.md")?;
+    let page = Page::read("docs/operations/backup-and-recovery.md")?;
     for claim in context.kube.list("persistentvolumeclaims", "")? {
         copy_volume(&claim, restored)?;
     }
@@ -68,29 +66,26 @@ fn check_copy(context: &Context<'_>, original: &Fixture<'_>, restored: &Context<
     fixture::wait_ready(context)
 }
 
-/// Copies a claim's directory to a free volume of the same node, and claims that in `restored`.
+/// Copies a claim's directory to a new volume on the same node, and claims that in `restored`.
 fn copy_volume(claim: &Value, restored: &Context<'_>) -> Result<()> {
-    restored.environment.ensure_volumes()?;
-    let volumes = restored.kube.list("persistentvolumes", "")?;
-    let source = volumes
-        .iter()
-        .find(|volume| volume["metadata"]["name"] == claim["spec"]["volumeName"])
-        .context("the claim has no volume")?;
-    let is_alike = |volume: &&Value| {
-        // Other scenarios leave volumes of a few hundred MiB.
-        volume["spec"]["capacity"]["storage"].as_str().is_some_and(|size| size.ends_with("Gi"))
-            && ["nodeAffinity", "storageClassName"].iter().all(|key| volume["spec"][key] == source["spec"][key])
-    };
-    let target = volumes
-        .iter()
-        .filter(is_alike)
-        .find(|volume| volume["spec"]["claimRef"].is_null())
-        .context("no volume is free")?;
-    let [from, to] =
-        [source, target].map(|volume| volume["spec"]["local"]["path"].as_str().context("a volume is not local"));
-    process::run(Command::new("cp").args(["--archive", "--no-target-directory", from?, to?]), None)?;
+    let source = claim["spec"]["volumeName"].as_str().context("the claim has no volume")?;
+    let mut spec = restored.kube.get("persistentvolume", source)?["spec"].take();
+    let here = &spec["nodeAffinity"]["required"]["nodeSelectorTerms"][0]["matchExpressions"][0]["values"][0];
+    let node = here.as_str().context("the volume has no node")?.to_owned();
+
+    let kind = if spec["local"].is_object() { "local" } else { "hostPath" };
+    let path = spec[kind]["path"].as_str().context("the volume is no directory of its node")?.to_owned();
+    restored.environment.run_on_node(&node, &format!("cp --archive '{path}' '{path}-copy'"))?;
+
+    let name = format!("{source}-copy");
+    spec[kind]["path"] = json!(format!("{path}-copy"));
+    spec["claimRef"] = json!({"namespace": restored.kube.namespace(), "name": claim["metadata"]["name"]});
+    spec["persistentVolumeReclaimPolicy"] = json!("Retain");
+    let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec});
+    restored.kube.apply(&volume.to_string())?;
+
     let mut copy = as_restored(claim);
-    copy["spec"]["volumeName"] = target["metadata"]["name"].clone();
+    copy["spec"]["volumeName"] = json!(name);
     restored.kube.apply(&copy.to_string())?;
     restored.kube.run(&["wait", "pvc", "--all", "--for=jsonpath={.status.phase}=Bound", "--timeout=60s"]).map(drop)
 }

@@ -23,10 +23,10 @@ pub(crate) struct Scenario {
 pub(crate) enum Needs {
     /// An installed operator.
     Operator,
-    /// The operator, and nodes or processes that can be killed.
+    /// The operator, and nodes that can be killed, cut off and entered.
     Nodes,
-    /// Also pods that this machine can reach while their node is disconnected.
-    PodNetworks,
+    /// Also what only tests/kube has: routes from this machine to the pods, and an audit log.
+    Local,
     /// Nothing: the scenario installs the operator.
     NoOperator,
 }

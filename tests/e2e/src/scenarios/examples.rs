@@ -14,7 +14,7 @@ use crate::manifests::GROUP;
 use crate::poll::{self, seconds};
 
 /// The image in the example manifests, which the image under test replaces.
-const EXAMPLE_IMAGE: &str = "ghcr.io/coterie-dev/coterie:0.2.0";
+const EXAMPLE_IMAGE: &str = "localhost/coterie:0.2.0";
 
 pub(super) fn helm_install_apply_elect(context: &Context<'_>) -> Result<()> {
     let started = Instant::now();

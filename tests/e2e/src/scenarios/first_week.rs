@@ -10,8 +10,8 @@ use crate::kube::ExpectedCondition;
 use crate::manifests::{CLUSTER, GROUP, PARTITION_GROUP, cluster, partition_group, sidecars_alone};
 use crate::poll::{self, seconds};
 
-/// The timeout that covers the StatefulSet controller's backoff after it failed to create a pod.
-const POD_RETRY_TIMEOUT: std::time::Duration = seconds(180);
+/// How soon a Cluster is ready once its pods are admitted.
+const POD_RETRY_TIMEOUT: std::time::Duration = seconds(30);
 
 pub(super) fn quota_and_limits(context: &Context<'_>) -> Result<()> {
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": {"pods": "2"}}});
@@ -66,7 +66,7 @@ pub(super) fn sidecar_out_of_memory(context: &Context<'_>) -> Result<()> {
     let fixture = Fixture::apply(context)?;
     let pod = fixture.pods()?.into_iter().next().context("there is a pod")?;
     let application = fixture.application_container(&pod.name)?;
-    context.environment.exhaust_memory(&container(&context.kube, &pod.name, "coterie")?)?;
+    context.environment.exhaust_memory(&pod.node, &container(&context.kube, &pod.name, "coterie")?)?;
     let expected = ExpectedCondition { condition: "Warning", status: "True", reason: "SidecarOutOfMemory" };
     let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, seconds(60))?;
     ensure!(message.contains(&pod.name), "the condition does not name the pod: {message}");

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::api::number;
 use crate::context::Context;
 use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture};
-use crate::http::Connection;
+use crate::http::Client;
 use crate::manifests::{CLUSTER, GROUP};
 use crate::poll::{self, seconds};
 use crate::tunnel::Tunnel;
@@ -84,8 +84,7 @@ pub(super) fn leader_has_a_service(context: &Context<'_>) -> Result<()> {
 /// Returns when a new connection to the Service first reached the leader of `term`.
 fn reached_leader(from: &Tunnel, term: u64) -> Result<Instant> {
     poll::until("a new connection to reach the leader", seconds(15), || {
-        let mut connection = Connection::open(from.port(), seconds(1))?;
-        let response = connection.request("GET", "/leader", None)?.ok()?;
+        let response = Client::new(from.port(), seconds(1)).request("GET", "/leader", None)?.ok()?;
         ensure!(
             response["leads"] == json!(true) && number(&response["term"]) == Some(term),
             "the response is {response}"

@@ -6,29 +6,36 @@ use serde_json::json;
 use super::examples::apply_example;
 use crate::api::Api;
 use crate::context::Context;
-use crate::fixture::{CLUSTERS, Fixture, READY_TIMEOUT, RECOVERIES};
+use crate::fixture::{CLUSTERS, ELECTION_TIMEOUT, Fixture, READY_TIMEOUT, RECOVERIES};
 use crate::manifests::{CLUSTER, GROUP};
 use crate::page::Page;
 use crate::poll::{self, seconds};
 use crate::process;
 
+/// Runs the steps that work on any cluster. tests/e2e/kind.sh runs the others.
 pub(super) fn quick_start_page(context: &Context<'_>) -> Result<()> {
+    // The manifests have only the fields that a reader needs, which the level `restricted` rejects.
+    let baseline = "pod-security.kubernetes.io/enforce=baseline";
+    context.kube.run(&["label", "namespace", context.kube.namespace(), "--overwrite", baseline])?;
     let page = Page::read("docs/quickstart-kubernetes.md")?;
-    page.run(context, "2. Install the operator")?;
-    ensure_shows(&page.run(context, "3. Create a Cluster")?, &["READY", "STATUS", "LEADERS", "3/3", "Running"])?;
+    page.run(context, "On a cluster of your own")?;
 
-    let fixture = Fixture::applied(context)?;
-    let before = fixture.wait_complete(0)?;
-    ensure_shows(&page.run(context, "4. Find the application's leader")?, &["SIDECAR", "*"])?;
+    let group = |above: u64, pods: usize| {
+        poll::until("a leader among the Deployment's pods", ELECTION_TIMEOUT, || {
+            let view = Api::open(&context.kube, "demo-0")?.group(GROUP)?;
+            let leads = view.leader.as_ref().is_some_and(|pod| pod.starts_with("workers-"));
+            ensure!(leads && view.term > above && view.members.len() == pods, "the group is {}", view.raw);
+            Ok(view)
+        })
+    };
+    let before = group(0, 3)?;
+    let leader = before.leader.clone().unwrap_or_default();
+    ensure_shows(&page.run(context, "2. See what runs")?, &["3/3", "Running", "SIDECAR", "*", &leader])?;
 
-    let output = page.run(context, "5. Delete the leader's pod")?;
-    let after = fixture.wait_complete(before.term)?;
+    let output = page.run(context, "3. Delete the leader's pod")?;
+    let after = group(before.term, 3)?;
     ensure!(after.leader != before.leader, "the leader did not change: {}", after.raw);
-    ensure_shows(&output, &[&format!("term {}", after.term)])?;
-
-    fixture.wait_ready()?;
-    page.run(context, "6. Clean up")?;
-    ensure_no_claims(context)
+    ensure_shows(&output, &[&format!("term {}", after.term)])
 }
 
 pub(super) fn operations_pages(context: &Context<'_>) -> Result<()> {

@@ -12,7 +12,7 @@ use crate::environment::repository;
 use crate::fixture::{
     CLUSTERS, ELECTION_TIMEOUT, Fixture, PARTITION_GROUPS, READY_TIMEOUT, events, patch_spec, wait_ready, wait_reason,
 };
-use crate::http::Connection;
+use crate::http::Client;
 use crate::manifests::{CLUSTER, GROUP, cluster, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -96,7 +96,7 @@ pub(super) fn volumes_come_along(context: &Context<'_>) -> Result<()> {
     let mut object = sidecars_alone(CLUSTER);
     object["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "files"}, "spec": spec}]);
     // Only tests/kube is known to have no volume of that size, and no expansion.
-    let is_limited = context.environment.can_enter_pod_networks();
+    let is_limited = context.environment.is_local();
     object["spec"]["storage"]["size"] = json!(if is_limited { "9Ti" } else { "1Gi" });
     context.kube.apply(&object.to_string())?;
     if is_limited {
@@ -122,7 +122,7 @@ pub(super) fn chart_moves_in(context: &Context<'_>) -> Result<()> {
     let address = context.kube.get("service", "shop")?["spec"]["clusterIP"].take();
     let service =
         Tunnel::to_address(context, "client", format!("{}:8080", address.as_str().unwrap_or_default()).parse()?)?;
-    let request = || Connection::open(service.port(), seconds(5))?.request("GET", "/healthz", None)?.ok();
+    let request = || Client::new(service.port(), seconds(5)).request("GET", "/healthz", None)?.ok();
     poll::until("the Service to respond", READY_TIMEOUT, request)?;
 
     let mut shell = Page::read("docs/operations/migrating.md")?.shell(context, "A Helm chart with a Deployment")?;

@@ -1,7 +1,6 @@
 //! The chart's monitoring bundle under a real Prometheus.
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
@@ -10,7 +9,7 @@ use serde_json::{Value, json};
 use super::reporting::while_cordoned;
 use crate::api::Api;
 use crate::context::Context;
-use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT, container};
+use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT};
 use crate::manifests::{CLUSTER, GROUP, partition_group_in_memory, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -163,10 +162,7 @@ fn neglect_a_cluster(context: &Context<'_>, alerts: &mut AlertWatch<'_>) -> Resu
     alerts.wait_only(&["CoterieCertificatesExpiring", "CoterieMemoryFillingUp"])?;
 
     context.step("its volume fills up");
-    let data = context.environment.path_in(&container(&context.kube, &pod, "coterie")?, "/var/lib/coterie")?;
-    let filled =
-        std::io::copy(&mut std::io::repeat(0).take(256 << 20), &mut std::fs::File::create(data.join("filler"))?);
-    ensure!(filled.is_err(), "the volume did not fill up");
+    super::outages::fill_volume(context, &pod)?;
     for alert in ["CoterieVolumeFillingUp", "CoterieWritesRejected", "CoterieClusterDegraded"] {
         alerts.wait_firing(alert, NEGLECTED)?;
     }

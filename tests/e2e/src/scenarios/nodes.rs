@@ -67,7 +67,7 @@ fn kill_leaders_node(context: &Context<'_>, fixture: &Fixture<'_>, placement: Le
 pub(super) fn wait_restarted(fixture: &Fixture<'_>, before: &Pod) -> Result<()> {
     poll::until(&format!("{} to be ready again", before.name), READY_TIMEOUT, || {
         let pod = fixture.pod(&before.name)?;
-        ensure!(pod.ready && (pod.uid != before.uid || pod.ip != before.ip), "it is {pod:?}");
+        ensure!(pod.ready && pod.containers != before.containers, "it is {pod:?}");
         Ok(())
     })
 }

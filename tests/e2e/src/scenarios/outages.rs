@@ -8,7 +8,7 @@ use serde_json::json;
 use super::histories::{check_histories, with_clients};
 use crate::api::Api;
 use crate::context::Context;
-use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, READY_TIMEOUT, container};
+use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, READY_TIMEOUT, container, container_in};
 use crate::kube::{ExpectedCondition, condition};
 use crate::manifests::{CLUSTER, sidecars_alone};
 use crate::page::Page;
@@ -18,7 +18,6 @@ use crate::poll::{self, seconds};
 const OUTAGE: Duration = seconds(30);
 /// The smallest volume that a Cluster may request.
 const SMALL: &str = "256Mi";
-const DATA: &str = "/var/lib/coterie";
 
 pub(super) fn api_server_away(context: &Context<'_>) -> Result<()> {
     with_clients(context, &Fixture::apply(context)?, |context, fixture, runtime, clients| {
@@ -60,10 +59,7 @@ pub(super) fn volume_full(context: &Context<'_>) -> Result<()> {
     let entry = "/v1/maps/settings/entries/colour";
     api.request("PUT", entry, Some(&json!("blue")))?.ok().context("write")?;
 
-    let data = context.environment.path_in(&container(&context.kube, &pod, "coterie")?, DATA)?;
-    let filler = data.join("filler");
-    let filled = std::fs::File::create(&filler).and_then(|mut file| std::io::copy(&mut std::io::repeat(0), &mut file));
-    ensure!(filled.is_err(), "the volume did not fill up");
+    let (node, filler) = fill_volume(context, &pod)?;
     let expected = ExpectedCondition { condition: "Degraded", status: "True", reason: "WritesRefused" };
     let message = context.kube.wait_reported(CLUSTER_KIND, CLUSTER, expected, seconds(60))?;
     context.step(&format!("the condition says: {message}"));
@@ -71,9 +67,17 @@ pub(super) fn volume_full(context: &Context<'_>) -> Result<()> {
     ensure!(rejected.is_err(), "a full volume accepted a write");
     ensure!(api.request("GET", entry, None)?.ok()? == json!("blue"), "the written value is missing");
 
-    std::fs::remove_file(&filler).context("free the volume")?;
+    context.environment.run_on_node(&node, &format!("rm {filler}")).context("free the volume")?;
     context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
     api.request("PUT", entry, Some(&json!("red")))?.ok().context("write after freeing space").map(drop)
+}
+
+/// Fills a member's small volume with a file. Returns the node, and the file's path there.
+pub(super) fn fill_volume(context: &Context<'_>, pod: &str) -> Result<(String, String)> {
+    let pod = context.kube.get("pod", pod)?;
+    let node = pod["spec"]["nodeName"].as_str().context("the pod has no node")?;
+    let filler = context.environment.fill_volume(node, &container_in(&pod, "coterie")?)?;
+    Ok((node.to_owned(), filler))
 }
 
 pub(super) fn default_deny(context: &Context<'_>) -> Result<()> {

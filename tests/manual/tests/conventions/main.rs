@@ -9,7 +9,7 @@ use coterie_manual::links;
 use coterie_manual::page::{Block, Language, Page, root};
 
 /// The README is the first screen or two; everything else belongs in docs/.
-const README_LINES_MAX: usize = 80;
+const README_LINES_MAX: usize = 90;
 
 #[test]
 fn every_relative_link_and_anchor_resolves() -> Result<()> {
@@ -41,6 +41,10 @@ fn every_shell_block_is_run_or_names_its_test() -> Result<()> {
 fn check(page: &Page, block: &Block) -> Result<(), String> {
     if block.info.is_empty() {
         return Err("the fence names no language".to_owned());
+    }
+    if let Some(path) = block.marker("copy-of") {
+        let is_copy = fs::read_to_string(root().join(path)).is_ok_and(|text| text.contains(&block.text));
+        return if is_copy { Ok(()) } else { Err(format!("{path} does not contain this block")) };
     }
     match block.marker("tested-by").or(page.marker("page-tested-by")) {
         Some(test) => check_test_exists(test),

@@ -82,6 +82,10 @@ async fn run_on(handle: Group, call: &Arc<Call>) -> Outcome {
             });
             return Err(subscription.failed().await);
         }
+        "group.lead" => {
+            let answer = handle.lead(options, |term| call.call_back(json!({"term": term.0}))).await?;
+            return answer.error.map_or(Ok(answer.result), |_| Err(rejection("callback_failed")));
+        }
         "barrier.enter" => joined(barrier.enter(options).await?),
         "barrier.wait" => json!(barrier.wait().await.map(drop)?),
         "messages.send" => json!(messages.send(id, request.value()).await?.map(text)),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from types import TracebackType
 from typing import Self, TypeVar
 
@@ -96,6 +96,12 @@ class Group(Handle[aio.Group]):
     messages = handle(aio.Group.messages, Messages)
     barrier = handle(aio.Group.barrier, Barrier)
     worker = handle(aio.Group.worker, Worker)
+
+    def lead(self, work: Callable[[aio.Term], T], metadata: Mapping[str, str] | None = None, *, zone: str = "") -> T:
+        """Joins, and runs `work(term)` in this thread as `Member.lead` does; see `coterie.Group.lead`."""
+        check_plain("work", work)
+        group = self._unwrap()
+        return run(lambda: group.lead(lambda term: in_caller(lambda: work(term)), metadata, zone=zone))
 
     def on_leader(self, callback: Callable[[aio.MemberId | None, aio.Term], object]) -> Subscription:
         """Calls `callback(leader, term)` in another thread at each change; see `coterie.Group.on_leader`."""

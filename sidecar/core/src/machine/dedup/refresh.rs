@@ -42,6 +42,7 @@ impl Machine {
                 | Reply::Consumer { .. }
                 | Reply::Count(_)
                 | Reply::LostAttempts(_)
+                | Reply::Refused(_)
                 | Reply::Transacted(_)
                 | Reply::Schedule(_)
                 | Reply::Configuration(_),

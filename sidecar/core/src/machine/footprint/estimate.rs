@@ -10,6 +10,7 @@ impl Machine {
         self.maps.measure(&mut total);
         self.queues.measure(&mut total);
         self.schedules.measure(&mut total);
+        self.term_histories.measure(&mut total);
         total.add(Overhead::RECORD, self.session_count(), 0);
         for group in self.groups.values() {
             // An empty group has no collections, and its name is also in their index.

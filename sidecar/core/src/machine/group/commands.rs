@@ -59,7 +59,7 @@ impl Machine {
                 let (session, presence, candidate) = (*session, *presence, *candidate);
                 self.join(context, name, &JoinRequest { session, metadata, zone, presence, candidate, is_brief })
             }
-            GroupOp::Leave(member) => self.leave(context, name, *member),
+            GroupOp::Leave(member) | GroupOp::LeaveAbsent { member, cause: _ } => self.leave(context, name, *member),
             GroupOp::Configure { config, if_config_revision, if_term } => {
                 self.with_group(context, name, |group, context| {
                     group.configure(context, *config, *if_config_revision, *if_term)
@@ -198,7 +198,7 @@ impl Machine {
     }
 
     fn check_groups_limit(&self) -> Result<(), Rejection> {
-        let exempt = if self.version >= version::V8 { self.empty_groups.len() } else { 0 };
+        let exempt = if self.version >= version::UNUSED_NAMES { self.empty_groups.len() } else { 0 };
         if self.groups.len() - exempt < GROUPS_MAX {
             return Ok(());
         }

@@ -84,7 +84,7 @@ impl Machine {
         // Any client may send a floor. No backup of a partition that has reached a later timeline could be restored.
         let is_later =
             Timeline::of_generation(generation_of(floor)) > Timeline::of_generation(self.term_floor.0 >> TERM_BITS);
-        if is_later && self.version >= version::V8 {
+        if is_later && self.version >= version::BOUNDED_TOKEN_FLOORS {
             return Err(validate::invalid("token", format_args!("{floor} is of a later timeline than the partition")));
         }
 
@@ -172,6 +172,12 @@ impl Machine {
             Some(_) => LockRequestState::Waiting,
             None => LockRequestState::Ended,
         }
+    }
+
+    /// Returns whether a holder or a waiter with this token has asked for a share.
+    pub fn is_lock_share(&self, name: &LockName, token: Token) -> bool {
+        let lock = self.locks.get(name);
+        lock.is_some_and(|lock| lock.position(token).is_some_and(|position| lock.queue[position].share.is_some()))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Validates and applies the commands of maps.
 
-use crate::command::{EntryChange, Fence, FenceSource, MapOp, Outcome};
+use crate::command::{EntryChange, Fence, FenceSource, MapOp, Outcome, Refusal, Reply};
 use crate::ids::{MapName, PrimitiveKind};
-use crate::limits::ENTRY_TIME_LOST_MS_MAX;
+use crate::limits::{ENTRY_TIME_LOST_MS_MAX, NAME_BYTES_MAX};
 use crate::machine::Machine;
 use crate::machine::context::ApplyContext;
 use crate::{validate, version};
@@ -52,18 +52,22 @@ impl Machine {
     ) -> Outcome {
         self.check_holds_primitives()?;
         validate::name("map", name.as_str())?;
-        if context.version >= version::V8 && matches!(op, MapOp::Put { .. } | MapOp::Transact(_)) {
+        if context.version >= version::UNUSED_NAMES && matches!(op, MapOp::Put { .. } | MapOp::Transact(_)) {
             self.maps.make_room_for(name);
+        }
+
+        // The entry holds the fence, so nothing would be left to reject an earlier attempt.
+        if let Some(refusal) = task.and_then(|_| refuse_deletion(op)) {
+            if context.version >= version::REFUSALS {
+                return Ok(Reply::Refused(refusal));
+            }
+            let stored_text = "is of a task, whose attempts the entry remembers that they wrote: write an empty value \
+                               instead, or delete without it";
+            return Err(validate::invalid("fence", stored_text));
         }
 
         match op {
             MapOp::Put { key, value, condition } => self.maps.put(context, name, (key, value), *condition, task),
-            // The entry holds the fence, so nothing would be left to reject an earlier attempt.
-            _ if task.is_some() && deletes(op) => Err(validate::invalid(
-                "fence",
-                "is of a task, whose attempts the entry remembers that they wrote: write an empty value instead, or delete \
-                 without it",
-            )),
             MapOp::Delete { key, condition } => self.maps.delete(context, name, key, *condition),
             MapOp::Drop => self.maps.drop(context, name),
             MapOp::Transact(transaction) => {
@@ -83,10 +87,15 @@ impl Machine {
     }
 }
 
-fn deletes(op: &MapOp) -> bool {
-    match op {
-        MapOp::Put { .. } => false,
-        MapOp::Delete { .. } | MapOp::Drop => true,
-        MapOp::Transact(transaction) => transaction.changes.iter().any(|(_, change)| *change == EntryChange::Delete),
-    }
+/// Returns the refusal of a write with a task's fence, if the write deletes anything.
+fn refuse_deletion(op: &MapOp) -> Option<Refusal> {
+    let key = match op {
+        MapOp::Put { .. } => return None,
+        MapOp::Drop => None,
+        MapOp::Delete { key, condition: _ } => Some(key),
+        MapOp::Transact(transaction) => {
+            Some(&transaction.changes.iter().find(|(_, change)| *change == EntryChange::Delete)?.0)
+        }
+    };
+    Some(Refusal::DeletionWithTaskFence { key: key.map(|key| key.chars().take(NAME_BYTES_MAX).collect()) })
 }

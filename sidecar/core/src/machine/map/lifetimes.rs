@@ -94,6 +94,11 @@ impl Maps {
         self.lifetimes.by_deadline.keys().next().map(|(deadline_ms, _)| *deadline_ms)
     }
 
+    /// Returns the number of entries whose deadline lies before this partition time.
+    pub(in crate::machine) fn count_due(&self, time_ms: u64) -> u64 {
+        self.lifetimes.by_deadline.keys().take_while(|(deadline_ms, _)| *deadline_ms < time_ms).count() as u64
+    }
+
     /// Deletes the entries whose deadline has passed, up to the limit of one command.
     pub(in crate::machine) fn expire(&mut self, context: &mut ApplyContext) {
         let due = self.lifetimes.by_deadline.keys().take_while(|(deadline_ms, _)| *deadline_ms < context.time_ms);

@@ -98,7 +98,7 @@ impl Queue {
         });
         let may_have_arrived = |open: &OpenDelivery| received.is_none_or(|received| open.revision <= received);
         let is_crash = held.iter().any(|open| open.progress == Progress::Begun && may_have_arrived(open));
-        let may_park = context.version >= version::V4 && received.is_some();
+        let may_park = context.version >= version::PARKED_TASKS && received.is_some();
         for open in &held {
             let task = self.tasks.get_mut(&open.task).expect("consumers hold tasks that exist");
             // A sidecar reports all starts before it reports the end of their consumer.

@@ -156,7 +156,7 @@ impl Machine {
         let oldest =
             unused.min_by_key(|(_, queue)| (queue.results.has_unread(), queue.last_event)).map(|(id, _)| id.clone());
         let oldest = oldest.ok_or_else(|| {
-            let advice = if context.version >= version::V3 { ", or read their results" } else { "" };
+            let advice = if context.version >= version::PROTECTED_REPLIES { ", or read their results" } else { "" };
             limit_reached(format!(
                 "the partition has {QUEUES_MAX} task queues in use, which is the limit; use fewer names{advice}"
             ))

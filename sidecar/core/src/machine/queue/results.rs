@@ -108,9 +108,9 @@ impl Results {
 
     /// Stores the result of a task that has completed.
     pub(super) fn add(&mut self, context: &ApplyContext, task: TaskId, awaits: AwaitMode, result: TaskResult) {
-        let is_requested = awaits == AwaitMode::Reply && context.version >= version::V3;
+        let is_requested = awaits == AwaitMode::Reply && context.version >= version::PROTECTED_REPLIES;
         let unread = Unread { since_ms: context.time_ms, is_requested };
-        self.insert(context.revision, task, result, (context.version >= version::V2).then_some(unread));
+        self.insert(context.revision, task, result, (context.version >= version::UNREAD_RESULTS).then_some(unread));
         self.trim_read(context);
     }
 
@@ -173,7 +173,8 @@ impl Results {
     }
 
     fn trim_read(&mut self, context: &ApplyContext) {
-        let bytes_max = if context.version >= version::V2 { READ_RESULTS_BYTES_MAX } else { V1_RESULTS_BYTES_MAX };
+        let bytes_max =
+            if context.version >= version::UNREAD_RESULTS { READ_RESULTS_BYTES_MAX } else { V1_RESULTS_BYTES_MAX };
         self.drop_oldest_while(ResultClass::Read, |results, _| {
             let count = results.classes[ResultClass::Read as usize].len();
             let bytes = results.sizes[ResultClass::Read as usize] - count * RESULT_OVERHEAD_BYTES;

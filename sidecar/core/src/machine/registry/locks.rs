@@ -13,7 +13,7 @@ impl ClusterRegistry {
 
     /// Rejects a new lock record from a sidecar that has not seen version 2 yet, and so has reserved nothing.
     pub(super) fn check_first_use(&self, address: &PrimitiveAddress, version: u32) -> Result<(), Rejection> {
-        if version >= version::V2 && is_lock(address) && !self.primitives.contains_key(address) {
+        if version >= version::UNRECORDED_LOCKS && is_lock(address) && !self.primitives.contains_key(address) {
             return Err(outdated(address));
         }
         Ok(())

@@ -28,7 +28,7 @@ impl ClusterRegistry {
         let is_client = presented.kind == MemberKind::Ephemeral;
         upgrade::check_member(presented, if is_client { version::required_of_client(version) } else { version })?;
         validate_member(presented)?;
-        if is_client && version >= version::V8 && !self.members.contains_key(&presented.name) {
+        if is_client && version >= version::CLIENT_FLEETS && !self.members.contains_key(&presented.name) {
             return self.register_client(presented);
         }
 

@@ -45,7 +45,7 @@ impl ClusterRegistry {
                 return Ok(Reply::Primitive(recorded));
             }
             // The record keeps its set, so it must not become ordinary.
-            let keeps_options = context.version >= version::V8 && options == ReplicationOptions::default();
+            let keeps_options = context.version >= version::UNUSED_NAMES && options == ReplicationOptions::default();
             let options = if keeps_options { recorded.options } else { options };
             let record = PrimitiveRecord { since, options, is_deleted: false, ..recorded };
             self.primitives.insert(address.clone(), record);
@@ -97,7 +97,7 @@ impl ClusterRegistry {
     }
 
     fn evict_record(&mut self, address: &PrimitiveAddress, context: &ApplyContext) {
-        if context.version >= version::V8 {
+        if context.version >= version::UNUSED_NAMES {
             if self.primitives.get(address).is_some_and(|record| record.is_default(address)) {
                 self.remember_stem(address, context.revision);
             }
@@ -177,7 +177,7 @@ impl ClusterRegistry {
         }
 
         // The partition group can be deleted as empty, so no client may go on writing under a cached record.
-        if context.version >= version::V8 && !record.is_deleted && self.primitive_count(name) == 0 {
+        if context.version >= version::UNUSED_NAMES && !record.is_deleted && self.primitive_count(name) == 0 {
             self.primitives.set_watermark(name, context.revision);
         }
     }

@@ -27,7 +27,7 @@ impl Machine {
             }
             RestoreOp::Finish(plan) => {
                 self.registry.finish_restore(plan)?;
-                if self.version >= version::V8 {
+                if self.version >= version::UNUSED_NAMES {
                     self.registry.complete_options();
                 }
                 self.revision = self.revision.max(Timeline::of_generation(plan.generation).first_revision());

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{DueTime, Entry, Lifetime, Schedule, Share, TaskResult};
-use crate::ids::{ConsumerId, LockName, MapName, PartitionGroupName, QueueId, Revision, SessionId, TaskId, Term};
+use crate::ids::{
+    ConsumerId, GroupName, LockName, MapName, PartitionGroupName, QueueId, Revision, SessionId, TaskId, Term,
+};
 use crate::machine::Role;
 use crate::machine::dedup::{Client, StoredOutcome};
 use crate::machine::group::{Group, Member};
@@ -16,6 +18,7 @@ use crate::machine::map::Map;
 use crate::machine::queue::{Broadcast, ConsumerLosses, ConsumerMode, Deliveries, Queue, Task};
 use crate::machine::schedules::ScheduleId;
 use crate::machine::sessions::Session;
+use crate::machine::term_history::TermHistory;
 use crate::registry::{MemberRecord, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
 
 /// The snapshot format's version. The bytes of a part never change: a later machine version adds variants at the end of
@@ -73,6 +76,8 @@ pub(super) enum Part<'a> {
     /// This part and the next are of machine version 9.
     ConsumerMode(ConsumerId, ConsumerMode),
     LastError(TaskId, Cow<'a, str>),
+    /// Machine version 10.
+    TermHistory(Cow<'a, GroupName>, Cow<'a, TermHistory>),
 }
 
 /// The scalar state of the machine.

@@ -22,6 +22,7 @@
 //! | lock reservations | |
 //! | task queues | broadcast tasks, tasks, results, keys, consumer losses, deliveries, due times |
 //! | schedules | |
+//! | the recent terms of groups | |
 //! | end: the number of parts | |
 //!
 //! Replicas at the same revision produce the same chunks. Everything is in key order, so neither the order of writes
@@ -40,6 +41,7 @@ use super::map::Map;
 use super::queue::Queue;
 use super::schedules::ScheduleId;
 use super::sessions::Session;
+use super::term_history::TermHistory;
 use crate::chunks::ChunkedMap;
 use crate::command::Schedule;
 use crate::ids::{GroupName, LockName, MapName, QueueId, SessionId};
@@ -74,6 +76,7 @@ pub struct MachineImage {
     reserved_locks: ChunkedMap<Option<LockName>, ()>,
     queues: ChunkedMap<QueueId, Arc<Queue>>,
     schedules: ChunkedMap<ScheduleId, Schedule>,
+    term_histories: ChunkedMap<GroupName, TermHistory>,
 }
 
 impl Machine {
@@ -92,6 +95,7 @@ impl Machine {
             groups,
             releasing: _,
             empty_groups: _,
+            term_histories,
             maps,
             locks,
             reserved_locks,
@@ -126,6 +130,7 @@ impl Machine {
             reserved_locks: reserved_locks.clone(),
             queues: queues.all().clone(),
             schedules: schedules.all().clone(),
+            term_histories: term_histories.all().clone(),
         }
     }
 }
@@ -203,7 +208,8 @@ impl MachineImage {
             queue.chain(deliveries).chain(due_times).chain(modes).chain(last_errors)
         });
         let schedules = self.schedules.iter().map(|(id, schedule)| Part::Schedule(Ref(id), Box::new(Ref(schedule))));
-        let primitives = maps.chain(locks).chain(queues).chain(schedules);
+        let histories = self.term_histories.iter().map(|(group, history)| Part::TermHistory(Ref(group), Ref(history)));
+        let primitives = maps.chain(locks).chain(queues).chain(schedules).chain(histories);
         head.chain(sessions).chain(groups).chain(clients).chain(registry).chain(primitives)
     }
 }

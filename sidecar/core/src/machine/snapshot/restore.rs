@@ -164,7 +164,8 @@ impl Restorer {
 
     /// Restores a part that belongs to no other record. Returns `None` if it is not valid here.
     fn top_level_part(&mut self, part: Part<'_>) -> Option<()> {
-        let Machine { sessions, registry, reserved_locks, schedules, version, .. } = self.machine.as_mut()?;
+        let Machine { sessions, registry, reserved_locks, schedules, term_histories, version, .. } =
+            self.machine.as_mut()?;
         match part {
             Part::Session(id, session) => sessions.restore(id, session.into_owned())?,
             Part::Group(group) => self.open = OpenRecord::Group(group.into_owned()),
@@ -172,7 +173,7 @@ impl Restorer {
             Part::ClusterMember(member) => {
                 registry.sidecar(&member.name).is_none().then_some(())?;
                 registry.members.insert(member.name.clone(), member.into_owned());
-                if *version >= version::V8 {
+                if *version >= version::CLIENT_FLEETS {
                     registry.separate_clients();
                 }
             }
@@ -197,6 +198,7 @@ impl Restorer {
                 self.open = OpenRecord::Queue(id, Box::new(queue));
             }
             Part::Schedule(id, schedule) => schedules.restore(id.into_owned(), (*schedule).into_owned())?,
+            Part::TermHistory(group, history) => term_histories.restore(group.into_owned(), history.into_owned())?,
             Part::End(parts) if parts == self.parts => self.ended = true,
             // An end with a wrong count, or a child part that does not follow its record.
             Part::End(_)
@@ -250,7 +252,7 @@ fn machine_from_head(head: Head) -> Option<Machine> {
         unknown_generations,
         deleted_since_recovery,
     } = head;
-    if version < version::V1 || revision > Revision::MAX {
+    if version < version::FIRST || revision > Revision::MAX {
         return None;
     }
     let registry = ClusterRegistry {

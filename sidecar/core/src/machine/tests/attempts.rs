@@ -74,7 +74,9 @@ fn finish_and_stop(partition: &mut Partition, working: &[Delivery]) {
 
 #[test]
 fn many_graceful_stops_cause_no_dead_letter_from_version_4_on() {
-    for (version, waiting, expected) in [(version::V4, 1, 0), (version::V4, 40, 0), (version::V3, 40, 20)] {
+    for (version, waiting, expected) in
+        [(version::PARKED_TASKS, 1, 0), (version::PARKED_TASKS, 40, 0), (version::PARKED_TASKS - 1, 40, 20)]
+    {
         let (mut partition, session) = at_version(version);
         let working = busy_workers(&mut partition, session, 60);
         submit(&mut partition, waiting, 1, 0);
@@ -266,7 +268,7 @@ fn tasks_held_at_version_1_keep_their_timers_and_their_attempts() {
     submit(&mut partition, 2, 1, 0);
     let timed = submit(&mut partition, 1, 1, HOLD_MS);
     let (consumer, _) = start(&mut partition, session, 3);
-    partition.ok(Command::RaiseVersion(version::V2));
+    partition.ok(Command::RaiseVersion(version::BEGUN_TASKS));
     advance_time(&mut partition, HOLD_MS);
     stop(&mut partition, consumer);
     assert_eq!(dead(&partition), timed);

@@ -12,7 +12,7 @@ fn an_initial_default_replaces_no_record_and_hides_no_primitive() {
     let (mut management, _) = of_one_replica();
     management.ok(first_use("data", "workers"));
     assert_eq!(management.rejected(set("data", true)).code, ErrorCode::NotInThisVersion);
-    management.ok(Command::RaiseVersion(version::V3));
+    management.ok(Command::RaiseVersion(version::DEFAULT_PARTITION_GROUP));
     assert_eq!(management.rejected(set("system", false)).code, ErrorCode::InvalidArgument);
     let delete = registry(RegistryOp::DeletePartitionGroup { name: "data".into(), force: true });
     for (command, default) in [

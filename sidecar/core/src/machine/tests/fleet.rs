@@ -80,12 +80,12 @@ fn clients_that_are_idle_for_the_longest_deadline_make_room() {
 fn from_version_8_a_group_of_ten_thousand_can_make_room_for_a_surge() {
     let allow = |max_members| configure("workers", GroupConfig { max_members, ..GroupConfig::default() });
     let mut partition = Partition::new();
-    partition.ok(Command::RaiseVersion(version::V7));
+    partition.ok(Command::RaiseVersion(version::LARGE_GROUPS - 1));
     let session = partition.session("pod");
     partition.ok(create("workers"));
     assert_eq!(partition.rejected(allow(12_500)).message, "config.max_members: is 12500; choose 1 to 10000");
 
-    partition.ok(Command::RaiseVersion(version::V8));
+    partition.ok(Command::RaiseVersion(version::LARGE_GROUPS));
     assert_eq!(partition.rejected(allow(GROUP_MEMBERS_MAX + 1)).code, ErrorCode::InvalidArgument);
     partition.ok(allow(GROUP_MEMBERS_MAX));
 

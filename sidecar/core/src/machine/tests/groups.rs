@@ -255,7 +255,7 @@ fn a_brief_join_lists_only_the_new_member_also_when_it_is_resent() {
     let (metadata, zone, presence) = (BTreeMap::new(), String::new(), Presence::Stream);
     let brief = op("g", GroupOp::JoinBrief { session, metadata, zone, presence, candidate: true });
     assert_eq!(partition.rejected(brief.clone()).code, ErrorCode::NotInThisVersion);
-    partition.ok(Command::RaiseVersion(version::V2));
+    partition.ok(Command::RaiseVersion(version::BRIEF_JOINS));
     for (command, listed) in [(brief.clone(), 1), (brief, 1), (join("g", session), 2)] {
         let reply = partition.apply(&Envelope { request: Some(request(1, 1_000, 1)), command }).outcome.unwrap();
         let (id, view) = joined(&reply);

@@ -90,7 +90,7 @@ fn members_and_client_sidecars_of_a_cluster_are_bounded() {
     check(machine, (0..CLUSTER_MEMBERS_MAX).map(register), register(CLUSTER_MEMBERS_MAX), register(0));
 
     let clients = (0..crate::limits::CLIENT_SIDECARS_MAX).map(register);
-    let full = std::iter::once(Command::RaiseVersion(version::V8)).chain(clients);
+    let full = std::iter::once(Command::RaiseVersion(version::CLIENT_FLEETS)).chain(clients);
     let member = registry::register(registry::member("m", MemberKind::Persistent, 7, 1, 1));
     check(Machine::management(), full, register(usize::MAX), member);
 }

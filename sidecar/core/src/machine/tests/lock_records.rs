@@ -5,7 +5,7 @@ use super::*;
 use crate::limits::PRIMITIVES_MAX;
 use crate::registry::ReplicationOptions;
 
-const RAISE: Command = Command::RaiseVersion(version::V2);
+const RAISE: Command = Command::RaiseVersion(version::UNRECORDED_LOCKS);
 
 fn raised(generation: u64) -> (Partition, SessionId) {
     let mut partition = Partition::with(Machine::new(generation));

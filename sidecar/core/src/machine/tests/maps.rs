@@ -241,3 +241,21 @@ fn s39_an_entry_rejects_earlier_attempts_of_the_task_that_wrote_it_last() {
         ));
     }
 }
+
+#[test]
+fn a_refusal_is_stored_without_its_words_and_a_retry_gets_them() {
+    let mut partition = Partition::newest();
+    let primitive = Primitive { kind: PrimitiveKind::Group, name: "crew".into() };
+    let source = FenceSource { partition_group: "data".into(), primitive, task: Some(TaskId(7)) };
+    let op = MapOp::Delete { key: "k".into(), condition: Condition::Always };
+    let command = Command::FencedMap { name: "m".into(), fence: Fence { source, token: 1 }, op };
+    let request = Some(RequestId { client: 1, request: u128::from(partition.now_ms) << 80 });
+
+    let rejected = partition.unwitnessed(request, command.clone()).unwrap_err();
+    assert!(rejected.message.contains("cannot delete `k`"), "{rejected}");
+    assert_eq!(partition.machine.dedup.records(), 2, "a client and its result");
+
+    let snapshot = chunks(&partition.machine);
+    assert!(!String::from_utf8_lossy(&snapshot.concat()).contains("cannot delete"));
+    assert_eq!(Partition::with(restore(&snapshot).unwrap()).unwitnessed(request, command), Err(rejected));
+}

@@ -38,6 +38,7 @@ mod sessions;
 mod shares;
 mod snapshots;
 mod starts;
+mod term_history;
 mod transactions;
 mod unused_names;
 mod versions;

@@ -45,7 +45,7 @@ pub(super) fn partition() -> (Partition, [SessionId; 3]) {
 /// Returns such a partition at machine version 2, and one of its sessions.
 pub(super) fn raised() -> (Partition, SessionId) {
     let (mut partition, [session, ..]) = partition();
-    partition.ok(Command::RaiseVersion(version::V2));
+    partition.ok(Command::RaiseVersion(version::BEGUN_TASKS));
     (partition, session)
 }
 

@@ -38,7 +38,7 @@ fn d4_a_restored_partition_continues_above_all_recoveries_of_earlier_timelines()
         let before = issue(&mut former);
         former = restored(&backup, timeline);
         assert_eq!(former.maps, backup.maps);
-        assert_eq!((former.recoveries(), former.version()), (0, version::V6));
+        assert_eq!((former.recoveries(), former.version()), (0, version::TIMELINES));
         let after = issue(&mut former);
         assert!(before.iter().zip(after).all(|(before, after)| *before < after), "{before:?} {after:?}");
     }
@@ -94,7 +94,7 @@ fn step(op: RestoreOp) -> Command {
 
 fn new_cluster() -> Partition {
     let mut cluster = Partition::management();
-    for command in [start_member(1), Command::RaiseVersion(version::V6), create_data()] {
+    for command in [start_member(1), Command::RaiseVersion(version::TIMELINES), create_data()] {
         cluster.ok(command);
     }
     cluster

@@ -135,7 +135,7 @@ fn small_requested_replies_are_kept_and_their_limit_rejects_the_submission() {
         task
     };
     let of_second_version = complete_request(&mut partition);
-    partition.ok(Command::RaiseVersion(version::V3));
+    partition.ok(Command::RaiseVersion(version::PROTECTED_REPLIES));
     let mut requested = vec![complete_request(&mut partition)];
     partition.machine = restore(&chunks(&partition.machine)).unwrap();
     complete(&mut partition, UNREAD_SMALL_BYTES_MAX / SMALL_REPLY_BYTES_MAX, SMALL_REPLY_BYTES_MAX);
@@ -153,7 +153,7 @@ fn small_requested_replies_are_kept_and_their_limit_rejects_the_submission() {
 #[test]
 fn a_cancelled_request_does_not_keep_its_queue_in_use() {
     let (mut partition, _) = raised();
-    partition.ok(Command::RaiseVersion(version::V3));
+    partition.ok(Command::RaiseVersion(version::PROTECTED_REPLIES));
     let task = partition.submit(Submission { awaits: AwaitMode::Reply, ..submission("work") });
     partition.ok(queue(QueueOp::Cancel(Some(task))));
     for number in 0..QUEUES_MAX {

@@ -25,7 +25,7 @@ struct Fixture {
 impl Fixture {
     fn new(tasks: u32, attempts_max: u32) -> Self {
         let (mut partition, [session, ..]) = partition();
-        partition.ok(Command::RaiseVersion(version::V9));
+        partition.ok(Command::RaiseVersion(version::DELIVERY_DETAILS));
         let times = TaskTimes { hold_ms: HOLD_MS, ..TaskTimes::default() };
         for _ in 0..tasks {
             partition.submit(Submission { attempts_max, times, ..submission("work") });

@@ -112,7 +112,7 @@ fn a_transaction_is_one_event_or_changes_nothing() {
 #[test]
 fn an_earlier_machine_version_applies_no_transaction() {
     let mut partition = Partition::new();
-    partition.ok(Command::RaiseVersion(version::V6));
+    partition.ok(Command::RaiseVersion(version::TRANSACTIONS - 1));
     assert_eq!(partition.rejected(change("k", add(1, 1, 0))).code, ErrorCode::NotInThisVersion);
 }
 
@@ -140,4 +140,18 @@ proptest! {
             partition.assert_restorable();
         }
     }
+}
+
+#[test]
+fn a_backup_drops_only_the_entries_that_are_overdue_by_the_wall_clock() {
+    let mut partition = Partition::newest();
+    partition.ok(transact(None, &[], &[("a", store(500, false)), ("b", store(900, false)), ("c", store(0, false))]));
+    let (mut backup, now_ms) = (partition.machine.clone(), partition.now_ms);
+    assert_eq!([0, now_ms + 500, now_ms + 901].map(|wall_ms| backup.take_overdue_entries(wall_ms, false)), [0, 0, 2]);
+    assert_eq!(backup, partition.machine);
+
+    assert_eq!(backup.take_overdue_entries(now_ms + 501, true), 1);
+    let machine = backup.into_restored(crate::timeline::Timeline(1).first_generation()).unwrap();
+    assert_eq!(["a", "b", "c"].map(|key| machine.maps.entry(&"m".into(), key).is_some()), [false, true, true]);
+    assert_eq!(restore(&chunks(&machine)).unwrap(), machine);
 }

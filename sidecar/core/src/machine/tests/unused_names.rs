@@ -6,7 +6,7 @@ use crate::command::{Fence, FenceSource, NameUsage, QueueOp};
 use crate::limits::{EMPTY_GROUPS_KEPT, GROUPS_MAX, MAPS_MAX, PRIMITIVES_MAX, STEMS_MAX};
 use crate::registry::ReplicationOptions;
 
-const RAISE: Command = Command::RaiseVersion(version::V8);
+const RAISE: Command = Command::RaiseVersion(version::UNUSED_NAMES);
 
 fn address(name: &str) -> PrimitiveAddress {
     PrimitiveAddress { partition_group: "data".into(), kind: "group".to_owned(), name: name.to_owned() }

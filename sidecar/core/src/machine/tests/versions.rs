@@ -21,14 +21,17 @@ fn raise(to: u32) -> Envelope {
 #[test]
 fn a_version_is_raised_once_and_never_lowered() {
     let mut partition = Partition::with(Machine::new(0).with_supported_version(NEXT));
-    assert_eq!(partition.machine.version(), version::V1);
+    assert_eq!(partition.machine.version(), version::FIRST);
     for _ in 0..2 {
         assert_eq!(partition.apply(&raise(NEXT)).outcome, Ok(Reply::Done));
         assert_eq!(partition.machine.version(), NEXT);
     }
     let rejection = partition.rejected(Command::RaiseVersion(NEXT - 1));
     assert_eq!(rejection.code, ErrorCode::InvalidArgument);
-    assert_eq!(rejection.message, "machine_version: is 9; the partition acts by 10, and that is never lowered");
+    assert_eq!(
+        rejection.message,
+        format!("machine_version: is {MACHINE_VERSION}; the partition acts by {NEXT}, and that is never lowered")
+    );
 }
 
 #[test]
@@ -36,7 +39,10 @@ fn a_version_that_the_binary_does_not_support_is_not_applied() {
     let mut machine = Machine::new(0);
     let before = machine.clone();
     let unknown = machine.apply(Revision(1), 1_000, &raise(NEXT)).unwrap_err();
-    assert_eq!(unknown.to_string(), "has machine version 10; this binary supports up to 9");
+    assert_eq!(
+        unknown.to_string(),
+        format!("has machine version {NEXT}; this binary supports up to {MACHINE_VERSION}")
+    );
     assert_eq!(machine, before, "nothing changed");
 }
 
@@ -47,8 +53,11 @@ fn the_management_group_is_raised_only_once_every_recorded_member_supports_the_v
     partition.ok(member("b", MACHINE_VERSION));
     let rejection = partition.rejected(Command::RaiseVersion(NEXT));
     assert_eq!(rejection.code, ErrorCode::NotInThisVersion);
-    assert_eq!(rejection.message, "member `b` knows machine version 9, the cluster needs 10: run a newer version");
-    assert_eq!(partition.machine.version(), version::V1);
+    assert_eq!(
+        rejection.message,
+        format!("member `b` knows machine version {MACHINE_VERSION}, the cluster needs {NEXT}: run a newer version")
+    );
+    assert_eq!(partition.machine.version(), version::FIRST);
     partition.ok(member("b", NEXT));
     partition.ok(Command::RaiseVersion(NEXT));
     assert_eq!(
@@ -78,7 +87,7 @@ fn a_snapshot_keeps_its_version_and_is_rejected_by_an_older_binary() {
     assert_eq!(restorer.finish().unwrap(), partition.machine);
     let error = restore(&chunks).unwrap_err();
     assert!(error.is_unknown_version());
-    assert_eq!(error.to_string(), "has machine version 10; this binary supports up to 9");
+    assert_eq!(error.to_string(), format!("has machine version {NEXT}; this binary supports up to {MACHINE_VERSION}"));
 }
 
 proptest! {
@@ -115,13 +124,13 @@ fn version_8_keeps_client_sidecars_apart_from_members_and_accepts_those_of_versi
         registry::register(MemberRecord { machine_version, ..registry::member(name, MemberKind::Ephemeral, 0, 0, 1) })
     };
     let mut partition = Partition::management();
-    partition.ok(member("m", version::V8));
-    partition.ok(client("early", version::V8));
-    partition.ok(Command::RaiseVersion(version::V8));
-    partition.ok(client("old", version::V7));
-    assert_eq!(partition.rejected(client("older", version::V6)).code, ErrorCode::NotInThisVersion);
-    assert_eq!(partition.rejected(member("n", version::V7)).code, ErrorCode::NotInThisVersion);
-    assert_eq!(partition.rejected(client("m", version::V8)).code, ErrorCode::ExistsDifferently);
+    partition.ok(member("m", version::CLIENT_FLEETS));
+    partition.ok(client("early", version::CLIENT_FLEETS));
+    partition.ok(Command::RaiseVersion(version::CLIENT_FLEETS));
+    partition.ok(client("old", version::OLDEST_CLIENT));
+    assert_eq!(partition.rejected(client("older", version::OLDEST_CLIENT - 1)).code, ErrorCode::NotInThisVersion);
+    assert_eq!(partition.rejected(member("n", version::OLDEST_CLIENT)).code, ErrorCode::NotInThisVersion);
+    assert_eq!(partition.rejected(client("m", version::CLIENT_FLEETS)).code, ErrorCode::ExistsDifferently);
 
     let recorded = partition.machine.registry();
     assert_eq!((recorded.members.len(), recorded.clients.len()), (1, 2));

@@ -163,10 +163,10 @@ impl Model {
                 let added = next.nodes().filter(|(node, _)| self.membership.get_node(node).is_none()).count();
                 assert!(added <= 1);
                 if old.len() == 2 {
-                    assert!(next.learner_ids().all(|node| self.declared.contains_key(&node)));
+                    assert!(next.non_write_voter_ids().all(|node| self.declared.contains_key(&node)));
                 }
                 if added == 1 {
-                    assert!(self.membership.learner_ids().all(|learner| is_caught_up(&learner)));
+                    assert!(self.membership.non_write_voter_ids().all(|learner| is_caught_up(&learner)));
                 }
             }
             [from, to] => {

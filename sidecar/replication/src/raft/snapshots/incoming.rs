@@ -13,6 +13,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::{CurrentSnapshot, Inner, LoadError, Slot, SnapshotFile};
 use crate::codec;
+use crate::layout::Encoded;
 use crate::types::SnapshotMeta;
 
 /// The number of chunks that are restored between two progress reports.
@@ -128,7 +129,7 @@ impl IncomingSnapshot {
             return Err(wrong_stage());
         };
         let stored = finished.publish()?;
-        let meta: SnapshotMeta = codec::decode_metadata("snapshot", &self.label.meta)?;
+        let Encoded::<SnapshotMeta>(meta) = codec::decode_metadata("snapshot", &self.label.meta)?;
         slot.previous = inner.set_current(CurrentSnapshot { meta, stored: stored.clone() });
         Ok((*machine, stored))
     }

@@ -17,12 +17,15 @@ use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
+use crate::layout::{self, Encoded};
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
 
 /// The leader's first message, which describes the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Offer {
+    #[serde(with = "layout")]
     pub(crate) vote: Vote,
+    #[serde(with = "layout")]
     pub(crate) meta: SnapshotMeta,
     chunks: u64,
     bytes: u64,
@@ -37,7 +40,7 @@ impl Offer {
 
     /// Returns the label of the complete file.
     pub(crate) fn label(&self) -> SnapshotLabel {
-        let meta = codec::encode_metadata(&self.meta).into();
+        let meta = codec::encode_metadata(&Encoded(self.meta.clone())).into();
         SnapshotLabel { meta, chunks: self.chunks, bytes: self.bytes, checksum: self.checksum }
     }
 }
@@ -52,7 +55,7 @@ pub(crate) enum ReceiverMessage {
     /// The receiver is still working.
     Busy,
     /// Raft's response, which ends the transfer.
-    Done(SnapshotResponse<TypeConfig>),
+    Done(#[serde(with = "layout")] SnapshotResponse<TypeConfig>),
 }
 
 /// Encodes the last response.

@@ -33,6 +33,7 @@ use coterie_store::snapshots::{Chunk, ChunkOffset, DraftSnapshot, Snapshots, Sto
 use tokio::sync::watch;
 
 use crate::codec;
+use crate::layout::Encoded;
 use crate::replica::SnapshotSource;
 use crate::timing::SNAPSHOT_LINGER;
 use crate::types::SnapshotMeta;
@@ -132,7 +133,7 @@ impl SnapshotFile {
         let inner = self.0.clone();
         run_on_thread(&self.0.env, "snapshot-load", async move {
             let Some(stored) = inner.snapshots.open(&inner.key)? else { return Ok(None) };
-            let meta: SnapshotMeta =
+            let Encoded::<SnapshotMeta>(meta) =
                 codec::decode_metadata("snapshot", &stored.label().meta).map_err(io::Error::from)?;
             let mut restorer = Restorer::with_supported_version(inner.machine_version);
             for chunk in stored.chunks(ChunkOffset::default()) {
@@ -177,7 +178,8 @@ impl SnapshotFile {
             if let Some(partial) = slot.partial.take() {
                 partial.run(IncomingSnapshot::discard).await??;
             }
-            let mut draft = inner.snapshots.create_draft(&inner.key, &codec::encode_metadata(&meta))?;
+            let mut draft =
+                inner.snapshots.create_draft(&inner.key, &codec::encode_metadata(&Encoded(meta.clone())))?;
             if let Err(error) = inner.write(&mut draft, &image).await {
                 // A leftover draft is harmless, because the next one overwrites it.
                 let _ = draft.discard();

@@ -30,9 +30,12 @@ use crate::transport::client::to_wire;
 struct KeepAliveResponse {
     batch: KeepAliveBatch,
     sent_ms: u64,
-    /// In the order of the batch.
-    results: Vec<KeepAliveResult>,
+    /// In the order of the batch. `None` if no replica has answered.
+    results: Option<Vec<KeepAliveResult>>,
 }
+
+/// A timer that is later than this shows that the process has not run.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
 
 impl Sessions {
     /// Keeps all sessions alive until the process stops.
@@ -45,8 +48,13 @@ impl Sessions {
         let mut in_flight = FuturesUnordered::new();
         let (mut leaders, mut terms) = (parts.cluster_view.subscribe_to_leaders(), BTreeMap::new());
         let is_open = |partition: &PartitionId, id| self.current(partition).is_some_and(|session| session.id == id);
+        let mut woke = Instant::now();
         loop {
             let due = schedule.first_due();
+            // A keep-alive in flight has its result within two timeouts: that of an empty one, and its own.
+            let answered = (!in_flight.is_empty()).then(|| woke + 2 * self.keep_alive_timeout());
+            let wakes_by = due.into_iter().chain(answered).min().map(|at| at.max(woke));
+            let mut response = None;
             let is_due = async {
                 match due {
                     Some(due) => tokio::time::sleep_until(due).await,
@@ -56,7 +64,7 @@ impl Sessions {
             tokio::select! {
                 biased;
                 () = parts.stopping.cancelled() => return,
-                Some(response) = in_flight.next(), if !in_flight.is_empty() => self.handle_response(&mut schedule, response),
+                next = in_flight.next(), if !in_flight.is_empty() => response = next,
                 Some(request) = requests.recv() => schedule.add(request, Instant::now(), is_open),
                 Ok(()) = leaders.changed() => {
                     // Only an election counts, and not a hint.
@@ -68,6 +76,17 @@ impl Sessions {
                 }
                 () = is_due => {}
             }
+
+            woke = Instant::now();
+            if let Some(late) = wakes_by.map(|at| woke.saturating_duration_since(at)).filter(|late| *late >= PAUSE_MIN)
+            {
+                let paused_ms = u64::try_from(late.as_millis()).unwrap_or(u64::MAX);
+                self.lock().sessions.values().for_each(|slot| slot.session.report.note_pause(paused_ms));
+            }
+            if let Some(response) = response {
+                self.handle_response(&mut schedule, response);
+            }
+
             let candidate = |partition: &PartitionId, failed| {
                 let in_round = |round| parts.cluster_view.candidate(partition, &parts.own, round);
                 next_member(failed, in_round, |member| self.lock().unanswered.contains(member))
@@ -83,13 +102,19 @@ impl Sessions {
             tokio::time::sleep(Duration::from_millis(self.parts.ttl_ms / 3)).await;
         }
         let sent_ms = self.parts.env.clock.monotonic_ms();
-        let timeout = self.parts.peers.keep_alive_timeout().min(Duration::from_millis(self.parts.ttl_ms / 3));
+        let timeout = self.keep_alive_timeout();
         let results = match &*batch.sessions {
-            [(partition, _)] if self.is_deleted(partition) => vec![KeepAliveResult::Lost],
-            [session] if batch.member == self.parts.own => vec![self.keep_alive_locally(session, timeout).await],
+            [(partition, _)] if self.is_deleted(partition) => Some(vec![KeepAliveResult::Lost]),
+            [session] if batch.member == self.parts.own => {
+                self.keep_alive_locally(session, timeout).await.map(|it| vec![it])
+            }
             _ => self.keep_alive_remotely(&batch, timeout).await,
         };
         KeepAliveResponse { batch, sent_ms, results }
+    }
+
+    fn keep_alive_timeout(&self) -> Duration {
+        self.parts.peers.keep_alive_timeout().min(Duration::from_millis(self.parts.ttl_ms / 3))
     }
 
     /// Returns the acks for the releases that this sidecar knows of.
@@ -108,28 +133,24 @@ impl Sessions {
         &self,
         (partition, id): &(PartitionId, SessionId),
         timeout: Duration,
-    ) -> KeepAliveResult {
+    ) -> Option<KeepAliveResult> {
         let parts = &self.parts;
-        match (parts.partitions.get(partition), parts.trackers.get(partition)) {
-            (Some(local), Some(tracker)) => {
-                let release_acks = self.acks(partition);
-                let keep_alive =
-                    KeepAlive { session: *id, member: parts.own.clone(), incarnation: parts.incarnation, release_acks };
-                tracker.keep_alive(&local, &keep_alive, timeout).await
-            }
-            _ => KeepAliveResult::NotLeader(None),
-        }
+        let (local, tracker) = (parts.partitions.get(partition)?, parts.trackers.get(partition)?);
+
+        let release_acks = self.acks(partition);
+        let keep_alive =
+            KeepAlive { session: *id, member: parts.own.clone(), incarnation: parts.incarnation, release_acks };
+        Some(tracker.keep_alive(&local, &keep_alive, timeout).await)
     }
 
     async fn keep_alive_remotely(
         &self,
         KeepAliveBatch { member, sessions }: &KeepAliveBatch,
         timeout: Duration,
-    ) -> Vec<KeepAliveResult> {
-        let failed = || sessions.iter().map(|_| KeepAliveResult::NotLeader(None)).collect();
+    ) -> Option<Vec<KeepAliveResult>> {
         let is_unanswered = self.lock().unanswered.contains(member);
-        if is_unanswered && self.call(member, Vec::new(), timeout).await.is_none() {
-            return failed();
+        if is_unanswered {
+            self.call(member, Vec::new(), timeout).await?;
         }
 
         let named = |(partition, id): &(PartitionId, SessionId)| peer::SessionRef {
@@ -139,7 +160,7 @@ impl Sessions {
             heard: self.acks(partition).into_iter().map(ack_to_wire).collect(),
         };
         let answers = self.call(member, sessions.iter().map(named).collect(), timeout).await;
-        let Some(answers) = answers.filter(|answers| answers.len() == sessions.len()) else { return failed() };
+        let answers = answers.filter(|answers| answers.len() == sessions.len())?;
         let result = |(mut alive, (partition, id)): (peer::SessionAlive, &(PartitionId, SessionId))| {
             let session = self.current(partition).filter(|session| session.id == *id);
             if let Some((session, claims)) = session.zip(alive.claims.take()) {
@@ -147,7 +168,7 @@ impl Sessions {
             }
             result_from_wire(alive, *id)
         };
-        answers.into_iter().zip(sessions).map(result).collect()
+        Some(answers.into_iter().zip(sessions).map(result).collect())
     }
 
     /// Sends one message of keep-alives, and notes whether the member answers.
@@ -180,7 +201,14 @@ impl Sessions {
     ) {
         let parts = &self.parts;
         let slot_after = |pause| parts.peers.spread().slot_after(pause);
+        let is_answered = results.is_some();
+        let results = results.unwrap_or_else(|| vec![KeepAliveResult::NotLeader(None); sessions.len()]);
         for ((partition, id), mut result) in sessions.into_iter().zip(results) {
+            if let KeepAliveResult::NotLeader(named) = &result
+                && let Some(session) = self.current(&partition).filter(|session| session.id == id)
+            {
+                session.report.note_failure(is_answered.then_some(named.is_none()));
+            }
             match &result {
                 KeepAliveResult::NotLeader(Some(named)) if parts.cluster_view.is_just_deposed(&partition, named) => {
                     result = KeepAliveResult::NotLeader(None);
@@ -204,15 +232,20 @@ impl Sessions {
         let now_ms = self.parts.env.clock.monotonic_ms();
         let mut table = self.lock();
         let Some(slot) = table.sessions.get(partition).filter(|slot| slot.session.id == id) else { return };
+        let (report, is_past_deadline) = (&slot.session.report, slot.status.borrow().valid_until_ms <= now_ms);
         match result {
             KeepAliveResult::Alive(releases) => {
+                if is_past_deadline {
+                    report.suspended();
+                }
+                report.confirmed(sent_ms);
                 slot.publish(self.status_after_keep_alive(sent_ms), now_ms);
                 if slot.session.releases.set_pending(releases, sent_ms, now_ms) {
                     slot.session.send_keep_alive_now();
                 }
             }
             KeepAliveResult::Lost => {
-                tracing::warn!(%partition, session = id.0, "session lost");
+                report.lost(!is_past_deadline);
                 slot.lose(now_ms);
                 table.sessions.remove(partition);
             }
@@ -226,6 +259,7 @@ impl Sessions {
                 // Two keep-alives in a row are overdue: two thirds of the timeout have passed.
                 let overdue = now_ms + self.parts.ttl_ms / 3 >= status.valid_until_ms;
                 if overdue && status.state == SessionState::Live {
+                    report.suspended();
                     status.state = SessionState::Suspended;
                     slot.publish(status, now_ms);
                 }

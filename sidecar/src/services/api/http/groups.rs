@@ -55,6 +55,7 @@ pub(super) static ROUTES: &[Route] = &[
         .nonzero(&["member"]),
     Route::new("GET", "/v1/groups/{group}/self", "getSelf", "Groups.Self", unary!(self_state))
         .nonzero(&["member"]),
+    Route::new("GET", "/v1/groups/{group}/terms", "listTerms", "Groups.ListTerms", unary!(list_terms)),
     Route::new("GET", "/v1/groups/{group}/wait", "waitForMembers", "Groups.WaitForMembers", unary!(wait_for_members))
         .nonzero(&["members", "member"])
         .zero_advice("choose 1 or more"),

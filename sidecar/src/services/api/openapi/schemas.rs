@@ -43,6 +43,7 @@ fn schema_name(message: &str, direction: Direction) -> &str {
         "ListLocksResponse" => "Locks",
         "ListMapsResponse" => "Maps",
         "ListQueuesResponse" => "Queues",
+        "ListTermsResponse" => "Terms",
         "ListWaitingResponse" => "WaitingTasks",
         "RenewLockResponse" => "RenewedLock",
         "RenewResponse" => "Renewed",

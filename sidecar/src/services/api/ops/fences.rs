@@ -1,13 +1,34 @@
 //! Fences of writes to maps: checks them, and completes them for the state machine.
 
-use coterie_core::command::{Command, Fence, FenceSource, MapOp, attempt_token};
-use coterie_core::{Primitive, PrimitiveKind, Revision, TaskId};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use coterie_core::command::{Command, Fence, FenceSource, MapOp, Query, attempt_token};
+use coterie_core::machine::is_attempt_before;
+use coterie_core::timeline::Timeline;
+use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, Revision, TaskId, Token};
 use coterie_proto::v1;
+use coterie_replication::ReadKind;
 
 use super::{Ops, Result};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
+
+/// The timeline of each partition's revisions, with the generation in which it was read. It is 0 for a partition that has
+/// started empty, also in a restored cluster.
+#[derive(Default)]
+pub(super) struct PartitionTimelines(Mutex<BTreeMap<PartitionId, (u64, Timeline)>>);
+
+impl PartitionTimelines {
+    fn get(&self, partition: &PartitionId, generation: u64) -> Option<Timeline> {
+        self.lock().get(partition).filter(|(read_in, _)| *read_in == generation).map(|(_, timeline)| *timeline)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, (u64, Timeline)>> {
+        self.0.lock().expect("no panic while the lock is held")
+    }
+}
 
 impl Ops {
     /// Validates a fence and fills in the partition group of its group or lock. For a task, the token becomes that of
@@ -18,20 +39,41 @@ impl Ops {
         }
         let Some(fence) = fence else { return Ok(()) };
         let source = self.backend().router.confirm_location(self.source(fence)?, deadline).await?;
-        self.complete_fence(fence, &source)
+        let generation = self.generation(&source);
+        if self.lacks_timeline(fence, &source, generation) {
+            let read = self.backend().router.read(&source.partition, Query::Revision, ReadKind::Leased, deadline);
+            let timeline = Timeline::of(Box::pin(read).await?.revision);
+            self.inner.timelines.lock().insert(source.partition.clone(), (generation, timeline));
+        }
+        self.complete_fence(fence, &source, generation)
     }
 
-    /// Like [`Ops::resolve_fence`], without asking the management group. If that would be needed, returns false and
+    /// Like [`Ops::resolve_fence`], without asking a partition. If that would be needed, returns false and
     /// leaves the fence unchanged.
     pub(super) fn resolve_known_fence(&self, fence: &mut Option<v1::Fence>) -> Result<bool> {
         let Some(fence) = fence else { return Ok(true) };
         let source = self.source(fence)?;
         // The fence of a lock needs only its partition group.
-        let is_known = source.is_settled || source.primitive.kind == PrimitiveKind::Lock;
+        let is_located = source.is_settled || source.primitive.kind == PrimitiveKind::Lock;
+        let generation = if fence.task == 0 { 0 } else { self.generation(&source) };
+        let is_known = is_located && !self.lacks_timeline(fence, &source, generation);
         if is_known {
-            self.complete_fence(fence, &source)?;
+            self.complete_fence(fence, &source, generation)?;
         }
         Ok(is_known)
+    }
+
+    fn generation(&self, source: &PrimitiveLocation) -> u64 {
+        // A deleted partition group has no generation, and so no newer token.
+        self.backend().cluster_view.generation(&source.partition).unwrap_or_default()
+    }
+
+    /// Returns whether the fence's attempt may be from before a restore, and only its partition can tell.
+    fn lacks_timeline(&self, fence: &v1::Fence, source: &PrimitiveLocation, generation: u64) -> bool {
+        let is_early = |attempt| is_attempt_before(Timeline::of_generation(generation), TaskId(fence.task), attempt);
+        fence.task != 0
+            && fence.token.try_into().is_ok_and(is_early)
+            && self.inner.timelines.get(&source.partition, generation).is_none()
     }
 
     /// Validates a fence and locates its group or lock.
@@ -52,7 +94,7 @@ impl Ops {
         self.locate(kind, source, &fence.partition_group)
     }
 
-    fn complete_fence(&self, fence: &mut v1::Fence, source: &PrimitiveLocation) -> Result<()> {
+    fn complete_fence(&self, fence: &mut v1::Fence, source: &PrimitiveLocation, generation: u64) -> Result<()> {
         if fence.task != 0 {
             let attempt = u32::try_from(fence.token).ok().filter(|_| TaskId(fence.task).revision() != Revision(0));
             let wrong = || {
@@ -62,9 +104,18 @@ impl Ops {
                 );
                 invalid("fence", problem)
             };
-            // A deleted partition group has no generation, and so no newer token.
-            let generation = self.backend().cluster_view.generation(&source.partition).unwrap_or_default();
-            fence.token = attempt_token(generation, attempt.ok_or_else(wrong)?);
+            let (task, attempt) = (fence.task, attempt.ok_or_else(wrong)?);
+            // In the current generation, the attempt would outrank later ones that the backup has.
+            let timeline = self.inner.timelines.get(&source.partition, generation);
+            if timeline.is_some_and(|timeline| is_attempt_before(timeline, TaskId(task), attempt)) {
+                let message =
+                    format!("fence: attempt {attempt} of task {task} began before a restore; stop working on it");
+                return Err(Rejection::new(ErrorCode::StaleTerm, message));
+            }
+            fence.token = attempt_token(generation, attempt);
+        }
+        if source.primitive.kind == PrimitiveKind::Lock && self.is_share(source, Token(fence.token)) == Some(true) {
+            return Err(invalid("fence", "has the ID of a share, which fences nothing; acquire the whole lock"));
         }
         fence.partition_group = source.partition.group.0.clone();
         Ok(())

@@ -2,7 +2,7 @@
 
 use coterie_core::command::{Command, GroupConfig, GroupOp, GroupView, Query, QueryResult, Reply, WatchScope};
 use coterie_core::limits::SESSION_TTL_MS_DEFAULT;
-use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revision, Term, validate};
+use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revision, Term, validate, version};
 use coterie_proto::v1;
 use coterie_proto::v1::group_event::Kind as Change;
 use coterie_replication::ReadKind;
@@ -51,6 +51,24 @@ impl Ops {
         let location = self.locate_group(&request.group, &request.partition_group, caller.deadline).await?;
         let (view, freshness) = self.read(&location, kind, caller.deadline).await?;
         Ok(convert::group(&view, location.partition.group.as_str(), freshness))
+    }
+
+    /// Lists a group's recent terms.
+    pub async fn list_terms(
+        &self,
+        call: ParsedMetadata,
+        request: v1::ListTermsRequest,
+    ) -> Result<v1::ListTermsResponse> {
+        self.run("list_terms", call, OperationClass::Ordinary, async |caller| {
+            self.require_version("a list of terms", version::TERM_HISTORY)?;
+            let location = self.locate_group(&request.group, &request.partition_group, caller.deadline).await?;
+
+            let (router, query) = (&self.backend().router, Query::Terms(location.group_name()));
+            let read = router.read(&location.partition, query, ReadKind::Linearizable, caller.deadline).await?;
+            let QueryResult::Terms(terms) = read.answer else { return Err(unexpected_reply()) };
+            Ok(v1::ListTermsResponse { terms: terms.into_iter().rev().map(convert::term_record).collect() })
+        })
+        .await
     }
 
     /// Changes a group's configuration. Absent fields keep their value, and make the change conditional on the

@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use coterie_core::command::{Query, QueryResult, Share};
+use coterie_core::command::{LockHolders, Query, QueryResult, Share};
 use coterie_core::limits::{LOCK_WAIT_MS_MAX, SESSION_TTL_MS_DEFAULT};
 use coterie_core::{ErrorCode, PrimitiveKind, Rejection, Token, validate, version};
 use coterie_proto::v1;
+use coterie_replication::ReadKind;
 
 use super::waits::cut_short;
 use super::{Caller, OperationClass, Ops, Result, read_kind, unexpected_reply};
 use crate::applications::locks::{LeaseOwner, LockGuard, LockRequest};
 use crate::applications::sessions::claim::bind_request_id;
+use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
 use crate::services::api::call::ParsedMetadata;
@@ -91,7 +93,7 @@ impl Ops {
         }
         let share = Share { permits: request.permits, of: Some(request.of).filter(|of| *of != 0) };
         validate::share(share)?;
-        self.require_version("permits: a share of a lock", version::V7)?;
+        self.require_version("permits: a share of a lock", version::SHARES)?;
         Ok(Some(share))
     }
 
@@ -146,6 +148,9 @@ impl Ops {
         request: &v1::RenewLockRequest,
     ) -> Result<v1::RenewLockResponse> {
         let token = token(request.token, request.share)?;
+        if request.token != 0 && self.is_share(location, token) == Some(true) {
+            return Err(share_as_token());
+        }
         let renewed = self.backend().locks.renew_lease(&location.partition, &location.lock_name(), token).await;
         Ok(v1::RenewLockResponse { ttl_ms: renewed.map_err(name_share(request.share))? })
     }
@@ -173,8 +178,29 @@ impl Ops {
         let Caller { request: id, minted: _, deadline } = caller;
         let locks = &self.backend().locks;
         let token = token(request.token, request.share)?;
+        let is_share = request.token != 0
+            && match self.is_share(location, token) {
+                Some(is_share) => is_share,
+                None => Box::pin(self.read_is_share(location, token, *deadline)).await,
+            };
+        if is_share {
+            return Err(share_as_token());
+        }
         let released = locks.release(&location.partition, &location.lock_name(), token, *id, *deadline).await;
         Ok(v1::ReleaseLockResponse { revision: released.map_err(name_share(request.share))?.0 })
+    }
+
+    /// Returns whether a token is the ID of a share, if this sidecar can tell without a request.
+    pub(super) fn is_share(&self, location: &PrimitiveLocation, token: Token) -> Option<bool> {
+        self.backend().locks.is_share(&location.partition, &location.lock_name(), token)
+    }
+
+    /// Asks a replica whether a token is the ID of a held share. If none answers, the release reports that.
+    async fn read_is_share(&self, location: &PrimitiveLocation, token: Token, deadline: Deadline) -> bool {
+        let query = Query::Lock(location.lock_name());
+        let read = self.backend().router.read(&location.partition, query, ReadKind::Leased, deadline).await;
+        let Ok(QueryResult::Lock(view)) = read.map(|read| read.answer) else { return false };
+        matches!(view.holders, LockHolders::Shares { tokens, .. } if tokens.contains(&token))
     }
 
     /// Reads a lock.
@@ -207,6 +233,10 @@ impl Ops {
         let lock = convert::lock(*view, location.partition.group.0.clone());
         Ok(v1::Lock { revision: read.revision.0, stale_ms: read.stale_ms, ..lock })
     }
+}
+
+fn share_as_token() -> Rejection {
+    invalid("token", "is the ID of a share; send it as `share`")
 }
 
 fn token(token: u64, share: u64) -> Result<Token> {

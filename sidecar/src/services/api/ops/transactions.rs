@@ -100,7 +100,7 @@ impl Ops {
         let (backend, deadline) = (self.backend(), caller.deadline);
         let location = self.locate(PrimitiveKind::Map, &map, &partition_group)?;
         validate::transaction(&transaction)?;
-        self.require_version(feature, version::V7)?;
+        self.require_version(feature, version::TRANSACTIONS)?;
         self.resolve_fence(&mut fence, deadline).await?;
         let location = match transaction.writes() {
             true => backend.router.record(location, deadline).await?,

@@ -68,7 +68,7 @@ impl Ops {
             let location = ops.locate(PrimitiveKind::Map, &map, &partition_group)?;
             validate::key("key", &key)?;
             let request = PermitRequest::new(permits.max(1), limit, period_ms)?.waiting(wait_ms.min(LOCK_WAIT_MS_MAX));
-            ops.require_version("a wait for permits", version::V9)?;
+            ops.require_version("a wait for permits", version::PERMIT_QUEUES)?;
             ops.resolve_fence(&mut fence, deadline).await?;
 
             let location = ops.backend().router.record(location, deadline).await?;

@@ -17,8 +17,11 @@ use crate::version;
 impl Queues {
     /// Drops read results and small ones beyond the limits of the partition.
     pub(in crate::machine::queue) fn trim_results(&mut self, context: &ApplyContext) {
-        let read_max =
-            if context.version >= version::V2 { READ_RESULTS_BYTES_MAX } else { V1_PARTITION_RESULTS_BYTES_MAX };
+        let read_max = if context.version >= version::UNREAD_RESULTS {
+            READ_RESULTS_BYTES_MAX
+        } else {
+            V1_PARTITION_RESULTS_BYTES_MAX
+        };
         self.trim(ResultClass::Read, read_max, |_| true);
         self.trim(ResultClass::UnreadSmall, UNREAD_SMALL_BYTES_MAX, |_| true);
     }

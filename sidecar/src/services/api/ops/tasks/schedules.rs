@@ -55,7 +55,7 @@ impl Ops {
     ) -> Result<v1::ListSchedulesResponse> {
         self.run("list_schedules", call, OperationClass::Ordinary, async |caller| {
             validate::label("after", &request.after)?;
-            self.require_version(FEATURE, version::V7)?;
+            self.require_version(FEATURE, version::SCHEDULES)?;
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
             let query =
                 Query::Schedules { queue: address.queue, after: request.after, limit: page_limit(request.limit)? };
@@ -70,7 +70,7 @@ impl Ops {
 
     async fn change_schedule(&self, caller: &Caller, queue: QueueAddress, name: &str, op: ScheduleOp) -> Result<Reply> {
         validate::name("schedule", name)?;
-        self.require_version(FEATURE, version::V7)?;
+        self.require_version(FEATURE, version::SCHEDULES)?;
         let command = Command::Schedule { queue: queue.queue, name: name.into(), op };
         Ok(self.backend().router.write(caller.request, &queue.partition, command, caller.deadline).await?.1)
     }

@@ -97,7 +97,7 @@ fn without_reason(ops: &Ops, error: &AttemptError) -> Result<Settlement> {
             Ok(Settlement::Delayed { delay_ms: policy.first_pause_ms })
         }
         Some(_) => {
-            ops.require_version("a requeue with a retry policy", version::V9)?;
+            ops.require_version("a requeue with a retry policy", version::DELIVERY_DETAILS)?;
             Ok(Settlement::Errored(Box::new(error.clone())))
         }
     }
@@ -120,7 +120,7 @@ impl PendingSettlement {
         let (task, attempt, settlement) =
             (held_task(request.task, request.attempt)?, request.attempt, request.settlement?);
         let settlement = match settlement {
-            Settlement::Errored(error) if ops.backend().router.machine_version() < version::V9 => {
+            Settlement::Errored(error) if ops.backend().router.machine_version() < version::DELIVERY_DETAILS => {
                 without_reason(ops, &error)?
             }
             other => other,

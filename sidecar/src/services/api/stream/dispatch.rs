@@ -1,4 +1,4 @@
-//! Starts the operations of a stream on locks, groups, task queues and messages. Most run as their unary calls.
+//! Starts each operation of a stream. Most run as their unary calls.
 //!
 //! An operation that waits for another application leaves the window meanwhile, because that application may respond
 //! over this same stream. This applies to a lock, permits, a latch, a barrier, the result of a task and the reply to a
@@ -39,14 +39,14 @@ fn watch_messages<T: 'static>(
 }
 
 impl OperationStream {
-    /// Starts an operation on a lock, a group, a task queue or a message. Returns any other request to the caller.
-    pub(super) fn start_unary(
+    #[deny(clippy::wildcard_enum_match_arm)]
+    pub(super) fn dispatch(
         &mut self,
         id: u64,
         bytes: usize,
         call: RequestMetadata,
         request: Request,
-    ) -> Result<Option<Request>, Rejection> {
+    ) -> Result<(), Rejection> {
         let ops = self.ops.clone();
         // Each macro takes the variant of the response and the method that serves the request.
         macro_rules! once {
@@ -119,6 +119,7 @@ impl OperationStream {
             }
             Request::CreateGroup(request) => once!(CreateGroup, create, request),
             Request::ListGroups(request) => once!(ListGroups, list, request),
+            Request::ListTerms(request) => once!(ListTerms, list_terms, request),
             Request::ListMaps(request) => once!(ListMaps, list_maps, request),
             Request::ListLocks(request) => once!(ListLocks, list_locks, request),
             Request::ListQueues(request) => once!(ListQueues, list_queues, request),
@@ -150,16 +151,15 @@ impl OperationStream {
             Request::TakePermits(request) => waits!(TakePermits, take_permits, request),
             Request::WaitForNumber(request) => waits!(WaitForNumber, wait_for_number, request),
             Request::WaitForMembers(request) => waits!(WaitForMembers, wait_for_members, request),
-            // The stream serves these itself.
-            other @ (Request::Put(_)
-            | Request::Get(_)
-            | Request::Delete(_)
-            | Request::List(_)
-            | Request::Watch(_)
-            | Request::GetLock(_)
-            | Request::GetGroup(_)
-            | Request::Cancel(_)) => return Ok(Some(other)),
+            Request::Put(request) => self.start_write(self.admit(id, bytes, call)?, request)?,
+            Request::Delete(request) => self.start_write(self.admit(id, bytes, call)?, request)?,
+            Request::Get(request) => self.start_get(self.admit(id, bytes, call)?, request)?,
+            Request::List(request) => self.start_list(self.admit(id, bytes, call)?, request)?,
+            Request::Watch(request) => self.start_map_watch(self.admit(id, bytes, call)?, request)?,
+            Request::GetLock(request) => self.start_get_lock(self.admit(id, bytes, call)?, request)?,
+            Request::GetGroup(request) => self.start_get_group(self.admit(id, bytes, call)?, request),
+            Request::Cancel(v1::Cancel {}) => self.cancel(id),
         }
-        Ok(None)
+        Ok(())
     }
 }

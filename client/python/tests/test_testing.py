@@ -1,0 +1,83 @@
+"""The fixture for the tests of applications, and the smallest application."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support import ROOT
+
+from coterie import Client, Error, sync
+from coterie.testing import Sidecar, SidecarError
+
+EXAMPLES = ROOT / "examples/python"
+
+
+@pytest.fixture(autouse=True)
+def programs_in_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", os.environ.get("COTERIE_BIN") or str(ROOT / "target/debug"))
+
+
+def test_the_examples_pass_with_nothing_but_the_installed_package(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COTERIE_SOCKET", "/of/another/sidecar")
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
+    ran = subprocess.run(command, cwd=EXAMPLES, capture_output=True, text=True, check=False)
+    assert "2 passed" in ran.stdout, ran.stdout + ran.stderr
+
+
+async def test_a_taken_lock_is_lost_and_returns_with_a_higher_token(coterie_sidecar: Sidecar) -> None:
+    async with Client.from_env() as client:
+        with pytest.raises(Error, match="token_unknown"):
+            async with client.lock("nightly").acquire() as guard:
+                rival = coterie_sidecar.take_lock("nightly")
+                await guard.lost()
+        assert (await client.lock("nightly").get()).token == rival > guard.token > 2**53
+
+        coterie_sidecar.return_lock("nightly")
+        async with client.lock("nightly").acquire(wait=0) as again:
+            assert again.token > rival
+
+
+def test_blocking_work_stops_with_the_lead_and_starts_again(coterie_sidecar: Sidecar) -> None:
+    rivals: list[int] = []
+
+    def work(term: int) -> int:
+        if not rivals:
+            rivals.append(coterie_sidecar.take_lead("workers"))
+            coterie_sidecar.return_lead("workers")
+            sync.sleep(3_600)
+        return term
+
+    with sync.Client.from_env() as client:
+        assert client.group("workers").lead(work) == rivals[0] + 1
+
+
+async def test_lead_ends_with_its_client_and_with_an_error_about_another_member(coterie_sidecar: Sidecar) -> None:
+    async with Client.from_env() as client:
+        group = client.group("workers")
+
+        async def fail(_: int) -> None:
+            raise Error("member_unknown", "of the work")
+
+        with pytest.raises(Error, match="of the work"):
+            await group.lead(fail)
+
+        coterie_sidecar.take_lead("workers")
+        waiting = asyncio.create_task(group.lead(fail))
+    with pytest.raises(Error, match="closed"):
+        await waiting
+
+
+def test_errors_name_their_cause(tmp_path: Path) -> None:
+    with pytest.raises(SidecarError, match=r"cannot start .*absent.*set COTERIE_SIDECAR"):
+        Sidecar(tmp_path / "absent")
+    with pytest.raises(SidecarError, match="ended with status 1"):
+        Sidecar("/bin/false")
+    with Sidecar() as sidecar, pytest.raises(SidecarError, match="`free` is not taken"):
+        sidecar.return_lock("free")
+    with pytest.raises(SidecarError, match="stopped"):
+        sidecar.take_lock("free")
