@@ -17,6 +17,9 @@ for program in "$@"; do
       *) fail "$program needs $library, which is not part of glibc" ;;
     esac
   done
+  if [ -z "$libraries" ] && grep --quiet --fixed-strings /etc/nsswitch.conf "$program"; then
+    fail "$program contains glibc, which crashes when a name lookup loads another version's modules: link it with musl"
+  fi
   newest=$({ echo "$glibc"; readelf --version-info "$program" | sed -n 's/.*Name: GLIBC_\([0-9.]*\) .*/\1/p'; } | sort -V | tail -n 1)
   [ "$newest" = "$glibc" ] || fail "$program needs glibc $newest, but a release must run on $glibc: build it on Debian 12"
 done

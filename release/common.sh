@@ -10,7 +10,7 @@ root=$PWD
 cargo=${CARGO:-cargo}
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 dist=$(realpath -m "${COTERIE_DIST:-$target/dist}")
-# Intermediate files. `programs/ARCH` in it has the programs that the other parts package.
+# Intermediate files. `programs/ARCH` in it has the programs that the other parts package, and `macos/ARCH` those for macOS.
 staging=$dist.staging
 programs=(coterie coterie-sidecar coterie-operator coterie-worker)
 # Archives carry the time of the commit, not of the build.
@@ -41,6 +41,9 @@ machine_of() { # machine_of ARCH
   esac
 }
 triple_of() { local machine; machine=$(machine_of "$1"); echo "$machine-unknown-linux-gnu"; }
+# `coterie` also runs in the application's containers, which may lack any library. A static glibc would load that system's
+# modules to look up a name, and crash.
+static_triple_of() { local machine; machine=$(machine_of "$1"); echo "$machine-unknown-linux-musl"; }
 case $(uname -m) in x86_64) host_arch=amd64 ;; aarch64) host_arch=arm64 ;; *) host_arch=$(uname -m) ;; esac
 
 compiler_of() { # compiler_of ARCH: the C compiler
@@ -50,6 +53,13 @@ compiler_of() { # compiler_of ARCH: the C compiler
 staged_arches() {
   [ -n "$(ls "$staging/programs" 2>/dev/null)" ] || fail 'no programs are built: make dist-programs'
   ls "$staging/programs"
+}
+
+staged_platforms() { # prints OS-ARCH for each archive of programs
+  local arches arch
+  arches=$(staged_arches)
+  for arch in $arches; do echo "linux-$arch"; done
+  for arch in amd64 arm64; do [ ! -d "$staging/macos/$arch" ] || echo "darwin-$arch"; done
 }
 
 published_crates() {

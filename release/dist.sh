@@ -5,13 +5,14 @@
 #
 # COTERIE_VERSION     fail unless the tree has this version
 # COTERIE_DIST        the directory of the result (default target/dist)
-# COTERIE_PUBLISH_URL where that directory will be served (default: see settings.sh)
-# The parts `programs` and `image` have further settings.
+# COTERIE_PUBLISH_URL where that directory will be served (default: nowhere)
+# COTERIE_PUBLISH_REGISTRY  where the image will be pushed, for the chart's default
+# The parts `macos`, `programs` and `image` have further settings.
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/common.sh"
 
 # The parts that need only sources come first, so that a missing tool shows before the long build.
-parts=(chart python go crates installer programs notices sbom archives image krew checksums)
+parts=(chart python go crates installer macos programs notices sbom archives image krew checksums)
 
 [ "${COTERIE_VERSION:-$version}" = "$version" ] ||
   fail "the tree has version $version, not $COTERIE_VERSION: run 'make version VERSION=$COTERIE_VERSION', and commit"
@@ -34,4 +35,6 @@ for part in "$@"; do
   say "$part took $((SECONDS - began)) s"
 done
 (cd "$dist" && find . -maxdepth 1 -type f -printf '%10s  %P\n' | LC_ALL=C sort -k 2)
+[ -e "$dist/coterie-$version-darwin-arm64.tar.gz" ] || say 'left out: the programs for macOS, which need COTERIE_MACOS'
+[ -e "$dist/coterie.yaml" ] || say 'left out: the krew manifest, which needs COTERIE_PUBLISH_URL'
 say "the files are in $dist"

@@ -3,7 +3,7 @@
 #
 #   curl -fsSL "$COTERIE_BASE_URL/install.sh" | sh
 #
-# COTERIE_BASE_URL     the URL of the directory with the release's files (default: below)
+# COTERIE_BASE_URL     the URL of the directory with the release's files (default: where it was published, if anywhere)
 # COTERIE_INSTALL_DIR  where the programs go (default: ~/.local/bin)
 #
 # It needs no root, and changes no other file. Everything is inside one pair of braces, so a shell runs nothing of a script
@@ -14,10 +14,12 @@ set -eu
 # `make dist` fills these in.
 default_base_url=
 glibc=
+macos=
 
 say() { printf 'coterie: %s\n' "$*" >&2; }
 fail() { say "$@"; exit 1; }
 has() { command -v "$1" >/dev/null 2>&1; }
+sha256() { if has sha256sum; then sha256sum "$1"; else shasum -a 256 "$1"; fi; }
 
 download() { # download FILE
   if has curl; then
@@ -42,12 +44,19 @@ case $directory in
 esac
 
 case $(uname -s)/$(uname -m) in
-  Linux/x86_64) arch=amd64 ;;
-  Linux/aarch64 | Linux/arm64) arch=arm64 ;;
-  *) fail "there are programs only for Linux on x86-64 and arm64, and this is $(uname -s) on $(uname -m)" ;;
+  Linux/x86_64) platform=linux-amd64 ;;
+  Linux/aarch64 | Linux/arm64) platform=linux-arm64 ;;
+  Darwin/x86_64) platform=darwin-amd64 ;;
+  Darwin/arm64) platform=darwin-arm64 ;;
+  *) fail "there are programs only for Linux and macOS on x86-64 and arm64, and this is $(uname -s) on $(uname -m)" ;;
+esac
+case $platform in
+  linux-*) requirement="The sidecar needs glibc $glibc or newer; without it, use the image or build from source." ;;
+  *) requirement="It needs macOS $macos or newer." ;;
 esac
 has curl || has wget || fail 'curl or wget is missing: install one of them'
-for tool in tar gzip sha256sum; do has $tool || fail "$tool is missing: install it with your package manager"; done
+has sha256sum || has shasum || fail 'sha256sum or shasum is missing: install one of them'
+for tool in tar gzip; do has $tool || fail "$tool is missing: install it with your package manager"; done
 
 for program in coterie coterie-sidecar; do
   [ ! -d "$directory/$program" ] || fail "$directory/$program is a directory: remove it, or set COTERIE_INSTALL_DIR"
@@ -59,20 +68,20 @@ trap 'rm -rf "$downloads"' EXIT
 trap 'exit 1' HUP INT TERM
 
 download SHA256SUMS
-line=$(grep -E "^[0-9a-f]{64}  coterie-[0-9.]+-linux-$arch\\.tar\\.gz\$" "$downloads/SHA256SUMS" | head -n 1)
-[ -n "$line" ] || fail "$base_url/SHA256SUMS lists no programs for $arch. Nothing was installed."
+line=$(grep -E "^[0-9a-f]{64}  coterie-[0-9.]+-$platform\\.tar\\.gz\$" "$downloads/SHA256SUMS" | head -n 1)
+[ -n "$line" ] || fail "$base_url/SHA256SUMS lists no programs for $platform. Nothing was installed."
 archive=${line##* }
 
 say "downloading $base_url/$archive"
 download "$archive"
-[ "$(cd "$downloads" && sha256sum "$archive")" = "$line" ] ||
+[ "$(cd "$downloads" && sha256 "$archive")" = "$line" ] ||
   fail "the checksum of $archive differs from the one in SHA256SUMS: the download is incomplete or altered. Nothing was installed."
 tar -xzof "$downloads/$archive" -C "$downloads" coterie coterie-sidecar ||
   fail "cannot unpack $archive: check the free space in $directory. Nothing was installed."
 
 for program in coterie-sidecar coterie; do
   installed=$("$downloads/$program" --version) ||
-    fail "$program does not run here. The sidecar needs glibc $glibc or newer; without it, use the image or build from source. Nothing was installed."
+    fail "$program does not run here. $requirement Nothing was installed."
 done
 mv -f "$downloads/coterie-sidecar" "$downloads/coterie" "$directory"
 
@@ -81,7 +90,9 @@ say "installed $installed and its sidecar in $directory"
 found=$(command -v coterie) || found=
 # shellcheck disable=SC3013 # dash and BusyBox have -ef.
 if ! [ "$found" -ef "$directory/coterie" ]; then
-  say "add that directory to your PATH: export PATH=\"$(printf %s "$directory" | sed 's/["$`\\]/\\&/g'):\$PATH\""
+  # It stands outside of `$( )`, which the bash 3.2 of macOS ends by counting quotes.
+  escape='s/["$`\\]/\\&/g'
+  say "add that directory to your PATH: export PATH=\"$(printf %s "$directory" | sed "$escape"):\$PATH\""
   [ -z "$found" ] || say "until then, your shell runs another coterie: $found"
 fi
 say 'start a local cluster: coterie up'

@@ -9,6 +9,8 @@ need jq
 
 linked=$("$cargo" tree --quiet --locked --edges normal --prefix none --format '{p}' \
   --target "$(triple_of amd64)" --target "$(triple_of arm64)" \
+  --target "$(static_triple_of amd64)" --target "$(static_triple_of arm64)" \
+  --target x86_64-apple-darwin --target aarch64-apple-darwin \
   --package coterie-cli --package coterie-sidecar --package coterie-operator --package coterie-example-worker |
   cut -d ' ' -f 1,2 | sort -u)
 "$cargo" metadata --quiet --locked --format-version 1 | jq --arg linked "$linked" '

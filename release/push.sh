@@ -2,14 +2,13 @@
 # Pushes the image and the chart of target/dist, and prints their names and digests as the outputs of a workflow step.
 # Log in first, with `skopeo login` and `helm registry login`, or with `docker login`.
 #
-#   release/push.sh [REGISTRY]    default: that of the chart's default image
+#   release/push.sh REGISTRY
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/common.sh"
 need skopeo
 need_helm
 
-# An unset variable in `push.sh "$REGISTRY"` must not select the project's registry.
-registry=${1-$registry}
+registry=${1:-}
 registry=${registry%/}
 [[ $registry && $registry != *://* ]] || fail "the registry is '$registry'; give one such as registry.example.com/team"
 digest=$(mktemp)

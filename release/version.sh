@@ -16,10 +16,9 @@ copies=(
   client/python/pyproject.toml '^version = "'
   docs/install.md '(at version |coterie[-:@ ]|coterie-sidecar |@v|--version |--tag v)'
   docs/releasing.md 'VERSION='
-  docs/quickstart-kubernetes.md 'TAG='
 )
 # Stored manifests of earlier releases keep their version.
-while read -r file; do copies+=("$file" "$image:"); done < <(git grep -lF "$image:" -- docs examples tests/e2e)
+while read -r file; do copies+=("$file" "$image:"); done < <(git grep -lE "$image:$number" -- docs examples tests/e2e)
 
 rewrite() { # rewrite FILE PREFIX VERSION: prints the file with that version. Go's v0.0.0 means "no version".
   grep -qE "$2$number" "$1" || fail "$1 has no version after '$2': correct the list in release/version.sh"

@@ -1,5 +1,6 @@
-# Publishes the release of a tag vX.Y.Z. `make dist` builds everything. This file adds only what needs GitHub's identity:
-# signatures, provenance and uploads. docs/releasing.md lists what must be set up first.
+# Publishes the release of a tag vX.Y.Z. `release/macos.sh` and `make dist` build everything.
+# This file adds only what needs GitHub's identity: signatures, provenance and uploads.
+# docs/releasing.md lists what must be set up first.
 name: release
 
 on:
@@ -10,11 +11,30 @@ permissions:
   contents: read
 
 jobs:
+  macos:
+    runs-on: macos-15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install Rust
+        run: |
+          version=$(.github/rust-version.sh)
+          rustup toolchain install "$version" --profile minimal --target x86_64-apple-darwin --no-self-update
+          rustup default "$version"
+      - run: release/macos.sh
+      - run: target/macos/arm64/coterie demo
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: target/macos/
+
   build:
+    needs: macos
     runs-on: ubuntu-24.04
     container:
       # Debian 12 sets the oldest glibc that the programs run on. Buildah needs to mount.
-      image: rust:1.95-bookworm
+      image: rust:1.94-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v5
@@ -28,16 +48,26 @@ jobs:
         with:
           version: v3.21.1
       - uses: azure/setup-kubectl@v4
+      - uses: actions/download-artifact@v5
+        with:
+          name: macos
+          path: target/macos
       - name: Install the tools
         run: |
           git config --global --add safe.directory "$PWD"
           apt-get update
-          apt-get install -y --no-install-recommends buildah skopeo docker-registry jq zip python3-venv \
-            gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
+          apt-get install -y --no-install-recommends buildah skopeo docker-registry jq zip python3-venv musl libnss-myhostname \
+            gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static libarchive-tools
           rustup component add llvm-tools
-          rustup target add aarch64-unknown-linux-gnu
+          rustup target add aarch64-unknown-linux-gnu aarch64-unknown-linux-musl x86_64-unknown-linux-musl
       - name: Build the release, and install it
-        run: make test-install VERSION="${GITHUB_REF_NAME#v}" ARCHES='amd64 arm64' IMAGE_BASE=distroless
+        shell: bash
+        env:
+          COTERIE_MACOS: target/macos
+          COTERIE_PUBLISH_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
+        run: |
+          export COTERIE_PUBLISH_REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
+          make test-install VERSION="${GITHUB_REF_NAME#v}" ARCHES='amd64 arm64' IMAGE_BASE=distroless
       - uses: actions/upload-artifact@v4
         with:
           name: dist
@@ -68,7 +98,7 @@ jobs:
           password: ${{ github.token }}
       - name: Push the image and the chart
         id: pushed
-        run: release/push.sh >>"$GITHUB_OUTPUT"
+        run: release/push.sh "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" >>"$GITHUB_OUTPUT"
       - name: Record the provenance of the files
         uses: actions/attest-build-provenance@v3
         with:

@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# For each architecture, the archive that the installer and krew download.
+# For each system and architecture, the archive that the installer and krew download.
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../common.sh"
 
-arches=$(staged_arches)
+platforms=$(staged_platforms)
 [ -e "$dist/coterie-$version-notices.txt" ] || fail 'the notices are missing: make dist-notices'
-for arch in $arches; do
+for platform in $platforms; do
+  case $platform in linux-*) staged=$staging/programs ;; *) staged=$staging/macos ;; esac
   empty_directory "$staging/archive"
-  cp "$staging/programs/$arch"/{coterie,coterie-sidecar} LICENSE "$staging/archive"
+  cp "$staged/${platform#*-}"/{coterie,coterie-sidecar} LICENSE "$staging/archive"
   cp "$dist/coterie-$version-notices.txt" "$staging/archive/NOTICES"
-  pack "$dist/coterie-$version-linux-$arch.tar.gz" "$staging/archive"
+  pack "$dist/coterie-$version-$platform.tar.gz" "$staging/archive"
 done

@@ -3,7 +3,12 @@
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../common.sh"
 
-arches=$(staged_arches)
+if [ -z "$base_url" ]; then
+  rm -f "$dist/coterie.yaml"
+  say 'SKIPPED, the manifest names the URL of each archive: set COTERIE_PUBLISH_URL'
+  exit
+fi
+platforms=$(staged_platforms)
 {
   cat <<EOF
 apiVersion: krew.googlecontainertools.github.com/v1alpha2
@@ -12,7 +17,7 @@ metadata:
   name: coterie
 spec:
   version: v$version
-  homepage: $(sed -n 's/^home: //p' charts/coterie/Chart.yaml)
+  homepage: ${base_url%/releases/download/*}
   shortDescription: Inspect, check and operate Coterie clusters
   description: |
     The command line of Coterie, which gives applications leader election,
@@ -25,12 +30,12 @@ spec:
       kubectl port-forward POD 7300
   platforms:
 EOF
-  for arch in $arches; do
-    archive=coterie-$version-linux-$arch.tar.gz
+  for platform in $platforms; do
+    archive=coterie-$version-$platform.tar.gz
     [ -e "$dist/$archive" ] || fail "$archive is missing: make dist-archives"
     cat <<EOF
     - selector:
-        matchLabels: {os: linux, arch: $arch}
+        matchLabels: {os: ${platform%-*}, arch: ${platform#*-}}
       uri: $base_url/$archive
       sha256: "$(sha256sum <"$dist/$archive" | cut -d ' ' -f 1)"
       bin: coterie

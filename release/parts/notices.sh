@@ -22,6 +22,8 @@ crate() { # crate HEADING LICENCE DIRECTORY
 
 rust_licences=$("${RUSTC:-rustc}" --print sysroot)/share/doc/rust/licenses
 [ -e "$rust_licences/MIT.txt" ] || fail "$rust_licences/MIT.txt is missing: build with a toolchain of rustup"
+musl_licence=/usr/share/doc/musl/copyright
+[ -e $musl_licence ] || fail "$musl_licence is missing: sudo apt-get install musl"
 crates=$(release/linked-crates.sh | jq -r '.[] | select(.source) |
   ["\(.name) \(.version): \([.license, .repository, .authors[]] | map(values) | join("; "))", .license // "none", .manifest_path] | @tsv')
 {
@@ -32,10 +34,8 @@ crates=$(release/linked-crates.sh | jq -r '.[] | select(.source) |
   echo 'It is used under the Apache License 2.0, at the end of this file. Its Unicode tables have this licence:'
   cat "$rust_licences/Unicode-3.0.txt"
 
-  heading "$(getconf GNU_LIBC_VERSION): LGPL-2.1-or-later; https://www.gnu.org/software/libc; Free Software Foundation, Inc."
-  echo "The program coterie contains the GNU C Library, unchanged from Debian's source package glibc. To link it with another"
-  echo 'version, build it from its source, the crate coterie-cli of this release.'
-  cat /usr/share/doc/libc6/copyright /usr/share/common-licenses/LGPL-2.1
+  heading 'musl libc: MIT; https://musl.libc.org; Rich Felker and others'
+  cat "$musl_licence"
 
   heading 'The MIT License'
   grep -v '<copyright holders>' "$rust_licences/MIT.txt"

@@ -15,8 +15,10 @@ rustc_of() { # rustc_of ARCH
 
 missing_toolchain() { # missing_toolchain ARCH: prints how to install what is missing
   local triple machine
-  triple=$(triple_of "$1") machine=$(machine_of "$1")
-  [ -d "$("$(rustc_of "$1")" --print target-libdir --target "$triple")" ] || echo "rustup target add $triple"
+  machine=$(machine_of "$1")
+  for triple in "$(triple_of "$1")" "$(static_triple_of "$1")"; do
+    [ -d "$("$(rustc_of "$1")" --print target-libdir --target "$triple")" ] || echo "rustup target add $triple"
+  done
   if command -v "$(compiler_of "$1")" >/dev/null; then return; fi
   if [ "$1" = "$host_arch" ]; then echo 'sudo apt-get install gcc libc6-dev'
   else echo "sudo apt-get install gcc-${machine/_/-}-linux-gnu libc6-dev-$1-cross"; fi
@@ -36,11 +38,15 @@ build() ( # build ARCH DIRECTORY
     sidecar=$built/coterie-sidecar
   fi
   "$cargo" build "${flags[@]}" --package coterie-operator --package coterie-example-worker
-  # `coterie` also runs in the application's containers, which may lack any library.
-  "$cargo" rustc "${flags[@]}" --package coterie-cli --bin coterie -- -C target-feature=+crt-static
-  release/check-libraries.sh "$sidecar" "$built"/{coterie,coterie-operator,coterie-worker}
+  # Rust brings musl, and the C code in `coterie` needs only a compiler for the architecture.
+  static=$(static_triple_of "$1")
+  variable=${static//-/_}
+  env "CC_$variable=$COTERIE_CC" "CARGO_TARGET_${variable^^}_LINKER=$COTERIE_CC" \
+    "$cargo" build --release --locked --target "$static" --package coterie-cli --bin coterie
+  files=("$sidecar" "$target/$static/release/coterie" "$built"/{coterie-operator,coterie-worker})
+  release/check-libraries.sh "${files[@]}"
   mkdir "$2"
-  cp "$sidecar" "$built"/{coterie,coterie-operator,coterie-worker} "$2"
+  cp "${files[@]}" "$2"
 )
 
 [ -z "${CROSS_RUSTC:-}" ] || "$CROSS_RUSTC" --version >&2 || fail "CROSS_RUSTC is '$CROSS_RUSTC'; give the absolute path of a rustc"

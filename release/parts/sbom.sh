@@ -3,7 +3,7 @@
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../common.sh"
 
-release/linked-crates.sh | jq --arg version "$version" --arg libc "$(getconf GNU_LIBC_VERSION)" '{
+release/linked-crates.sh | jq --arg version "$version" '{
   bomFormat: "CycloneDX",
   specVersion: "1.5",
   version: 1,
@@ -17,5 +17,5 @@ release/linked-crates.sh | jq --arg version "$version" --arg libc "$(getconf GNU
     + if .license then {licenses: [{expression: (.license | gsub(" */ *"; " OR "))}]} else {} end
     # A crate of this repository may have the name of another on crates.io, so it gets no package URL.
     + if .source then {purl: "pkg:cargo/\(.name)@\(.version | @uri)"} else {} end
-  ) + [{type: "library", name: "glibc", version: ($libc | ltrimstr("glibc ")), licenses: [{expression: "LGPL-2.1-or-later"}]}])
+  ) + [{type: "library", name: "musl", licenses: [{expression: "MIT"}]}])
 }' >"$dist/coterie-$version.cdx.json"

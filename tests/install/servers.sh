@@ -34,6 +34,22 @@ serve_files() { # serve_files DIRECTORY: exports COTERIE_BASE_URL
   export COTERIE_BASE_URL no_proxy=127.0.0.1${no_proxy:+,$no_proxy}
 }
 
+# A release for all four platforms, in `served`. Linux cannot run those for macOS, so scripts that print their platform stand in.
+serve_stand_in_release() { # exports COTERIE_BASE_URL
+  local file system arch program part
+  mkdir served served.staging
+  for file in {programs,macos}/{amd64,arm64}/{coterie,coterie-sidecar}; do
+    IFS=/ read -r system arch program <<<"$file"
+    [ "$system" = macos ] && system=darwin || system=linux
+    printf '#!/bin/sh\necho %s for %s\n' "$program" "$system-$arch" | install -D /dev/stdin "served.staging/$file"
+  done
+  cp "$dist/install.sh" "$dist/coterie-$version-notices.txt" served
+  serve_files served
+  for part in archives krew checksums; do
+    COTERIE_PUBLISH_URL=$COTERIE_BASE_URL COTERIE_DIST=$PWD/served "$root/release/parts/$part.sh"
+  done
+}
+
 # It has TLS, so that the documented commands need no further flag.
 serve_registry() { # exports REGISTRY, and makes its certificate the only trusted one
   for tool in docker-registry openssl skopeo; do need $tool; done
@@ -66,6 +82,12 @@ serve_git() { # exports GIT_URL: a repository with the tags of a release
     git tag "v$version"
     git tag "client/go/v$version"
   )
+}
+
+# The manual has no such commands, because crates.io does not have the SDK. Call `serve_crates` first.
+add_sdk_from_registry() {
+  cargo add coterie-client
+  cargo add tokio --features macros,rt-multi-thread,time
 }
 
 # Replaces crates.io with a directory of the release's crates and their dependencies. All Cargo cases have this directory and

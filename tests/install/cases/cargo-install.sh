@@ -15,7 +15,8 @@ leads_and_uninstall() {
   command cargo uninstall coterie-cli coterie-sidecar
 }
 
-documented 'from a registry'
+# The manual has no such command, because crates.io does not have these crates.
+cargo install --locked coterie-cli coterie-sidecar
 leads_and_uninstall
 documented 'from git'
 leads_and_uninstall

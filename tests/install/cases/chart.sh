@@ -13,4 +13,10 @@ grep 'name: clusters.coterie.dev' rendered.yaml
 
 echo "# Its default image is the release's."
 helm install coterie "oci://$REGISTRY/charts/coterie" --version "$version"
-grep -E "image: \"?$image:$version" rendered.yaml
+grep -E "image: \"?$released_image:$version" rendered.yaml
+
+echo '# The registry of a publication becomes that default.'
+mkdir published
+COTERIE_PUBLISH_REGISTRY=$REGISTRY/other COTERIE_DIST=$home/published "$root/release/parts/chart.sh"
+helm install coterie "published/coterie-$version.tgz"
+grep -E "image: \"?$REGISTRY/other/coterie:$version" rendered.yaml

@@ -5,10 +5,10 @@
 
 serve_crates
 serve_git
-for source in 'a registry' git; do
-  enter "${source#a }"
+for source in registry git; do
+  enter "$source"
   cargo init --quiet --vcs none --name app
-  documented "from $source" rust
+  if [ $source = git ]; then documented 'from git' rust; else add_sdk_from_registry; fi
   prints "coterie-proto v$version" cargo tree
 done
 

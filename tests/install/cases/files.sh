@@ -13,17 +13,20 @@ has_licence() { # has_licence ARCHIVE
   copy=$(find unpacked -type f -name LICENSE -print -quit)
   cmp "${copy:-/dev/null}" "$root/LICENSE" || fail "$1 lacks the licence"
 }
+mapfile -t archives < <(find "$dist" -name '*-a??64.tar.gz')
 tar -xzf "$dist/coterie-$version-goproxy.tar.gz"
-for package in "$dist"/*.{whl,crate,tgz} "$dist"/*-linux-*.tar.gz "$dist/coterie-$version.tar.gz" coterie.dev/client/go/@v/*.zip; do
+for package in "$dist"/*.{whl,crate,tgz} "${archives[@]}" "$dist/coterie-$version.tar.gz" coterie.dev/client/go/@v/*.zip; do
   has_licence "$package"
 done
 
-jq -e '[.components[].name] | contains(["openraft", "kube", "comfy-table", "glibc"]) and all(. != "proptest")' "$dist/coterie-$version.cdx.json"
+jq -e '[.components[].name] | contains(["openraft", "kube", "comfy-table", "musl"]) and all(. != "proptest")' "$dist/coterie-$version.cdx.json"
 jq -e '.components | all(.licenses)' "$dist/coterie-$version.cdx.json"
 notices=$dist/coterie-$version-notices.txt
-for name in ring glibc; do grep -m 1 "^======== $name " "$notices"; done
+for name in ring musl security-framework; do grep -m 1 "^======== $name " "$notices"; done
 awk '/^======== / && previous ~ /^======== / { print "no text: " previous; exit 1 } NF { previous = $0 }' "$notices"
 
-for archive in "$dist"/*-linux-*.tar.gz; do
+# Only a release with a URL has a krew manifest.
+[ -e "$dist/coterie.yaml" ] || exit 0
+for archive in "${archives[@]}"; do
   grep -A 1 "uri: .*/${archive##*/}$" "$dist/coterie.yaml" | grep "$(sha256sum <"$archive" | cut -d ' ' -f 1)"
 done

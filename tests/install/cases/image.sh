@@ -4,6 +4,7 @@
 . "$(dirname "$0")/../case.sh"
 need buildah
 
+refuses 'give one such as' "$root/release/push.sh"
 serve_registry
 CHECKOUT=$root COTERIE_DIST=$dist documented 'push both'
 
@@ -24,23 +25,15 @@ for authority in /usr/local/share/ca-certificates/*.crt; do
   ! grep -qF -- "$(sed -n '/BEGIN/{n;p;q}' "$authority")" "$files/etc/ssl/certs/ca-certificates.crt" || fail "it trusts $authority"
 done
 
-# `coterie up` needs a shell, so the sidecar runs as it does in a pod: from a configuration file.
-read -r api health peer < <(python3 -c 'import socket; print(*[s.getsockname()[1] for s in [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]])')
-cat >coterie.yaml <<EOF
-cluster:
-  local-member: {name: one}
-  members:
-    one: {type: persistent, address: "127.0.0.1:$peer"}
-profiles: [consensus]
-data-directory: /tmp/data
-api: {port: $api}
-health: {address: 127.0.0.1, port: $health}
-EOF
-private_buildah "$home/store" copy --quiet --chmod 644 "$container" coterie.yaml /coterie.yaml
-start sidecar.log "${inside[@]}" "$container" /coterie-sidecar run --config /coterie.yaml
-curl --silent --show-error --fail --retry 60 --retry-delay 1 --retry-all-errors "http://127.0.0.1:$health/readyz" || fail "$(<sidecar.log)"
 prints "coterie $version" "${inside[@]}" "$container" /coterie --version
 
-start worker.log "${inside[@]}" --env "COTERIE_ENDPOINT=http://127.0.0.1:$api" "$container" /worker --name one
+echo '# The services of the Compose file elect a leader, although the application starts first.'
+port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
+IFS=', ' read -ra dev < <(sed -n 's/^ *command: \[\(.*\)\]$/\1/; T; s/0\.0\.0\.0/127.0.0.1/p' "$root/examples/compose/compose.yaml")
+inside+=(--env COTERIE_TOKEN=secret --env "COTERIE_ENDPOINT=http://127.0.0.1:$port")
+start worker.log "${inside[@]}" "$container" /worker --name one
+await worker.log 'cannot join yet'
+start sidecar.log "${inside[@]}" "$container" /coterie-sidecar "${dev[@]}" --port "$port"
 await worker.log 'leads in term 1'
+[ "$(stat -c %u "$files/data")" = 65532 ] && [ -n "$(ls "$files/data")" ] || fail 'the data is not in /data'
 cat worker.log

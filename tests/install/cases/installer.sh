@@ -20,6 +20,11 @@ COTERIE_PUBLISH_URL=$COTERIE_BASE_URL COTERIE_DIST=$home/stamped "$root/release/
 prints 'add that directory to your PATH' env -u COTERIE_BASE_URL COTERIE_INSTALL_DIR='other dir' sh stamped/install.sh
 prints "coterie $version" 'other dir/coterie' --version
 
+echo '# Built without one, it downloads from nowhere.'
+mkdir unstamped
+COTERIE_DIST=$home/unstamped "$root/release/parts/installer.sh"
+refuses 'set COTERIE_BASE_URL' env -u COTERIE_BASE_URL sh unstamped/install.sh
+
 echo '# It gives no advice about a PATH that reaches the programs through a link.'
 ln -s 'other dir' link
 output=$(PATH=$home/link:$PATH COTERIE_INSTALL_DIR='other dir/' sh "$dist/install.sh" 2>&1) || fail "$output"
@@ -44,7 +49,7 @@ fails_cleanly() {
 }
 fails_cleanly "cannot download $COTERIE_BASE_URL/SHA256SUMS"
 echo '<html>Sign in to use this network</html>' >broken/SHA256SUMS
-fails_cleanly "lists no programs for $host_arch"
+fails_cleanly "lists no programs for linux-$host_arch"
 cp "$dist/SHA256SUMS" broken
 fails_cleanly "cannot download $COTERIE_BASE_URL/$archive"
 head -c 100000 "$dist/$archive" >"broken/$archive"

@@ -13,11 +13,21 @@ ln -s "$cache/krew/krew" bin/kubectl-krew
 
 # The manifest of a release that is served from loopback.
 mkdir served
-ln -s "$dist"/*-linux-*.tar.gz served
+shopt -s nullglob
+ln -s "$dist"/*-{amd,arm}64.tar.gz served
 ln -s "$staging" served.staging
 serve_files served
 COTERIE_PUBLISH_URL=$COTERIE_BASE_URL COTERIE_DIST=$home/served "$root/release/parts/krew.sh"
-diff <(grep -v ' uri: ' served/coterie.yaml) <(grep -v ' uri: ' "$dist/coterie.yaml")
+without_urls() { grep -vE ' (uri|homepage): ' "$1"; }
+[ ! -e "$dist/coterie.yaml" ] || diff <(without_urls served/coterie.yaml) <(without_urls "$dist/coterie.yaml")
 
 documented 'the plugin'
 elects_with kubectl coterie
+
+echo '# Each platform gets its own program.'
+enter platforms
+serve_stand_in_release
+for platform in {linux,darwin}-{amd64,arm64}; do
+  KREW_ROOT=$PWD/$platform KREW_OS=${platform%-*} KREW_ARCH=${platform#*-} kubectl krew install --manifest served/coterie.yaml
+  prints "coterie for $platform" "$platform/bin/kubectl-coterie"
+done

@@ -11,7 +11,7 @@ new_package() { enter "$1"; cargo init --quiet --vcs none --name app; cp "$apps/
 leads() { cargo build; elects "$CARGO_TARGET_DIR/debug/app"; }
 
 new_package registry
-documented 'from a registry'
+add_sdk_from_registry
 leads
 
 new_package git
