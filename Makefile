@@ -3,11 +3,13 @@
 CARGO ?= cargo
 GO ?= go
 VERSION := $(shell bash -c '. release/settings.sh && echo "$$version"')
-IMAGE ?= coterie:$(VERSION)
+IMAGE ?= localhost/coterie:$(VERSION)
 SEEDS ?= 500
 FROM ?= 1
 SECONDS ?= 10
 ROUNDS ?= 2
+# The sidecars' threads in `make chaos`, one run each. `make test` uses one, and `make test-all` two.
+THREADS := 1 2
 # Whether `make bench`, `make image` and `make dist` build the sidecar with profile-guided optimization.
 PGO ?= yes
 ifeq ($(filter yes no,$(PGO)),)
@@ -48,7 +50,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo pgo bench bench-scale bench-fleet bench-backup test test-s3 test-page test-monitoring test-all test-go test-python test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-go \
+.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-go \
 	needs-python needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -57,6 +59,21 @@ help: ## list these targets
 demo: needs-cargo ## build and run `coterie demo`: three members, three applications, and leaders that are killed
 	$(CARGO) build --bin coterie-sidecar --bin coterie
 	target/debug/coterie demo
+
+kind: ## build the image, install Coterie in a new kind cluster, and show an elected leader
+	examples/kind/run.sh
+
+test-kind: ## every step of the quick start on Kubernetes, on kind
+	tests/e2e/kind.sh
+
+kind-delete: ## delete the cluster of `make kind`
+	examples/kind/run.sh delete
+
+docs: ## build the manual as a site: target/site
+	site/build.sh
+
+test-docs: ## the site's navigation, search and tabs in Chromium
+	site/test.sh
 
 pgo: needs-cargo ## build the sidecar as the image has it, with profile-guided optimization: target/pgo/coterie-sidecar
 	CARGO="$(CARGO)" release/pgo.sh
@@ -82,23 +99,36 @@ bench-backup: needs-cargo ## how a backup delays other requests, and its memory:
 	$(CARGO) build --release --package coterie-sidecar --package coterie-cli
 	$(CARGO) run --release --quiet --package coterie-bench --example backup -- $(BACKUP)
 
-test: needs-cargo ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
+test: needs-lint ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace $(QUICK_LINT_TARGETS) -- -D warnings
 	$(CARGO) build --workspace --bin coterie --bin coterie-sidecar --test wires
-	$(TEST) $(UNIT_TESTS) --test wires -- --skip ::also_
+	COTERIE_THREADS=1 $(TEST) $(UNIT_TESTS) --test wires -- --skip ::also_
 
-test-all: needs-go needs-python test lint deny test-sim ## every test that needs neither Kubernetes nor root
+test-portable: needs-cargo ## what also runs on macOS: the unit tests of the laptop's programs, and the conformance suite
+	$(CARGO) build --bin coterie --bin coterie-sidecar
+	$(CARGO) test --lib --package coterie-env --package coterie-store --package coterie-cli --package coterie-client
+	$(CARGO) test --package coterie-conformance --test wires -- --skip ::also_
+
+test-all: needs-go needs-python test lint deny test-sim test-clients test-programs test-suites ## every test that needs neither Kubernetes nor root
+
+test-clients: needs-cargo needs-go needs-python ## the tests of the Go and Python SDKs, and the scenarios that all SDKs share
 	$(BUILD)
 	$(call sdk_tests,go)
 	$(call sdk_tests,python)
 	$(sdk_suite)
 	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet .
-	$(TEST) --test '*'
+
+test-programs: needs-cargo needs-go needs-python ## all wires on two threads, failures of real processes, the commands and the manual
+	$(BUILD)
+	COTERIE_THREADS=2 $(TEST) --test '*'
 	$(TEST) --doc
+	target/debug/coterie demo
+
+test-suites: needs-cargo ## the conformance suite in memory, and through client sidecars
+	$(BUILD)
 	$(foreach suite,$(SUITES),COTERIE_TEST_PROTOCOL=$(subst /, COTERIE_TEST_SIDECARS=,$(suite)) \
 		$(TEST) --test wires $(if $(filter $(suite),$(ALL_WIRES)),,-- --skip ::also_);)
-	target/debug/coterie demo
 
 test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
 	cd tests/sim && $(CARGO) test --release
@@ -137,11 +167,15 @@ sim-porcupine: needs-cargo needs-go ## compare the simulator's linearizability c
 chaos: needs-cargo ## kill, pause and fill the disks of real processes, and check their clients' histories: make chaos ROUNDS=2 SEED=7
 	@command -v unshare >/dev/null && command -v mkfs.ext4 >/dev/null || { echo 'unshare or mkfs.ext4 is missing: sudo apt-get install util-linux e2fsprogs' >&2; exit 1; }
 	$(BUILD)
-	target/debug/coterie-processes --rounds "$(ROUNDS)" $(if $(SEED),--seed "$(SEED)")
+	for threads in $(THREADS); do COTERIE_THREADS=$$threads target/debug/coterie-processes --rounds "$(ROUNDS)" $(if $(SEED),--seed "$(SEED)"); done
 
 test-s3: needs-cargo ## back up to an S3 server on loopback, and restore from it; needs `weed` of SeaweedFS
 	$(BUILD)
 	tests/s3/run.sh
+
+test-fences: needs-cargo ## the manual's fences against PostgreSQL and Redis, with terms above 2^53
+	$(BUILD)
+	tests/fences/run.sh
 
 test-page: needs-cargo needs-python ## the sidecar's status page in Chromium
 	$(BUILD)
@@ -160,10 +194,8 @@ ifneq ($(SHORT),yes)
 	else echo 'Kubernetes: SKIPPED, tests/kube cannot run here'; fi
 endif
 
-# The test `rules` brings the crate that evaluates CEL.
 test-released: needs-cargo needs-go $(filter %/$(LAST_RELEASE)/coterie-sidecar,$(RELEASED_SIDECARS)) ## each release's SDKs, programs, configuration files and manifests against this tree
-	mkdir -p target/test-released
-	$(BUILD) --test rules --message-format json-render-diagnostics >target/test-released/crates.json
+	$(BUILD)
 	for commit in $(RELEASED); do tests/released/run.sh $$commit; done
 ifneq ($(filter $(LAST_RELEASE),$(RELEASED)),)
 	$(sdk_suite) --released=$(CURDIR)/target/released/$(LAST_RELEASE)/coterie-sidecar
@@ -181,10 +213,13 @@ fuzz: needs-cargo ## fuzz every parser of untrusted input for so many seconds: m
 	@command -v c++ >/dev/null || { echo 'a C++ compiler is missing: sudo apt-get install g++' >&2; exit 1; }
 	CARGO="$(CARGO)" tests/fuzz/fuzz.sh "$(SECONDS)"
 
-lint: needs-cargo ## formatting, clippy and ShellCheck, warnings are errors
+lint: needs-lint ## formatting, clippy, ShellCheck and actionlint, warnings are errors
 	@if command -v shellcheck >/dev/null; then git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --severity warning; \
 	else echo 'ShellCheck: SKIPPED, it is missing: sudo apt-get install shellcheck'; fi
+	@if command -v actionlint >/dev/null; then actionlint; \
+	else echo 'actionlint: SKIPPED, it is missing: https://github.com/rhysd/actionlint'; fi
 	release/version.sh --check
+	.github/rust-version.sh --check
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace $(LINT_TARGETS) -- -D warnings
 
@@ -195,6 +230,10 @@ fmt: needs-cargo ## format everything
 deny: needs-cargo ## licences, duplicate and unwanted crates, their sources (no network is needed)
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --offline --log-level error check licenses bans sources; \
 	else echo 'deny: SKIPPED, cargo-deny is missing: cargo install --locked cargo-deny'; fi
+
+advisories: needs-cargo ## known vulnerabilities of the dependencies; downloads the RustSec database
+	@$(CARGO) deny --version >/dev/null 2>&1 || { echo 'cargo-deny is missing: cargo install --locked cargo-deny' >&2; exit 1; }
+	$(CARGO) deny check advisories
 
 generate: needs-cargo ## regenerate the CRDs, the OpenAPI document, the reference pages and the SDKs' wire code
 	$(BUILD)
@@ -236,7 +275,10 @@ e2e-all: needs-e2e ## every scenario on a real Kubernetes
 
 needs-cargo:
 	@command -v $(CARGO) >/dev/null || { echo 'cargo is missing: https://rustup.rs' >&2; exit 1; }
-	@command -v cc >/dev/null || { echo 'a C compiler and linker is missing: sudo apt-get install gcc libc6-dev' >&2; exit 1; }
+	@cc --version >/dev/null 2>&1 || { echo 'a C compiler and linker is missing: sudo apt-get install gcc libc6-dev, or on macOS xcode-select --install' >&2; exit 1; }
+
+needs-lint: needs-cargo
+	@$(CARGO) fmt --version >/dev/null 2>&1 && $(CARGO) clippy --version >/dev/null 2>&1 || { echo 'rustfmt or clippy is missing: rustup component add rustfmt clippy' >&2; exit 1; }
 
 needs-go:
 	@command -v $(GO) >/dev/null || { echo 'Go is missing: https://go.dev/dl' >&2; exit 1; }
@@ -246,4 +288,6 @@ needs-python:
 
 # The scenarios report a missing tool themselves. This reports it before the build.
 needs-e2e: needs-cargo
-	@if [ -z "$${KUBECONFIG:-}" ] && ! { command -v kind && command -v docker; } >/dev/null; then tests/kube/kube.sh check; fi
+	@if [ -n "$${KUBECONFIG:-}" ] || { command -v kind && { docker info || podman info; }; } >/dev/null 2>&1; then \
+		for tool in kubectl helm; do command -v $$tool >/dev/null || { echo "$$tool is missing" >&2; exit 1; }; done; \
+	else tests/kube/kube.sh check; fi
