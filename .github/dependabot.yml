@@ -1,0 +1,40 @@
+# One pull request a week for each ecosystem. A release waits for a week, in which a faulty one is usually withdrawn.
+version: 2
+updates:
+  - package-ecosystem: cargo
+    directories: [/, /tests/sim]
+    schedule: {interval: weekly}
+    cooldown: {default-days: 7}
+    # A higher requirement would bind the users of the SDK, so it is raised by hand.
+    versioning-strategy: lockfile-only
+    groups:
+      crates: {patterns: ["*"]}
+
+  - package-ecosystem: gomod
+    directories: [/client/go, /tests/bench/generators/go, /tests/sdks/go, /tests/sim/porcupine]
+    schedule: {interval: weekly}
+    cooldown: {default-days: 7}
+    groups:
+      modules: {patterns: ["*"]}
+
+  - package-ecosystem: pip
+    directories: [/site, /tests/openapi, /tests/page, /tests/released]
+    schedule: {interval: weekly}
+    cooldown: {default-days: 7}
+    versioning-strategy: increase-if-necessary
+    groups:
+      python: {patterns: ["*"]}
+
+  - package-ecosystem: npm
+    directory: /tests/openapi
+    schedule: {interval: weekly}
+    cooldown: {default-days: 7}
+    groups:
+      npm: {patterns: ["*"]}
+
+  - package-ecosystem: github-actions
+    directories: [/, /.github/actions/*]
+    schedule: {interval: weekly}
+    cooldown: {default-days: 7}
+    groups:
+      actions: {patterns: ["*"]}
