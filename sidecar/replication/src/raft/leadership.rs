@@ -30,7 +30,7 @@ pub(super) struct RaftObservation {
 
 impl RaftEngine {
     pub(super) fn observe(&self) -> RaftObservation {
-        let Self { raft, replica, timing, .. } = self;
+        let Self { raft, timing, .. } = self;
         let server = raft.server_metrics().borrow_watched().clone();
         let raft_leader = server.state == ServerState::Leader;
         let membership = server.membership_config.membership();
@@ -38,10 +38,14 @@ impl RaftEngine {
         let leader = leader.map(|raft_node| MemberName(raft_node.member.clone()));
         let is_only_voter = has_one_voter(membership);
         let is_departing = matches!(&membership.get_joint_config()[..], [_, .., later] if !later.contains(&server.id));
+
+        // The replica can apply an entry before the metrics have the quorum's ack of it. So both come from the metrics,
+        // the ack last. Otherwise a new leader would seem to have no quorum.
+        let applied = raft.metrics().borrow_watched().last_applied;
         let silent_ms = self.measure_silence_ms();
         let lease_ms = u64::try_from(timing.lease().as_millis()).unwrap_or(u64::MAX);
         let has_quorum = leader.is_some() && silent_ms < lease_ms;
-        let applied = replica.state().last;
+
         // The leader writes the first entry of its term. Once that entry is applied, all earlier ones are too.
         let own_term = server.vote.committed && applied.is_some_and(|id| id.leader_id == server.vote.leader_id);
         let leadership =
@@ -71,11 +75,12 @@ impl RaftEngine {
         let Self { raft, replica, timing, holdoff, log, quorum_override, lease, .. } = &*self;
         let mut closed = self.closed.clone();
         let mut server = raft.server_metrics();
-        let mut applied = replica.applied();
+        let mut metrics = raft.metrics();
+        let applied = replica.applied();
         let mut last_transfer = None;
         let mut quorum_lost: Option<Instant> = None;
         loop {
-            applied.mark_unchanged();
+            drop(metrics.borrow_and_update());
             quorum_override.update_voters(server.borrow_watched().membership_config.membership().get_joint_config());
             let mut now = self.observe();
             now.leadership.leading &= !quorum_override.awaits_counter_jump(replica.state().machine.recoveries());
@@ -111,7 +116,7 @@ impl RaftEngine {
                 biased;
                 _ = closed.changed() => break,
                 changed = server.changed() => if changed.is_err() { break },
-                _ = applied.changed(), if waits_for_barrier => {}
+                changed = metrics.changed(), if waits_for_barrier => if changed.is_err() { break },
                 () = ticker.tick() => {
                     if leads && raft.trigger().heartbeat().await.is_err() {
                         break;
