@@ -97,12 +97,7 @@ pub(crate) async fn run(args: Args, api_token: Option<String>) -> anyhow::Result
     };
     let options = Options { env, config, data_directory, api_socket: None, api_token };
     let node = Node::start_with(options, sizes, Versions::default()).await?;
-
-    // A sidecar is content with one of the two loopback addresses, but the SDKs would call the program on the other.
     let address = node.api_address().context("the API has no address")?;
-    if args.address.is_none() && address.is_ipv6() {
-        bail!("another program listens on 127.0.0.1:{}; stop it, or choose another --port", args.port);
-    }
 
     tokio::select! {
         ended = node.wait() => ended?,

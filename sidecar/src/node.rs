@@ -1,6 +1,7 @@
 //! The whole sidecar: starts, drains and stops its parts.
 
-use std::net::SocketAddr;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -351,7 +352,8 @@ impl Lifecycle for Node {
     }
 }
 
-/// Binds every address that this machine has. One is enough.
+/// Binds every address that this machine has. One is enough, unless another program has the port on IPv4's loopback,
+/// where the SDKs would call it.
 async fn bind(
     env: &Env,
     what: &'static str,
@@ -360,9 +362,14 @@ async fn bind(
     let mut listeners = Vec::new();
     let mut failed = None;
     for socket in sockets {
+        let error = |source| Error::Listen { what, address: socket.to_string(), source };
         match env.network.listen(&socket.to_string()).await {
             Ok(listener) => listeners.push(listener),
-            Err(source) => failed = failed.or(Some(Error::Listen { what, address: socket.to_string(), source })),
+            Err(source) if source.kind() == io::ErrorKind::AddrInUse && socket.ip() == Ipv4Addr::LOCALHOST => {
+                let advice = format!("{source}; stop the program that has it, or choose another port");
+                return Err(error(io::Error::new(source.kind(), advice)));
+            }
+            Err(source) => failed = failed.or(Some(error(source))),
         }
     }
     match failed {
