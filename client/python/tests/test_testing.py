@@ -15,6 +15,7 @@ from coterie import Client, Error, sync
 from coterie.testing import Sidecar, SidecarError
 
 EXAMPLES = ROOT / "examples/python"
+MAP_AT_IMPORT = sync.Client.from_env().map("settings")
 
 
 @pytest.fixture(autouse=True)
@@ -27,6 +28,18 @@ def test_the_examples_pass_with_nothing_but_the_installed_package(monkeypatch: p
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "no:asyncio"]
     ran = subprocess.run(command, cwd=EXAMPLES, capture_output=True, text=True, check=False)
     assert "2 passed" in ran.stdout, ran.stdout + ran.stderr
+
+
+@pytest.mark.parametrize("value", [b"first test", b"second test"])
+def test_a_client_that_was_created_at_import_calls_the_sidecar_of_each_test(
+    coterie_sidecar: Sidecar, value: bytes
+) -> None:
+    assert MAP_AT_IMPORT.get("key") is None
+    MAP_AT_IMPORT.put("key", value)
+
+    with sync.Client(coterie_sidecar.endpoint) as client:
+        entry = client.map("settings").get("key")
+    assert entry is not None and entry.value == value
 
 
 async def test_a_taken_lock_is_lost_and_returns_with_a_higher_token(coterie_sidecar: Sidecar) -> None:

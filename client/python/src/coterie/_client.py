@@ -6,6 +6,7 @@ import os
 from collections.abc import AsyncIterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
+from weakref import WeakSet
 
 from coterie._catalog import LockSummary, MapSummary, QueueSummary
 from coterie._connection import Connection
@@ -24,6 +25,9 @@ Page = TypeVar("Page", v1.ListGroupsResponse, v1.ListMapsResponse, v1.ListLocksR
 
 DEFAULT_ENDPOINT = "http://127.0.0.1:7300"
 """The sidecar's default address."""
+
+connections_from_env: WeakSet[Connection] = WeakSet()
+"""The connections to the sidecar that the environment named. The pytest fixture points them at its own."""
 
 
 def endpoint_from_env() -> str:
@@ -49,6 +53,8 @@ class Client:
         self, endpoint: str = DEFAULT_ENDPOINT, *, timeout: float = 5.0, tracer_provider: TracerProvider | None = None
     ) -> None:
         self._connection = Connection(endpoint, timeout, tracer_provider)
+        if endpoint == endpoint_from_env():
+            connections_from_env.add(self._connection)
 
     @classmethod
     def from_env(cls, *, timeout: float = 5.0, tracer_provider: TracerProvider | None = None) -> Self:

@@ -54,18 +54,24 @@ class Connection:
     def __init__(self, endpoint: str, timeout: float, tracer_provider: TracerProvider | None = None) -> None:
         if not 0 < timeout <= TIMEOUT_MAX:
             raise ValueError(f"timeout: must be above 0 and at most {TIMEOUT_MAX:.0f} seconds, not {timeout}")
-        self.endpoint = endpoint
         self.timeout = timeout
         self.tracer = None if tracer_provider is None else tracer_provider.get_tracer("coterie")
 
         # The API token that a sidecar may require.
         token = os.environ.get("COTERIE_TOKEN", "").strip()
-        headers = [("authorization", f"Bearer {token}")] if token else []
-        self._connect = partial(Channel, endpoint, parse_endpoint(endpoint), headers)
+        self._credentials = [("authorization", f"Bearer {token}")] if token else []
         self._closed = False
         self._cleanups: set[asyncio.Future[Any]] = set()
         self._links: dict[asyncio.AbstractEventLoop, Link] = {}
         weakref.finalize(self, _close_soon, self._links).atexit = False
+        self.point_at(endpoint)
+
+    def point_at(self, endpoint: str) -> None:
+        """Sends all later calls to this sidecar, and ends the current ones."""
+        self._connect = partial(Channel, endpoint, parse_endpoint(endpoint), self._credentials)
+        self.endpoint = endpoint
+        _close_soon(self._links)
+        self._links.clear()
 
     def link(self) -> Link:
         """Returns the link of the running event loop."""
