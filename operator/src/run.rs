@@ -94,7 +94,8 @@ fn init_logging(log: &str) -> anyhow::Result<()> {
     let checked = log_level::normalize(log);
     let log = checked.as_deref().unwrap_or(log_level::DEFAULT);
     let filter = tracing_subscriber::EnvFilter::try_new(log).context("read the log filter")?;
-    tracing_subscriber::fmt().json().with_env_filter(filter).init();
+    // The report of a failed write panics if standard error fails too.
+    tracing_subscriber::fmt().json().with_env_filter(filter).log_internal_errors(false).init();
     if let Err(error) = &checked {
         tracing::warn!(%error, "unknown log level, using {log}");
     }

@@ -234,7 +234,9 @@ fn start_logging(level: &str, format: &str) -> anyhow::Result<()> {
         Ok(filter) => (filter, None),
         Err(error) => (log_filter(log_level::DEFAULT)?, Some(error)),
     };
-    let mut subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // The report of a failed write would go to standard error too, and panic.
+    let mut subscriber =
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).log_internal_errors(false);
     if !std::io::stderr().is_terminal() {
         // Colours would keep grep from finding `group=`.
         subscriber = subscriber.with_ansi(false);

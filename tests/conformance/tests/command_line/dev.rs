@@ -13,7 +13,7 @@ fn dev(arguments: &[&str]) -> Command {
 
 fn dev_at(port: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(crate::program().with_file_name("coterie-sidecar"));
-    command.args(["dev", "--port", port, "--log", "warn"]).args(arguments).kill_on_drop(true);
+    command.args(["dev", "--port", port]).env("COTERIE_LOG", "warn").args(arguments).kill_on_drop(true);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
@@ -87,6 +87,18 @@ fn a_used_port_and_a_file_in_place_of_a_directory_are_refused() {
             let output = command.output().await.expect("run");
             assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
         }
+    });
+}
+
+#[test]
+fn a_sidecar_serves_although_its_log_cannot_be_written() {
+    run(async {
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+
+        let (_child, port) = start(dev(&["--log", "info"]).stderr(writer)).await;
+        let member = connect(port).group("workers").join(Default::default()).await;
+        assert!(member.is_ok(), "{:?}", member.err());
     });
 }
 
