@@ -50,7 +50,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-go \
+.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -99,7 +99,7 @@ bench-backup: needs-cargo ## how a backup delays other requests, and its memory:
 	$(CARGO) build --release --package coterie-sidecar --package coterie-cli
 	$(CARGO) run --release --quiet --package coterie-bench --example backup -- $(BACKUP)
 
-test: needs-lint ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
+test: needs-lint needs-curl ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace $(QUICK_LINT_TARGETS) -- -D warnings
 	$(CARGO) build --workspace --bin coterie --bin coterie-sidecar --test wires
@@ -279,6 +279,9 @@ needs-cargo:
 
 needs-lint: needs-cargo
 	@$(CARGO) fmt --version >/dev/null 2>&1 && $(CARGO) clippy --version >/dev/null 2>&1 || { echo 'rustfmt or clippy is missing: rustup component add rustfmt clippy' >&2; exit 1; }
+
+needs-curl:
+	@command -v curl >/dev/null || { echo 'curl is missing: sudo apt-get install curl' >&2; exit 1; }
 
 needs-go:
 	@command -v $(GO) >/dev/null || { echo 'Go is missing: https://go.dev/dl' >&2; exit 1; }
