@@ -27,4 +27,5 @@ export PATH=$venv/bin:$tools:$PATH PYTHONPYCACHEPREFIX=$PWD/target/python/pycach
 COTERIE_BIN=$(realpath "${COTERIE_BIN:-target/debug}")
 export COTERIE_BIN COTERIE_RELEASED=${commit:0:7}
 cd tests/released
+ruff check --quiet
 exec python -m pytest "$@"

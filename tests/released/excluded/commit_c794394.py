@@ -64,10 +64,13 @@ CRDS = {
     ),
     "Cluster: new rule has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || "
     "(has(oldSelf.status) && has(oldSelf.status.restore))": "The release lacks that field.",
-    "Cluster.spec.sidecar.logLevel: new rule self.matches('(?i)(^|,) *(off|error|warn|info|debug|trace|[0-5]) *(,|$)') ? "
+    "Cluster.spec.sidecar.logLevel: new rule "
+    "self.matches('(?i)(^|,) *(off|error|warn|info|debug|trace|[0-5]) *(,|$)') ? "
     "self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|[a-z0-9_:]+)? *(,|$))*$') : "
-    "self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')": (
-        "The rule rejects a word that cannot be told from a mistyped level, such as `hyper` alone. With it the released "
-        "sidecar logs nothing of its own. A stored Cluster keeps such a value, and gets the warning `UnknownLogLevel`."
+    "self.matches('^(?i)( *([^, ]+=(off|error|warn|info|debug|trace|[0-5])|"
+    "(coterie|openraft)[a-z0-9_:]*)? *(,|$))*$')": (
+        "The rule rejects a word that cannot be told from a mistyped level, such as `hyper` alone. With it the "
+        "released sidecar logs nothing of its own. A stored Cluster keeps such a value, and gets the warning "
+        "`UnknownLogLevel`."
     ),
 }
