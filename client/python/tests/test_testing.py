@@ -6,6 +6,9 @@ import asyncio
 import os
 import subprocess
 import sys
+import threading
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -15,7 +18,8 @@ from coterie import Client, Error, sync
 from coterie.testing import Sidecar, SidecarError
 
 EXAMPLES = ROOT / "examples/python"
-MAP_AT_IMPORT = sync.Client.from_env().map("settings")
+CLIENT_AT_IMPORT = sync.Client.from_env()
+MAP_AT_IMPORT = CLIENT_AT_IMPORT.map("settings")
 
 
 @pytest.fixture(autouse=True)
@@ -36,10 +40,39 @@ def test_a_client_that_was_created_at_import_calls_the_sidecar_of_each_test(
 ) -> None:
     assert MAP_AT_IMPORT.get("key") is None
     MAP_AT_IMPORT.put("key", value)
+    CLIENT_AT_IMPORT.close()
 
     with sync.Client(coterie_sidecar.endpoint) as client:
         entry = client.map("settings").get("key")
     assert entry is not None and entry.value == value
+
+
+@pytest.fixture
+def closed_after_the_test() -> Iterator[list[Future[None]]]:
+    calls: list[Future[None]] = []
+    yield calls
+    for call in calls:
+        with pytest.raises(Error, match="closed"):
+            call.result(timeout=30)
+
+
+def test_a_leader_and_a_worker_end_with_their_test(
+    closed_after_the_test: list[Future[None]], coterie_sidecar: Sidecar
+) -> None:
+    group, leads = CLIENT_AT_IMPORT.group("workers"), threading.Event()
+
+    def work(_: int) -> None:
+        leads.set()
+        sync.sleep(3_600)
+
+    group.create()
+    worker = group.worker()
+    worker.handle("echo", lambda job: job.value)
+    threads = ThreadPoolExecutor()
+    closed_after_the_test += [threads.submit(group.lead, work), threads.submit(worker.run)]
+
+    assert leads.wait(timeout=30)
+    assert group.queue("echo").typed().call(7) == 7
 
 
 async def test_a_taken_lock_is_lost_and_returns_with_a_higher_token(coterie_sidecar: Sidecar) -> None:

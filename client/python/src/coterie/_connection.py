@@ -60,14 +60,16 @@ class Connection:
         # The API token that a sidecar may require.
         token = os.environ.get("COTERIE_TOKEN", "").strip()
         self._credentials = [("authorization", f"Bearer {token}")] if token else []
-        self._closed = False
         self._cleanups: set[asyncio.Future[Any]] = set()
         self._links: dict[asyncio.AbstractEventLoop, Link] = {}
         weakref.finalize(self, _close_soon, self._links).atexit = False
-        self.point_at(endpoint)
+        self.generation = 0
+        self.reset(endpoint)
 
-    def point_at(self, endpoint: str) -> None:
-        """Sends all later calls to this sidecar, and ends the current ones."""
+    def reset(self, endpoint: str) -> None:
+        """Ends the current calls with `closed`, and starts a new generation that calls this sidecar."""
+        self.generation += 1
+        self._closed = False
         self._connect = partial(Channel, endpoint, parse_endpoint(endpoint), self._credentials)
         self.endpoint = endpoint
         _close_soon(self._links)

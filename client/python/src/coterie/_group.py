@@ -149,7 +149,8 @@ class Group(Handle):
         It waits for a sidecar, a quorum or a partition group that is not there yet, and joins again whenever the
         membership ends. It logs each failed join, and fails only with `work`, or if no retry can help.
         """
-        while True:
+        generation = self.connection.generation
+        while self.connection.generation == generation:
             member = None
             try:
                 async with self.join(metadata, zone=zone) as member:
@@ -163,6 +164,7 @@ class Group(Handle):
                     raise
                 log.warning("join of %r failed, retrying: %s", self.name, error)
                 await asyncio.sleep(FAILED_JOIN_PAUSE)
+        raise Error("closed", "the test that began to lead has ended")
 
     def watch(self, *, after: str = "", brief: bool = False) -> Watch:
         """Watches the group: first its current state, then every change in order.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack
 
 import pytest
 
@@ -14,11 +13,15 @@ from .testing import Sidecar
 @pytest.fixture
 def coterie_sidecar(monkeypatch: pytest.MonkeyPatch) -> Iterator[Sidecar]:
     """A new, empty Coterie sidecar. Every `Client.from_env()` calls it, also an earlier one or a child process's."""
-    with Sidecar() as sidecar, ExitStack() as restore:
+    with Sidecar() as sidecar:
         monkeypatch.setenv("COTERIE_ENDPOINT", sidecar.endpoint)
         monkeypatch.delenv("COTERIE_SOCKET", raising=False)
-
-        for connection in tuple(connections_from_env):
-            restore.callback(connection.point_at, connection.endpoint)
-            connection.point_at(sidecar.endpoint)
+        _reset_clients(sidecar)
         yield sidecar
+        # The clients keep this endpoint, so that work which outlives the test cannot reach a developer's sidecar.
+        _reset_clients(sidecar)
+
+
+def _reset_clients(sidecar: Sidecar) -> None:
+    for connection in tuple(connections_from_env):
+        connection.reset(sidecar.endpoint)
