@@ -865,8 +865,8 @@ spec:
                 type: string
               machineVersion:
                 description: >-
-                  The active machine version. It is absent until a sidecar reports it, which the
-                  first release does not.
+                  The active machine version. It is absent until a sidecar reports it, which
+                  version 0.1.0 does not.
                 format: int64
                 nullable: true
                 type: integer

@@ -65,7 +65,7 @@ pub struct ClusterStatus {
     /// How often the management group or a partition of the profiles lost data because no complete replica was left.
     #[serde(default)]
     pub data_losses: i64,
-    /// The active machine version. It is absent until a sidecar reports it, which the first release does not.
+    /// The active machine version. It is absent until a sidecar reports it, which version 0.1.0 does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine_version: Option<i64>,
     /// The latest timeline that a backup or copied volumes were restored into. Absent without a restore.
