@@ -156,12 +156,21 @@ fn run_one(installation: &Installation<'_>, scenario: &'static Scenario, keep: b
     Row { scenario, outcome, duration: started.elapsed(), measurements }
 }
 
+/// Returns whether a node is ready, and has lost the taints of an outage. Pods are not spread to a node that has them.
+fn is_ready(node: &serde_json::Value) -> bool {
+    let of_outage = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+    let mut taints = node["spec"]["taints"].as_array().into_iter().flatten();
+    let is_tainted = taints.any(|taint| of_outage.iter().any(|key| taint["key"] == *key));
+
+    !is_tainted && kube::condition(node, "Ready").is_some_and(|ready| ready["status"] == "True")
+}
+
 /// Waits until all nodes are ready, and installs the operator if the scenario needs it.
 fn prepare_cluster(installation: &Installation<'_>, scenario: &Scenario) -> Result<()> {
     let kube = installation.environment().kubectl();
     poll::until("every node to be ready", poll::seconds(60), || {
         let nodes = kube.list("nodes", "")?;
-        let unready = nodes.iter().filter(|n| kube::condition(n, "Ready").is_none_or(|c| c["status"] != "True"));
+        let unready = nodes.iter().filter(|node| !is_ready(node));
         let unready: Vec<_> = unready.map(|n| n["metadata"]["name"].to_string()).collect();
         if nodes.is_empty() || !unready.is_empty() { bail!("not ready: {unready:?}") } else { Ok(()) }
     })?;

@@ -14,9 +14,10 @@ pub(crate) const CONTAINER: &str = "app";
 
 /// Returns a Cluster of three members beside the example application, spread over the nodes.
 pub(crate) fn cluster(name: &str, image: &str) -> Value {
+    // By default a tainted control plane counts as an empty node, and then no other node gets a second pod.
     let spread = json!([{
         "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
-        "labelSelector": {"matchLabels": {"app": name}},
+        "labelSelector": {"matchLabels": {"app": name}}, "nodeTaintsPolicy": "Honor",
     }]);
     let container = json!({
         "name": CONTAINER,
