@@ -5,6 +5,7 @@ mod connection;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -106,6 +107,12 @@ async fn serves(endpoint: &str) -> Result<()> {
     bucket.put("ready", "".into()).await.context("write a key").map(drop)
 }
 
+async fn bucket_leader(endpoint: &str) -> Result<usize> {
+    let stream = jetstream::new(connect(endpoint).await?).get_stream(BUCKET_STREAM).await?;
+    let leader = stream.cached_info().cluster.as_ref().and_then(|cluster| cluster.leader.clone());
+    (0..MEMBERS).find(|index| Some(name(*index)) == leader).context("no server leads the bucket")
+}
+
 #[async_trait]
 impl Cluster for Members {
     fn processes(&self) -> Result<Vec<u32>> {
@@ -113,9 +120,13 @@ impl Cluster for Members {
     }
 
     async fn leader(&self) -> Result<usize> {
-        let stream = jetstream::new(connect(&self.endpoints[0]).await?).get_stream(BUCKET_STREAM).await?;
-        let leader = stream.cached_info().cluster.as_ref().and_then(|cluster| cluster.leader.clone());
-        (0..MEMBERS).find(|index| Some(name(*index)) == leader).context("no server leads the bucket")
+        // After a restart the bucket can be without a leader again, even though every server has written to it.
+        let leader = &AtomicUsize::new(0);
+        let find = |index: usize| async move {
+            bucket_leader(&self.endpoints[index]).await.map(|found| leader.store(found, Ordering::Relaxed))
+        };
+        self.processes.wait_ready(find).await?;
+        Ok(leader.load(Ordering::Relaxed))
     }
 
     async fn kill(&self, index: usize) -> Result<()> {
