@@ -105,7 +105,7 @@ serve_crates() { # exports CARGO_HOME and CARGO_TARGET_DIR
     printf '{"files":{},"package":"%s"}' "$(sha256sum <"$crate" | cut -d ' ' -f 1)" >"$unpacked/$name-$version/.cargo-checksum.json"
   done
 
-  # The dependencies of the repository, and those that the published sidecar has locked. They differ in the patched crate.
+  # The dependencies of the repository, and those that the published sidecar has locked.
   locks=$(cat "$root/Cargo.lock" "$unpacked/coterie-sidecar-$version/Cargo.lock" | grep -v '^checksum' | sha256sum)
   if [ "$locks" != "$(cat "$vendor.locks" 2>/dev/null)" ]; then
     cp "$unpacked/coterie-sidecar-$version/Cargo.lock" "$unpacked"
