@@ -26,6 +26,7 @@ struct Preemption;
 impl<S: tracing::Subscriber> Layer<S> for Preemption {
     fn on_new_span(&self, _: &Attributes<'_>, _: &Id, _: Context<'_, S>) {
         PREEMPTIONS.fetch_add(1, Ordering::Relaxed);
+        // plays a thread that has lost its core
         tokio::task::block_in_place(|| std::thread::sleep(PREEMPTION));
     }
 }
