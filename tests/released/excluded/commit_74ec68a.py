@@ -8,6 +8,15 @@ PYTHON_TESTS = {
     "test_package.py::test_the_wire_code_matches_the_proto": ABOUT_THE_TREE,
     "test_package.py::test_the_code_passes_mypy": ABOUT_THE_TREE,
     "test_package.py::test_the_code_passes_ruff": ABOUT_THE_TREE,
+    **dict.fromkeys(
+        [
+            "test_package.py::test_a_forked_child_works_or_fails_at_once_and_leaves_its_parent_alone",
+            "test_sync_process.py::test_a_program_ends_cleanly[children use the client unless a stream was open]",
+            "test_sync_process.py::test_a_program_ends_cleanly[a fork loses no call of other threads]",
+        ],
+        "The released SDK forks without waiting for grpcio to finish its calls. If grpcio is late, the child fails "
+        "with `forked`, whatever the sidecar does. The present SDK has no grpcio, and has these tests too.",
+    ),
 }
 
 PYTHON_TESTS_WITH_THE_PRESENT_SDK = {
