@@ -1,0 +1,206 @@
+package dev.coterie;
+
+import dev.coterie.internal.Wire;
+import java.util.Collection;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
+
+/** A set of members with at most one leader, with task queues and messages. The handle holds no membership. */
+public final class DistributedGroup {
+  final Caller caller;
+  final Handles handles;
+  final String partitionGroup;
+  final GroupView view;
+  /** The members that have joined through this handle. */
+  final Set<Membership> memberships = ConcurrentHashMap.newKeySet();
+  private final String name;
+  private final Election election;
+  private final TaskService tasks = new TaskService(this);
+  private final MessageClient messages = new MessageClient(this, 0);
+
+  private DistributedGroup(Caller caller, Handles handles, String name, String partitionGroup) {
+    this.caller = caller;
+    this.handles = handles;
+    this.name = name;
+    this.partitionGroup = partitionGroup;
+    view = new GroupView(this, false);
+    election = new Election(this);
+  }
+
+  static DistributedGroup of(Caller caller, Handles handles, String name, String partitionGroup) {
+    return handles.get(() -> new DistributedGroup(caller, handles, name, partitionGroup),
+        DistributedGroup.class, name, partitionGroup);
+  }
+
+  /** Returns the group's name. */
+  public String name() {
+    return name;
+  }
+
+  /** Returns the group of the same name in another partition group. */
+  public DistributedGroup inPartitionGroup(String other) {
+    return of(caller, handles, name, Arguments.text("partitionGroup", other));
+  }
+
+  /** Joins the group as a candidate, and creates it if it does not exist. Each call adds a separate member. */
+  public CompletableFuture<LocalMember> join() {
+    return join(JoinOptions.defaults());
+  }
+
+  /** Joins with metadata, which every member and observer can read. */
+  public CompletableFuture<LocalMember> join(Map<String, String> metadata) {
+    return join(JoinOptions.defaults().withMetadata(metadata));
+  }
+
+  /** Joins with options. A cancelled join leaves no member behind. */
+  public CompletableFuture<LocalMember> join(JoinOptions options) {
+    Arguments.required("options", options);
+    return caller.claim(Route.JOIN,
+        scope -> Membership.join(scope, this, options).thenCompose(
+            joined -> view.catchUp(scope, joined.id(), true).thenApply(ignored -> new LocalMember(joined))),
+        LocalMember::abandon);
+  }
+
+  /** Removes all members that have joined through this handle. To end {@link Election#lead}, cancel its future. */
+  public CompletableFuture<Void> leave() {
+    return CompletableFuture.allOf(memberships.stream().filter(member -> !member.isOwnedByLead)
+        .map(member -> new LocalMember(member).leave()).toArray(CompletableFuture[]::new));
+  }
+
+  /**
+   * Returns the members in join order, as an unmodifiable collection that a watch keeps up to date. It is empty while
+   * the group does not exist, and stale while {@link #state()} is not live. Its first use waits for the sidecar.
+   */
+  public Collection<GroupMember> members() {
+    return view.liveMembers();
+  }
+
+  /** Returns one of {@link #members()}. */
+  public Optional<GroupMember> member(long id) {
+    return Optional.ofNullable(view.read().members.get(id));
+  }
+
+  /** Returns whether {@link #members()}, the term and the leader are up to date. */
+  public SessionState state() {
+    return view.read().session;
+  }
+
+  /** Calls the listener for each member that joins once the subscription is {@link Subscription#ready ready}. */
+  public Subscription onJoin(Consumer<GroupMember> listener) {
+    return view.listen(view.joins, listener);
+  }
+
+  /** Calls the listener for each member that leaves or fails. */
+  public Subscription onLeave(Consumer<GroupMember> listener) {
+    return view.listen(view.leaves, listener);
+  }
+
+  /** Calls the listener at each change of {@link #state()}. */
+  public Subscription onStateChange(Consumer<SessionState> listener) {
+    return view.listen(view.sessions, listener);
+  }
+
+  /** Reports the group's current state, and then every change. It ends with the group, which must exist. */
+  public Subscription watch(Consumer<GroupEvent> listener) {
+    return watch("", listener);
+  }
+
+  /** Reports the changes after the event with this ID. If that is too old, it starts with a resync. */
+  public Subscription watch(String after, Consumer<GroupEvent> listener) {
+    Arguments.text("after", after);
+    Arguments.required("listener", listener);
+    return Subscription.start(caller.loop, subscription -> new GroupWatch(this, after, false,
+        event -> subscription.deliver(() -> listener.accept(event))).start(subscription));
+  }
+
+  /** Returns the group's leader election. */
+  public Election election() {
+    return election;
+  }
+
+  /** Returns the group's task queues. They need a group that exists. */
+  public TaskService tasks() {
+    return tasks;
+  }
+
+  /** Returns the messages to whoever leads, or to all members. */
+  public MessageClient messages() {
+    return messages;
+  }
+
+  /** Returns the messages of the member with this ID. */
+  public MessageService messages(long member) {
+    Arguments.atLeast("member", member, 1);
+    return handles.get(() -> new MessageService(this, member), MessageService.class, this, member);
+  }
+
+  /** Returns a barrier that opens when the group has so many members. */
+  public Barrier barrier(int members) {
+    Arguments.atLeast("members", members, 0);
+    return new Barrier(this, members);
+  }
+
+  /** Creates the group if it does not exist. */
+  public CompletableFuture<GroupInfo> create() {
+    return caller.request(Route.CREATE_GROUP, createRequest(), GroupInfo::of);
+  }
+
+  /** Creates the group, and fails with {@code exists_differently} if it exists with another configuration. */
+  public CompletableFuture<GroupInfo> create(GroupConfig config) {
+    return create(config, Replication.defaults());
+  }
+
+  /** Creates the group with replication that differs from its partition group's. */
+  public CompletableFuture<GroupInfo> create(GroupConfig config, Replication replication) {
+    var request = createRequest().setConfig(Arguments.required("config", config).wire())
+        .setReplication(Arguments.required("replication", replication).wire);
+    return caller.request(Route.CREATE_GROUP, request, GroupInfo::of);
+  }
+
+  /** Replaces the group's configuration. */
+  public CompletableFuture<GroupInfo> configure(GroupConfig config) {
+    var request = Wire.ConfigureGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup)
+        .setConfig(Arguments.required("config", config).wire());
+    return caller.request(Route.CONFIGURE_GROUP, request, GroupInfo::of);
+  }
+
+  /** Reads the members, the leader and the term. The read is linearizable. */
+  public CompletableFuture<GroupInfo> get() {
+    return get(Consistency.LINEARIZABLE);
+  }
+
+  /** Reads the group with the given consistency. */
+  public CompletableFuture<GroupInfo> get(Consistency consistency) {
+    var request = getRequest().setConsistency(Arguments.required("consistency", consistency).wire);
+    return caller.request(Route.GET_GROUP, request, GroupInfo::of);
+  }
+
+  /** Removes a member. A leader is first asked to release. */
+  public CompletableFuture<GroupInfo> evict(long member, String reason) {
+    var request = Wire.EvictRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup)
+        .setMember(Arguments.atLeast("member", member, 1)).setReason(Arguments.required("reason", reason));
+    return caller.request(Route.EVICT, request, GroupInfo::of);
+  }
+
+  /** Deletes the group with its members and queues. If it is created again, its terms continue to rise. */
+  public CompletableFuture<Void> delete() {
+    var request = Wire.DeleteGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup);
+    return caller.request(Route.DELETE_GROUP, request);
+  }
+
+  Wire.CreateGroupRequest.Builder createRequest() {
+    return Wire.CreateGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup);
+  }
+
+  Wire.GetGroupRequest.Builder getRequest() {
+    return Wire.GetGroupRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup);
+  }
+
+  Wire.Fence.Builder fence(long token) {
+    return Wire.Fence.newBuilder().setGroup(name).setPartitionGroup(partitionGroup).setToken(token);
+  }
+}

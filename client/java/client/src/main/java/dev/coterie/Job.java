@@ -1,0 +1,60 @@
+package dev.coterie;
+
+import dev.coterie.internal.Wire;
+import java.time.Instant;
+import java.util.Optional;
+
+/** One attempt of a task, as a worker's handler sees it. */
+public sealed class Job<T> permits Task {
+  private final Topic<T, ?> queue;
+  private final Wire.Task wire;
+  private volatile T value;
+
+  Job(Topic<T, ?> queue, Wire.Task wire) {
+    this.queue = queue;
+    this.wire = wire;
+  }
+
+  /** Returns the task's ID within its queue. */
+  public final long id() {
+    return wire.getTask();
+  }
+
+  /** Returns the payload, which the first call decodes. */
+  public final T value() {
+    if (value == null) {
+      value = Values.decode("value", queue.values(), wire.getValue());
+    }
+    return value;
+  }
+
+  /** Returns the number of this delivery. It is a fencing token and may jump, so count with {@link #attemptsUsed}. */
+  public final long attempt() {
+    return Integer.toUnsignedLong(wire.getAttempt());
+  }
+
+  /** Returns how many attempts are used, including this one, or 0 if the sidecar is too old to tell. */
+  public final int attemptsUsed() {
+    return wire.getAttemptsUsed();
+  }
+
+  /** Returns how many attempts are allowed, or 0 if the sidecar is too old to tell. */
+  public final int maxAttempts() {
+    return wire.getMaxAttempts();
+  }
+
+  /** Returns the name of the schedule that submitted the task. */
+  public final Optional<String> schedule() {
+    return Optional.of(wire.getSchedule()).filter(name -> !name.isEmpty());
+  }
+
+  /** Returns the due time for which a schedule submitted the task. */
+  public final Optional<Instant> due() {
+    return Values.time(wire.getDueMs());
+  }
+
+  /** Returns the fence of this attempt for {@link DistributedMap#fenced}. */
+  public final Fence fence() {
+    return new Fence(queue.group().fence(attempt()).setTask(id()));
+  }
+}

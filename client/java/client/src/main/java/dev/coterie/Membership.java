@@ -1,0 +1,218 @@
+package dev.coterie;
+
+import dev.coterie.internal.Wire;
+import java.io.IOException;
+import java.util.OptionalLong;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Predicate;
+import java.util.function.Supplier;
+
+/**
+ * The stream that holds a member, and the member's leadership.
+ *
+ * <p>Leadership is valid from before the Self call that confirmed it. A pushed state may have waited in a buffer while
+ * the process was paused. So a push can end leadership, but otherwise only triggers a Self call.
+ */
+final class Membership extends GrpcCall {
+  private static final long FOLLOWER_INTERVAL_MS = 2_000;
+  /** A leader asks three times in each validity period, within these bounds. */
+  private static final long INTERVAL_MIN_MS = 250;
+  private static final long INTERVAL_MAX_MS = 1_000;
+
+  final DistributedGroup group;
+  final Conditions changes = new Conditions();
+  /** Completes away from the I/O thread. */
+  final CompletableFuture<Void> reportedEnd = new CompletableFuture<>();
+  volatile boolean isOwnedByLead;
+
+  private final Caller caller;
+  private final CompletableFuture<Membership> joined = new CompletableFuture<>();
+  /** The member never acts in this term or an earlier one. */
+  private final AtomicLong renounced = new AtomicLong();
+  private volatile Confirmation confirmation;
+  private MemberInfo info;
+  private long term;
+  private boolean isReleasing;
+  private SessionState session = SessionState.LIVE;
+  private Scope query = new Scope();
+  private Scope expiry = new Scope();
+
+  private record Confirmation(long term, Deadline validity) {}
+
+  private Membership(DistributedGroup group, JoinOptions options) {
+    super(Route.JOIN.method(),
+        options.wire.toBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup).setBrief(true).build());
+    this.group = group;
+    caller = group.caller;
+    ended.whenComplete((ignored, error) -> onEnded(error));
+  }
+
+  /** A join ends with its stream, so repeating a failed one cannot leave a second member. */
+  static CompletableFuture<Membership> join(Scope scope, DistributedGroup group, JoinOptions options) {
+    Caller caller = group.caller;
+    Endpoint endpoint = caller.transport.endpoint;
+    Deadline deadline = Deadline.now().plus(caller.timeoutMs);
+    var attempts = new Scope(scope.traceparent);
+    var lastError = new AtomicReference<Throwable>(endpoint.unreachable("it has not responded in time"));
+
+    CompletableFuture<Membership> result = scope.bind(new CompletableFuture<>());
+    result.whenComplete((member, error) -> attempts.cancel());
+    caller.loop.delay(attempts, caller.timeoutMs).thenRun(() -> result.completeExceptionally(lastError.get()));
+
+    Predicate<Throwable> retries = error -> {
+      lastError.set(Errors.hasCode(error, "disconnected") ? endpoint.unreachable(error.getMessage()) : error);
+      return Errors.isUnavailable(error) || Errors.hasCode(error, "unknown");
+    };
+    Supplier<CompletableFuture<Membership>> attempt = () -> new Membership(group, options).open(attempts, deadline);
+    group.view.catchUp(attempts).thenCompose(ignored -> caller.loop.repeat(attempts, retries, attempt))
+        .whenComplete((member, error) -> Futures.settle(result, member, error));
+    return result;
+  }
+
+  private CompletableFuture<Membership> open(Scope scope, Deadline deadline) {
+    WriteIds.WriteId id = caller.transport.ids.mint();
+    describe(Call.shorten(Math.min(deadline.remainingMs(), CallPolicy.WRITE.attemptTimeoutMs())), id, scope);
+    scope.bind(joined).whenComplete((member, error) -> {
+      caller.transport.ids.finish(id);
+      if (error != null) {
+        ended.complete(null);
+      }
+    });
+    caller.transport.open(this);
+    return joined;
+  }
+
+  long id() {
+    return info.id();
+  }
+
+  MemberInfo info() {
+    return info;
+  }
+
+  /** Any thread may ask. */
+  OptionalLong guard() {
+    Confirmation last = confirmation;
+    boolean leads = last != null && last.term() > renounced.get() && !ended.isDone() && !last.validity().isPast();
+    return leads ? OptionalLong.of(last.term()) : OptionalLong.empty();
+  }
+
+  /** Any thread may renounce. */
+  void renounce(long last) {
+    renounced.accumulateAndGet(last, Math::max);
+  }
+
+  Leadership leadership() {
+    boolean leads = guard().isPresent();
+    return new Leadership(leads, term, leads && isReleasing, ended.isDone() ? SessionState.LOST : session);
+  }
+
+  CompletableFuture<Void> release(Scope scope, long released) {
+    renounce(released);
+    changes.check();
+    var request = Wire.ReleaseRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup);
+    return caller.call(scope, Route.RELEASE, request.setTerm(released)).thenApply(after -> null);
+  }
+
+  CompletableFuture<Void> leave(Scope scope) {
+    renounce(Long.MAX_VALUE);
+    changes.check();
+    if (ended.isDone()) {
+      return Futures.done();
+    }
+
+    var request = Wire.LeaveRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup);
+    CompletableFuture<Void> left = caller.call(scope, Route.LEAVE, request.setMember(id())).thenApply(after -> null);
+    return Futures.recover(left, "member_unknown", Futures::done).whenComplete((after, error) -> ended.complete(null));
+  }
+
+  @Override
+  void onMessage(byte[] message) throws IOException {
+    var response = Route.JOIN.parser().get().parseFrom(message);
+    if (response.hasJoined()) {
+      info = MemberInfo.of(response.getJoined().getMember());
+      term = response.getJoined().getGroup().getTerm();
+      group.memberships.add(this);
+      queryAfter(0);
+      joined.complete(this);
+    } else if (response.hasSession()) {
+      setSession(SessionState.of(response.getSession()));
+    } else if (response.hasSelf()) {
+      onPush(response.getSelf());
+    }
+  }
+
+  private void onPush(Wire.SelfState state) {
+    if (!state.getLeads() || state.getTerm() != term) {
+      confirmation = null;
+    }
+    term = state.getTerm();
+    isReleasing = state.getReleasing();
+    queryAfter(state.getLeads() ? 0 : FOLLOWER_INTERVAL_MS);
+    changes.check();
+  }
+
+  /** Drops a query in flight, because its response may be older than what the caller knows. */
+  private void queryAfter(long delayMs) {
+    query.cancel();
+    var scope = new Scope();
+    query = scope;
+    caller.loop.delay(scope, delayMs).thenRun(() -> {
+      var request = Wire.SelfRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup);
+      Deadline sent = Deadline.now();
+      caller.call(scope, Route.SELF_STATE, request.setMember(id()), INTERVAL_MAX_MS).whenComplete((response, error) -> {
+        if (scope.isCancelled()) {
+          return;
+        }
+        if (error == null && response.getMembersCount() > 0) {
+          onReport(response.getMembers(0), sent);
+        } else {
+          queryAfter(INTERVAL_MIN_MS);
+          setSession(error == null ? session : SessionState.SUSPENDED);
+        }
+      });
+    });
+  }
+
+  private void onReport(Wire.SelfState state, Deadline sent) {
+    Deadline validity = sent.plus(state.getValidMs());
+    term = state.getTerm();
+    isReleasing = state.getReleasing();
+    confirmation = state.getLeads() ? new Confirmation(term, validity) : null;
+
+    expiry.cancel();
+    expiry = new Scope();
+    if (state.getLeads()) {
+      caller.loop.delay(expiry, validity.remainingMs() + 1).thenRun(() -> {
+        confirmation = null;
+        changes.check();
+      });
+    }
+
+    long leaderIntervalMs = Math.min(Math.max(state.getValidMs() / 3, INTERVAL_MIN_MS), INTERVAL_MAX_MS);
+    queryAfter(state.getLeads() ? leaderIntervalMs : FOLLOWER_INTERVAL_MS);
+    if (state.getLeads() && term == renounced.get()) {
+      release(new Scope(), term); // The release has failed, and no other member can lead until one arrives.
+    }
+    setSession(SessionState.of(state.getSession()));
+  }
+
+  private void setSession(SessionState next) {
+    session = next;
+    if (next == SessionState.LOST) {
+      ended.complete(null);
+    }
+    changes.check();
+  }
+
+  private void onEnded(Throwable error) {
+    query.cancel();
+    expiry.cancel();
+    group.memberships.remove(this);
+    joined.completeExceptionally(error == null ? Errors.disconnected("the join has ended without a member") : error);
+    changes.check();
+    caller.loop.dispatch(() -> reportedEnd.complete(null));
+  }
+}

@@ -1,0 +1,49 @@
+package dev.coterie;
+
+import com.google.protobuf.MessageLite;
+import dev.coterie.internal.Wire;
+import java.util.function.Consumer;
+
+/** Receives the messages of one name for one member. */
+public final class MessageConsumer<T, R> {
+  private final Topic<T, R> topic;
+  private final long member;
+
+  MessageConsumer(Topic<T, R> topic, long member) {
+    this.topic = topic;
+    this.member = member;
+  }
+
+  /**
+   * Calls the listener with each message. Until the subscription is {@link Subscription#ready ready}, senders get
+   * {@code not_receiving}. It ends when the member leaves, or another listener replaces this one.
+   */
+  public Subscription onMessage(Consumer<Message<T, R>> listener) {
+    Arguments.required("listener", listener);
+    Caller caller = topic.caller();
+    return Subscription.start(caller.loop, subscription -> new ResumingStream<>(caller.transport, Route.RECEIVE) {
+      @Override
+      MessageLite.Builder request() {
+        return Wire.ReceiveRequest.newBuilder().setGroup(topic.groupName()).setPartitionGroup(topic.partitionGroup())
+            .setMember(member).setConnection(topic.name());
+      }
+
+      @Override
+      void onMessage(Wire.ReceiveResponse response) {
+        if (response.hasMessage()) {
+          subscription.deliver(() -> listener.accept(new Message<>(topic, response.getMessage())));
+        } else {
+          done.complete(null);
+        }
+      }
+
+      @Override
+      void onBreak(Throwable error) {
+        if (wasOpen() && Errors.hasCode(error, "member_unknown", "group_unknown")) {
+          done.complete(null);
+        }
+        super.onBreak(error);
+      }
+    }.start(subscription));
+  }
+}

@@ -1,0 +1,114 @@
+package dev.coterie;
+
+import com.google.protobuf.ByteString;
+import dev.coterie.internal.Wire;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+
+/** Starts, runs and settles one task of a worker. A lost task is settled too, because that frees its credit. */
+final class TaskAttempt<T, R> {
+  private final Topic<T, R> queue;
+  private final Delivery task;
+  private final RetryPolicy retry;
+  private final TaskHandler<T, R> handler;
+  private final IoLoop loop;
+  private final Scope scope = new Scope();
+  private InterruptibleWork<ByteString> work;
+
+  TaskAttempt(Topic<T, R> queue, Wire.Task wire, RetryPolicy retry, TaskHandler<T, R> handler) {
+    this.queue = queue;
+    this.retry = retry;
+    this.handler = handler;
+    loop = queue.caller().loop;
+    int allowed = retry == null ? wire.getMaxAttempts() : Math.min(wire.getMaxAttempts(), retry.wire.getMaxAttempts());
+    task = new Delivery(queue, wire.toBuilder().setMaxAttempts(allowed).build());
+  }
+
+  /** Completes once the handler has returned, and the task is settled or abandoned. */
+  CompletableFuture<Void> run(Heartbeats heartbeats) {
+    return untilDecided(() -> task.start(scope))
+        .thenCompose(started -> startHandler(heartbeats))
+        .thenCompose(this::reply)
+        .exceptionallyCompose(error -> settleFailure(Errors.unwrap(error)))
+        .whenComplete((ignored, error) -> {
+          if (error != null && !isAbandoned()) {
+            task.warn("task settlement rejected", error);
+          }
+        });
+  }
+
+  /** The end of the consumer's stream has returned the task to the queue. */
+  void abandon() {
+    scope.cancel();
+    if (work != null) {
+      work.interrupt(Errors.permanent("task_unknown", "the consumer's stream has ended"));
+    }
+  }
+
+  private boolean isAbandoned() {
+    return scope.isCancelled() || work != null && Errors.isClosed(work.interruption());
+  }
+
+  private CompletableFuture<ByteString> startHandler(Heartbeats heartbeats) {
+    work = loop.start(this::callHandler);
+    if (ReleasedSidecar.delivered(task)) {
+      ReleasedSidecar.keepExtended(scope, task, work, 0);
+    } else {
+      heartbeats.keepHeld(task.wire(), work);
+    }
+    return work.result;
+  }
+
+  /** Runs on the handler's thread. */
+  private ByteString callHandler() throws Exception {
+    var job = new Job<>(queue, task.wire());
+    try {
+      job.value();
+    } catch (CoterieException undecodable) {
+      throw new PermanentException(undecodable.detail(), undecodable);
+    }
+
+    R reply = handler.handle(job);
+    try {
+      return reply == null ? null : Values.encode("reply", queue.replies(), reply);
+    } catch (IllegalArgumentException unencodable) {
+      throw new PermanentException(unencodable.getMessage(), unencodable);
+    }
+  }
+
+  private CompletableFuture<Void> reply(ByteString reply) {
+    return untilDecided(() -> task.ack(scope, reply)).exceptionallyCompose(error -> {
+      if (reply == null && Errors.hasCode(error, "invalid_argument")) { // The producer insists on a reply.
+        return reply(ByteString.copyFromUtf8("null"));
+      }
+      if (Delivery.isLost(error)) {
+        task.warn("task not held any more, discarding its outcome", error);
+        return Futures.done();
+      }
+      throw new PermanentException("the reply was rejected: " + error.getMessage(), error);
+    });
+  }
+
+  private CompletableFuture<Void> settleFailure(Throwable failure) {
+    if (isAbandoned()) {
+      return Futures.done();
+    }
+    task.warn("task failed", failure);
+
+    if (failure instanceof PermanentException) {
+      return untilDecided(() -> task.fail(scope, Objects.toString(failure.getMessage(), failure.toString())));
+    }
+    if (retry != null && ReleasedSidecar.delivered(task)) {
+      return untilDecided(() -> ReleasedSidecar.applyPolicy(scope, task, retry, failure.toString()));
+    }
+    var request = Wire.RequeueRequest.newBuilder().setReason(failure.toString());
+    return untilDecided(() -> task.requeue(scope, retry == null ? request : request.setRetry(retry.wire)));
+  }
+
+  /** A repetition is safe, because an attempt is started and settled once. */
+  private CompletableFuture<Void> untilDecided(Supplier<CompletableFuture<Void>> request) {
+    return loop.repeat(
+        scope, error -> Errors.isTemporary(error) || Errors.hasCode(error, "unknown", "expired"), request);
+  }
+}

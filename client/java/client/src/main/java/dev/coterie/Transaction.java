@@ -1,0 +1,88 @@
+package dev.coterie;
+
+import dev.coterie.internal.Wire;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** Collects up to 128 conditions and 128 changes of one map. It is not safe for concurrent use. */
+public final class Transaction<V> {
+  final Wire.TransactRequest.Builder request;
+  private final DistributedMap<V> map;
+
+  /** The revision of all changes, and the result of each in their order. */
+  public record Result(long revision, List<ChangeResult> changes) {}
+
+  /** The entry's revision before a change, which is 0 if it did not exist, and the sum of an addition. */
+  public record ChangeResult(long previousRevision, long sum) {}
+
+  Transaction(DistributedMap<V> map) {
+    this.map = map;
+    request = Wire.TransactRequest.newBuilder().setMap(map.name()).setPartitionGroup(map.partitionGroup);
+    map.addFence(request::setFence);
+  }
+
+  /** Requires that the entry has this revision, or with 0 that it does not exist. */
+  public Transaction<V> ifRevision(String key, long revision) {
+    Arguments.atLeast("revision", revision, 0);
+    return require(key, Wire.EntryCondition.newBuilder().setIfRevision(revision).setIfAbsent(revision == 0));
+  }
+
+  /** Requires that the key does not exist. */
+  public Transaction<V> ifAbsent(String key) {
+    return ifRevision(key, 0);
+  }
+
+  /** Requires that the key exists. */
+  public Transaction<V> ifPresent(String key) {
+    return require(key, Wire.EntryCondition.newBuilder().setIfPresent(true));
+  }
+
+  /** Requires that the entry has the bytes of this value. */
+  public Transaction<V> ifValue(String key, V value) {
+    return require(key, Wire.EntryCondition.newBuilder().setIfValue(Values.encode("value", map.codec, value)));
+  }
+
+  /** Sets a permanent entry. */
+  public Transaction<V> put(String key, V value) {
+    return put(key, value, Lifetime.permanent());
+  }
+
+  /** Sets an entry with a lifetime. */
+  public Transaction<V> put(String key, V value, Lifetime lifetime) {
+    return change(key, Wire.EntryChange.newBuilder().setValue(Values.encode("value", map.codec, value))
+        .setTtlMs(Arguments.required("lifetime", lifetime).ttlMs).setEphemeral(lifetime.isEphemeral));
+  }
+
+  /** Adds to the number in an entry. */
+  public Transaction<V> add(String key, long by) {
+    return add(key, by, AddOptions.defaults());
+  }
+
+  /** Adds within bounds. */
+  public Transaction<V> add(String key, long by, AddOptions options) {
+    Wire.AddRequest bounds = Arguments.required("options", options).wire;
+    return change(key, Wire.EntryChange.newBuilder().setAdd(by).setMin(bounds.getMin()).setMax(bounds.getMax())
+        .setTtlMs(bounds.getTtlMs()));
+  }
+
+  /** Deletes an entry if it exists. */
+  public Transaction<V> delete(String key) {
+    return change(key, Wire.EntryChange.newBuilder().setDelete(true));
+  }
+
+  /** Applies all changes at one revision. If a condition does not hold, it fails with {@code revision_mismatch}. */
+  public CompletableFuture<Result> commit() {
+    return map.caller.request(Route.TRANSACT, request.build().toBuilder(), done -> new Result(done.getRevision(),
+        done.getResultsList().stream().map(one -> new ChangeResult(one.getPreviousRevision(), one.getSum())).toList()));
+  }
+
+  private Transaction<V> require(String key, Wire.EntryCondition.Builder condition) {
+    request.addConditions(condition.setKey(Arguments.text("key", key)));
+    return this;
+  }
+
+  private Transaction<V> change(String key, Wire.EntryChange.Builder change) {
+    request.addChanges(change.setKey(Arguments.text("key", key)));
+    return this;
+  }
+}

@@ -1,0 +1,61 @@
+package dev.coterie;
+
+import java.util.ArrayDeque;
+import java.util.UUID;
+import java.util.concurrent.ThreadLocalRandom;
+
+/**
+ * Mints the IDs with which the cluster applies a repeated write once. A delayed write must not be overtaken by too many
+ * others with its client ID, so later writes move to another slot. It belongs to the I/O thread.
+ */
+final class WriteIds {
+  /** A partition remembers the results of the last 128 requests of a client ID. */
+  private static final int SPAN_MAX = 120;
+
+  private final ArrayDeque<Slot> openSlots = new ArrayDeque<>();
+  /** Unix milliseconds, followed by a counter of 12 bits. */
+  private long lastStamp;
+
+  record WriteId(Slot slot, UUID request) {
+    UUID client() {
+      return slot.client;
+    }
+  }
+
+  /** One client ID. */
+  static final class Slot {
+    private final UUID client = UUID.randomUUID();
+    private int mintedSinceIdle;
+    private int inFlight;
+  }
+
+  WriteId mint() {
+    if (openSlots.isEmpty()) {
+      openSlots.add(new Slot());
+    }
+    Slot slot = openSlots.getFirst();
+    slot.inFlight++;
+    if (++slot.mintedSinceIdle == SPAN_MAX) {
+      openSlots.removeFirst();
+    }
+    return new WriteId(slot, nextRequestId());
+  }
+
+  void finish(WriteId id) {
+    Slot slot = id.slot();
+    if (--slot.inFlight == 0) {
+      if (slot.mintedSinceIdle == SPAN_MAX) {
+        openSlots.addFirst(slot);
+      }
+      slot.mintedSinceIdle = 0;
+    }
+  }
+
+  /** Returns increasing UUIDs of version 7 (RFC 9562). */
+  private UUID nextRequestId() {
+    lastStamp = Math.max(lastStamp + 1, System.currentTimeMillis() << 12);
+    long timeAndVersion = (lastStamp >>> 12 << 16) | 0x7000 | (lastStamp & 0xfff);
+    long variantAndRandom = Long.MIN_VALUE | (ThreadLocalRandom.current().nextLong() >>> 2);
+    return new UUID(timeAndVersion, variantAndRandom);
+  }
+}
