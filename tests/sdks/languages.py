@@ -22,6 +22,10 @@ class Language:
 
 LANGUAGES = {
     "go": Language(run=[BUILT / "go-driver"], build=["go", "build", "-o", BUILT / "go-driver", "."]),
+    "java": Language(run=[SUITE / "java/run.sh"], build=["./build.sh"]),
     "python": Language(run=[sys.executable, SUITE / "python/driver.py"]),
     "rust": Language(run=[BIN / "coterie-sdk-driver"]),
+    "typescript": Language(
+        run=["node", ROOT / "target/typescript/driver/main.js"], build=[ROOT / "client/typescript/build.sh", "."]
+    ),
 }

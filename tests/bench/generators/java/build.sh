@@ -1,0 +1,4 @@
+#!/usr/bin/env bash
+# Builds the Java SDK and its generator, unless they are up to date.
+here=$(dirname "${BASH_SOURCE[0]}")
+exec "$here/../../../../client/java/build.sh" generator "$here"
