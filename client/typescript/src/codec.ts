@@ -1,0 +1,45 @@
+import { types } from "node:util";
+import { checkFunction, invalid } from "./arguments";
+
+/** A value to store or send. Text is encoded as UTF-8. */
+export type Value = string | Uint8Array;
+
+/** Converts the values or the replies of a queue. */
+export interface Codec<T> {
+  encode(value: T): Value;
+  decode(bytes: Buffer): T;
+}
+
+export interface CodecOptions<T, R> {
+  /** The codec of the values. Default: JSON. */
+  codec?: Codec<T> | undefined;
+  /** The codec of the replies. Default: JSON. */
+  replyCodec?: Codec<R> | undefined;
+}
+
+const utf8 = new TextDecoder("utf-8", { fatal: true });
+
+/** JSON. An empty value and `undefined` are `null`. `validate` checks each decoded value, as a schema's `parse` does. */
+export function jsonCodec<T = unknown>(validate = (value: unknown) => value as T): Codec<T> {
+  checkFunction("validate", validate);
+  return {
+    encode: (value) => JSON.stringify(value ?? null),
+    decode: (bytes) => validate(JSON.parse(utf8.decode(bytes).trim() || "null")),
+  };
+}
+
+/** Text in UTF-8. */
+export const textCodec: Codec<string> = { encode: (value) => value, decode: (bytes) => utf8.decode(bytes) };
+
+/** Bytes as they are. */
+export const bytesCodec: Codec<Uint8Array> = { encode: (value) => value, decode: (bytes) => bytes };
+
+export function checkValue(name: string, value: unknown): Value {
+  if (typeof value === "string" || types.isUint8Array(value)) return value;
+  throw invalid(name, "a string or a Uint8Array", value);
+}
+
+export function codecOrJson<T>(name: string, codec: Partial<Codec<T>> | null = jsonCodec<T>()): Codec<T> {
+  if (typeof codec?.encode === "function" && typeof codec.decode === "function") return codec as Codec<T>;
+  throw invalid(name, "an object with encode and decode", codec);
+}

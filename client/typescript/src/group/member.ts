@@ -1,0 +1,284 @@
+//   join stream ── self, session ──▶ ┐
+//                                    ├ tenure, session ──▶ guard(), lead()
+//   Self call ─── valid for n ms ──▶ ┘
+//
+// Leadership is valid from *before* the Self call that confirmed it. A pushed state may have waited in a buffer while
+// the event loop was busy, so a push never grants leadership: it only triggers a Self call.
+import { CALL, type CallOptions, checkBigInt, checkFunction, checkOptions } from "../arguments";
+import { CoterieError, ignore } from "../errors";
+import type { JoinRequestInput, Member as MemberInfo, SelfState, SessionState } from "../generated/messages";
+import { Groups } from "../generated/methods";
+import type { Fence } from "../handle";
+import { onAbort, outlasts, Scope, untilAborted } from "../signals";
+import type { Call } from "../transport/call";
+import { type Connection, Retries, UPKEEP_TIMEOUT_MS } from "../transport/connection";
+import { decode, encode } from "../transport/fields";
+import { Deadline, now, refreshOnRead, Validity } from "../validity";
+
+const FOLLOWER_INTERVAL_MS = 2_000;
+/** A leader confirms its leadership three times in each validity period, within these bounds. */
+const INTERVAL_MS_MIN = 250;
+const INTERVAL_MS_MAX = 1_000;
+
+/** A member's leadership in one term. */
+export interface Leadership {
+  /** The fencing token. Pass it to the resources that only the leader may change. */
+  readonly term: bigint;
+  /** Is aborted when the leader must stop. Reading it checks the clock, so it is right even if the event loop is busy. */
+  readonly signal: AbortSignal;
+  /** Returns the fence of this term, for `map.fenced`. */
+  readonly fence: () => Fence;
+}
+
+export type LeaderWork<T> = (leadership: Leadership) => T | Promise<T>;
+
+export interface JoinOptions extends CallOptions, Pick<JoinRequestInput, "metadata" | "zone" | "candidate"> {}
+
+export const JOIN = [...CALL, "metadata", "zone", "candidate"] as const;
+
+export interface GroupAddress {
+  group: string;
+  partitionGroup: string | undefined;
+}
+
+/** An unbroken period of confirmed leadership. */
+interface Tenure {
+  readonly term: bigint;
+  readonly validity: Validity;
+  /** Also ends when the member is asked to release. */
+  readonly work: Scope;
+}
+
+/** A membership in a group. It ends with its connection or its sidecar's session, and so long keeps the process alive. */
+export class Member implements AsyncDisposable {
+  readonly id: bigint;
+  /** The member's details at the time of the join. */
+  readonly info: MemberInfo;
+
+  readonly #connection: Connection;
+  readonly #address: GroupAddress;
+  readonly #call: Call;
+  readonly #ended = new AbortController();
+  #session: SessionState = "live";
+  #tenure: Tenure | undefined;
+  /** The member must not act in this term or an earlier one, even if the sidecar still reports it as leader. */
+  #releasedTerm = 0n;
+  /** Each is aborted to wake its waiters, and then replaced. */
+  #changed = new AbortController();
+  #pushed = new AbortController();
+  #leaving: Promise<void> | undefined;
+
+  /** @internal A join ends with its stream, so a retry cannot leave a second member. */
+  static async join(connection: Connection, address: GroupAddress, options: JoinOptions): Promise<Member> {
+    const { signal } = checkOptions(options, JOIN);
+    const method = Groups.JoinStream;
+    const request = encode(method, { ...address, ...options, brief: true });
+    const [deadline, retries] = [now() + connection.timeoutMs, new Retries()];
+
+    const attempt = async (traceparent?: string): Promise<Member> => {
+      signal?.throwIfAborted();
+      const call = connection.open(method.name, request, { traceparent });
+      const first = decode(method, await call.first(deadline - now(), signal));
+      if (first.kind === "joined")
+        return connection.untraced(() => new Member(connection, address, call, first.joined.member));
+      call.end();
+      throw new CoterieError("disconnected", "the sidecar did not confirm the join", "later");
+    };
+    for (;;) {
+      try {
+        return await connection.traced(method.name, attempt);
+      } catch (error) {
+        await connection.pause(retries.pauseMs(error, deadline), signal);
+      }
+    }
+  }
+
+  private constructor(connection: Connection, address: GroupAddress, call: Call, info: MemberInfo) {
+    this.#connection = connection;
+    this.#address = address;
+    this.#call = call;
+    this.id = info.id;
+    this.info = info;
+
+    onAbort(call.ended, () => this.#end());
+    void this.#listen()
+      .catch(ignore)
+      .then(() => call.end());
+    void this.#confirm();
+  }
+
+  /** Is aborted when the membership ends. */
+  get signal(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /** The state of the session. `lost` means that the membership has ended. */
+  get session(): SessionState {
+    return this.signal.aborted ? "lost" : this.#session;
+  }
+
+  /**
+   * Returns the term if this member may act as leader. It reads the clock, so a busy event loop extends no leadership.
+   *
+   * Check it immediately before you act. Only the term, as a fencing token, covers a pause after the check, and a
+   * connection that breaks while the event loop is busy.
+   */
+  guard(): bigint | undefined {
+    return this.#tenure?.validity.holds() ? this.#tenure.term : undefined;
+  }
+
+  /** Returns the fence of this member's term, for `map.fenced`. Fails with `not_leader` unless it leads. */
+  fence(): Fence {
+    const token = this.guard();
+    if (token === undefined) throw this.#notLeader("call fence() inside lead() or after elected()");
+    return { ...this.#address, token };
+  }
+
+  /**
+   * Waits until this member leads. When the result's signal is aborted, stop acting, and call {@link release}.
+   *
+   * Fails with `member_unknown` if the membership ends.
+   */
+  async elected(options: CallOptions = {}): Promise<Leadership> {
+    checkOptions(options, CALL).signal?.throwIfAborted();
+    while (!this.#tenure || this.#tenure.work.signal.aborted) {
+      this.signal.throwIfAborted();
+      await untilAborted(this.#changed.signal, options.signal);
+    }
+    const { term, work } = this.#tenure;
+    return { term, signal: work.signal, fence: () => ({ ...this.#address, token: term }) };
+  }
+
+  /**
+   * Runs `work` while this member leads, and settles as it does.
+   *
+   * If the signal of `work` is aborted first, its outcome is discarded, and it runs again in the member's next term.
+   * Leadership is released only after `work` has settled. Fails with `member_unknown` if the membership ends.
+   */
+  async lead<T>(work: LeaderWork<T>, options: CallOptions = {}): Promise<T> {
+    checkFunction("work", work);
+    for (;;) {
+      const leadership = await this.elected(options);
+      const scope = new Scope(leadership.signal, options.signal);
+      refreshOnRead(scope.signal, () => this.guard());
+      try {
+        scope.signal.throwIfAborted();
+        const result = await work({ ...leadership, signal: scope.signal });
+        if (!scope.signal.aborted) return result;
+      } catch (error) {
+        if (!scope.signal.aborted) throw error;
+      } finally {
+        // If this fails, the next confirmation repeats it.
+        if (!this.signal.aborted) await this.release(leadership.term).catch(ignore);
+      }
+    }
+  }
+
+  /** Releases the leadership of a term. The member stays in the group, at the end of the election order. */
+  async release(term: bigint): Promise<void> {
+    if (checkBigInt("term", term) > this.#releasedTerm) this.#releasedTerm = term;
+    if (this.#tenure && this.#tenure.term <= term) this.#depose("it has released its term");
+    await this.#connection.write(Groups.Release, { ...this.#address, term });
+  }
+
+  /** Waits until the membership has ended. */
+  async ended(options: CallOptions = {}): Promise<void> {
+    await untilAborted(this.signal, checkOptions(options, CALL).signal);
+  }
+
+  /** Leaves the group. It never fails: without a response, the membership ends with its stream. */
+  leave(): Promise<void> {
+    return (this.#leaving ??= this.#leaveOnce());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.leave();
+  }
+
+  async #leaveOnce(): Promise<void> {
+    if (this.signal.aborted) return;
+    this.#end();
+    await this.#connection
+      .write(Groups.Leave, { ...this.#address, member: this.id }, {}, UPKEEP_TIMEOUT_MS)
+      .catch(ignore);
+    this.#call.end();
+  }
+
+  async #listen(): Promise<void> {
+    for (let message; (message = await this.#call.next());) {
+      const response = decode(Groups.JoinStream, message);
+      if (response.kind === "session") this.#setSession(response.session);
+      if (response.kind === "self") {
+        this.#restrict(response.self);
+        this.#pushed.abort();
+      }
+    }
+  }
+
+  /** Asks the sidecar repeatedly whether this member leads, and for how long. */
+  async #confirm(): Promise<void> {
+    const request = { ...this.#address, member: this.id };
+    while (!this.signal.aborted) {
+      const pushed = (this.#pushed = new AbortController()).signal;
+      const sent = new Deadline();
+      const response = await this.#connection
+        .read(Groups.Self, request, { signal: this.signal }, UPKEEP_TIMEOUT_MS)
+        .catch(ignore);
+      // The response may be older than a push that has arrived in the meantime.
+      if (pushed.aborted) continue;
+
+      // If the member is missing here, the join stream reports its end.
+      const state = response?.members.find(({ member }) => member === this.id);
+      this.#setSession(state?.session ?? "suspended");
+      if (state && this.session !== "lost") await this.#apply(state, sent.plus(state.validMs));
+
+      const leaderIntervalMs = Math.min(Math.max((state?.validMs ?? 0) / 3, INTERVAL_MS_MIN), INTERVAL_MS_MAX);
+      await outlasts(state?.leads === false ? FOLLOWER_INTERVAL_MS : leaderIntervalMs, pushed);
+    }
+  }
+
+  async #apply(state: SelfState, deadline: Deadline): Promise<void> {
+    const { term } = state;
+    this.#restrict(state);
+    if (!state.leads || this.signal.aborted) return;
+
+    if (term <= this.#releasedTerm) {
+      await this.release(term).catch(ignore);
+    } else if (this.#tenure?.validity.holds()) {
+      this.#tenure.validity.extend(deadline);
+    } else {
+      const validity = new Validity(deadline, () => this.#notLeader("its term was not confirmed in time"));
+      this.#tenure = { term, validity, work: new Scope(validity.signal) };
+      refreshOnRead(this.#tenure.work.signal, () => validity.holds());
+      this.#restrict(state);
+      this.#changed.abort();
+      this.#changed = new AbortController();
+    }
+  }
+
+  /** Applies what a state takes away, which is safe however old it is. */
+  #restrict({ leads, term, releasing }: SelfState): void {
+    if (!leads || term !== this.#tenure?.term) this.#depose("its term has ended");
+    else if (releasing) this.#tenure.work.abort(this.#notLeader("it was asked to release"));
+  }
+
+  #setSession(state: SessionState): void {
+    this.#session = state;
+    if (state === "lost") this.#call.end();
+  }
+
+  #end(): void {
+    this.#depose("its membership has ended");
+    this.#ended.abort(new CoterieError("member_unknown", "the membership has ended; join again"));
+    this.#changed.abort();
+    this.#pushed.abort();
+  }
+
+  #depose(cause: string): void {
+    this.#tenure?.validity.abort(this.#notLeader(cause));
+  }
+
+  #notLeader(cause: string): CoterieError {
+    return new CoterieError("not_leader", `this member does not lead "${this.#address.group}": ${cause}`, "later");
+  }
+}

@@ -1,0 +1,95 @@
+import { CALL, type CallOptions, checkBigInt, checkOptions, checkText } from "../arguments";
+import { checkValue, type Value } from "../codec";
+import { CoterieError } from "../errors";
+import * as methods from "../generated/methods";
+import { Subscription } from "../subscription";
+import { reopening } from "../transport/resume";
+import type { Group } from "./group";
+
+/** Half of the messages that a sidecar lets be in flight. */
+const FAN_OUT_MAX = 256;
+
+/** A received message. Its sender waits for a response, which fails with `message_unknown` if it comes too late. */
+export interface Message {
+  readonly value: Buffer;
+  reply(value: Value): Promise<void>;
+  /** Responds without a value. */
+  ack(): Promise<void>;
+}
+
+/** What one member answered, or why it did not. */
+export interface MemberReply {
+  member: bigint;
+  reply?: Buffer | undefined;
+  error?: CoterieError;
+}
+
+/** Direct messages to the members of a group. They are neither replicated nor stored. */
+export class Messages {
+  constructor(
+    private readonly group: Group,
+    readonly name: string,
+  ) {
+    checkText("name", name);
+  }
+
+  /**
+   * Sends at most 1 MiB to a member, and returns the reply, or `undefined` for an acknowledgement.
+   *
+   * After `member_unknown`, `not_receiving` or `member_unreachable`, the message was not delivered. After any other
+   * error it may have been.
+   */
+  async send(member: bigint, value: Value, options: CallOptions = {}): Promise<Buffer | undefined> {
+    return this.#send(checkBigInt("member", member), value, options);
+  }
+
+  /** Sends to the leader, like {@link send}. If the group has none, it waits for one. */
+  sendToLeader(value: Value, options: CallOptions = {}): Promise<Buffer | undefined> {
+    return this.#send(undefined, value, options);
+  }
+
+  /** Sends to every member, and returns each reply or error, in join order. */
+  async sendToAll(value: Value, options: CallOptions = {}): Promise<MemberReply[]> {
+    checkValue("value", value);
+    const members = await this.group.members(checkOptions(options, CALL));
+    const replies = members.map(({ id }): MemberReply => ({ member: id }));
+
+    const unsent = replies.values();
+    const sender = async (): Promise<void> => {
+      for (const outcome of unsent) {
+        try {
+          outcome.reply = await this.#send(outcome.member, value, options);
+        } catch (error) {
+          if (options.signal?.aborted || !(error instanceof CoterieError)) throw error;
+          outcome.error = error;
+        }
+      }
+    };
+    await Promise.all(replies.slice(0, FAN_OUT_MAX).map(sender));
+    return replies;
+  }
+
+  /** Yields the messages for a member of this sidecar. It ends when the member leaves or another receiver replaces it. */
+  receive(member: bigint, options: CallOptions = {}): Subscription<Message> {
+    const { connection, address } = this.group;
+    const request = { ...address, connection: this.name, member: checkBigInt("member", member) };
+    const respond = async (message: bigint, value?: Value): Promise<void> => {
+      await connection.once(methods.Messages.Reply, { message, value }, {});
+    };
+
+    return new Subscription<Message>([checkOptions(options, CALL).signal, connection.closed], async function* (signal) {
+      const ends = ["member_unknown", "group_unknown"];
+      for await (const item of reopening(connection, methods.Messages.Receive, () => request, signal, ends)) {
+        if (item?.response.kind === "session") return;
+        if (item?.response.kind !== "message") continue;
+        const { message, value } = item.response.message;
+        yield { value, reply: (reply) => respond(message, reply), ack: () => respond(message) };
+      }
+    });
+  }
+
+  async #send(member: bigint | undefined, value: Value, options: CallOptions): Promise<Buffer | undefined> {
+    const request = { ...this.group.address, connection: this.name, member, value: checkValue("value", value) };
+    return (await this.group.connection.once(methods.Messages.Send, request, checkOptions(options, CALL))).reply;
+  }
+}

@@ -1,0 +1,31 @@
+import { checkOptions, checkText, WRITE, type WriteOptions } from "./arguments";
+import type { FenceInput, ReplicationInput } from "./generated/messages";
+import type { Connection } from "./transport/connection";
+
+/** Shows a map that the writer leads a group, or holds a lock or a task. Each of those has a method `fence()`. */
+export type Fence = Readonly<FenceInput & { token: bigint }>;
+
+export interface HandleOptions {
+  /** The partition group that stores the primitive. Default: the cluster's default. */
+  partitionGroup?: string | undefined;
+}
+
+/** Replication that differs from that of a primary-backup partition group. */
+export interface CreateOptions extends ReplicationInput, WriteOptions {}
+
+export const CREATE = [...WRITE, "backups", "mode"] as const;
+
+/** Names a primitive. A handle is cheap, and creating one sends no request. */
+export abstract class Handle {
+  readonly name: string;
+  readonly partitionGroup: string | undefined;
+  /** @internal */
+  readonly connection: Connection;
+
+  /** @internal */
+  constructor(connection: Connection, name: string, options: HandleOptions = {}) {
+    this.connection = connection;
+    this.name = checkText("name", name);
+    this.partitionGroup = checkOptions(options, ["partitionGroup"]).partitionGroup;
+  }
+}

@@ -1,0 +1,141 @@
+import { type CallOptions, checkNumber, checkOptions, invalid } from "../arguments";
+import { CoterieError, hasCode, ignore, unsupported } from "../errors";
+import type { AcquireRequestInput, AcquireResponse } from "../generated/messages";
+import { Locks } from "../generated/methods";
+import { CALL_BACKOFF, WAIT_MS_MAX } from "../retry";
+import type { Call } from "../transport/call";
+import { type Connection, fitsStream, Retries, UPKEEP_TIMEOUT_MS } from "../transport/connection";
+import { encode } from "../transport/fields";
+import { TIMEOUT_MS_MAX } from "../transport/operations";
+import { beginWrite, finishWrite } from "../transport/write-id";
+import { Deadline, now } from "../validity";
+
+export interface LeaseOptions extends CallOptions {
+  /** The lease, 1,000 to 3,600,000. Default: 5,000. The SDK renews it, so it expires only if this process stalls. */
+  ttlMs?: number | undefined;
+}
+
+export interface AcquireOptions extends LeaseOptions {
+  /** How long to wait before failing with `lock_held`. Default: no limit. */
+  waitMs?: number | undefined;
+}
+
+type LockRequest = AcquireRequestInput & { lock: string };
+
+export interface Grant {
+  readonly connection: Connection;
+  /** Names the grant in a renewal or a release. */
+  readonly holder: { lock: string; partitionGroup: string | undefined; token: bigint; share: bigint };
+  /** The stream with which it ends. */
+  readonly call: Call;
+  readonly deadline: Deadline;
+}
+
+/** Acquires a lock or a share, across broken connections and lost sessions. */
+export async function acquire(connection: Connection, lock: LockRequest, options: AcquireOptions): Promise<Grant> {
+  const { signal, ttlMs = 5_000, waitMs = Infinity } = checkOptions(options, ["signal", "ttlMs", "waitMs"]);
+  const request = { ...lock, ttlMs: checkNumber("ttlMs", ttlMs, 1_000, 3_600_000), endsWithStream: true };
+  const until = now() + checkNumber("waitMs", waitMs, 0);
+
+  for (let isFirst = true; ; isFirst = false) {
+    try {
+      return await validGrant(connection, request, until, signal);
+    } catch (error) {
+      // An older sidecar ends a wait after an hour. After the other codes, the request has ended with its connection
+      // or with the sidecar's session.
+      if (!hasCode(error, "lock_held", "token_unknown", "session_unknown", "expired")) throw error;
+      if (now() >= until && !(isFirst && error.code === "token_unknown")) throw error;
+      if (error.code !== "lock_held") await connection.pause(CALL_BACKOFF.longestPauseMs, signal);
+    }
+  }
+}
+
+/** Renews a lease. The new validity counts from before the request. */
+export async function renew(
+  { connection, holder }: Grant,
+  signal: AbortSignal | undefined,
+  withinMs?: number,
+): Promise<Deadline> {
+  const sent = new Deadline();
+  return sent.plus((await connection.read(Locks.Renew, holder, { signal }, withinMs)).ttlMs);
+}
+
+/** Releases a grant that nobody uses. If that fails, its lease expires. */
+export async function abandon(connection: Connection, holder: Grant["holder"]): Promise<void> {
+  await connection.write(Locks.Release, holder, {}, UPKEEP_TIMEOUT_MS).catch(ignore);
+}
+
+function holderOf({ lock, partitionGroup }: LockRequest, { token, share }: AcquireResponse): Grant["holder"] {
+  return { lock, partitionGroup, token, share };
+}
+
+async function validGrant(
+  connection: Connection,
+  request: LockRequest,
+  until: number,
+  signal?: AbortSignal,
+): Promise<Grant> {
+  const sent = new Deadline();
+  const [response, call] = await send(connection, request, until, signal);
+  const grant = { connection, call, holder: holderOf(request, response), deadline: sent.plus(response.ttlMs) };
+  try {
+    // An older sidecar ignores the permits, and grants the whole lock.
+    if (request.permits && !response.share) throw unsupported("shares of a lock, which semaphores and read locks need");
+    // Validity counts from the request, so after a long wait little of it is left.
+    if (grant.deadline.remainingMs() <= (response.ttlMs * 2) / 3) grant.deadline = await renew(grant, signal);
+    if (!call.isOpen || grant.deadline.isPast())
+      throw new CoterieError("token_unknown", "the lock was lost as it was granted");
+    return grant;
+  } catch (error) {
+    void abandon(connection, grant.holder);
+    throw error;
+  }
+}
+
+/** Sends one request ID until it has an outcome. */
+async function send(
+  connection: Connection,
+  request: LockRequest,
+  until: number,
+  signal?: AbortSignal,
+): Promise<[AcquireResponse, Call]> {
+  const { timeoutMs } = connection;
+  const method = Locks.Acquire;
+  const outageEnd = (): number => Math.min(Math.max(until, now()) + timeoutMs, now() + TIMEOUT_MS_MAX);
+  const onLate = (response: AcquireResponse): void => void abandon(connection, holderOf(request, response));
+
+  const [ids, retries] = [beginWrite(), new Retries()];
+  try {
+    for (let deadline = outageEnd(); ;) {
+      const started = now();
+      const waitMs = Math.min(Math.max(until - started, 0), WAIT_MS_MAX);
+      const encoded = {
+        method,
+        body: encode(method, { ...request, waitMs }),
+        ids,
+        deadline: started + waitMs + timeoutMs,
+        signal,
+        stepMs: deadline - started,
+        onLate,
+      };
+      // It would break the stream, and with that the other locks of this client.
+      if (!fitsStream(encoded)) throw invalid("name", "at most 253 bytes", request.lock);
+
+      const stream = connection.streamFor(method);
+      try {
+        return [
+          await connection.traced(method.name, (traceparent) => stream.submit(encoded, traceparent)),
+          stream.call,
+        ];
+      } catch (error) {
+        // This outcome is final, even after an attempt with an unknown one.
+        if (hasCode(error, "lock_held")) throw error;
+        // The time in the lock's queue was no outage.
+        if (now() - started > timeoutMs && now() < until) deadline = outageEnd();
+        await connection.pause(retries.pauseMs(error, deadline), signal);
+      }
+    }
+  } finally {
+    finishWrite(ids);
+  }
+}

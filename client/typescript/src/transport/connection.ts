@@ -1,0 +1,274 @@
+import type { OutgoingHttpHeaders } from "node:http2";
+import type { CallOptions, WriteOptions } from "../arguments";
+import { CoterieError, hasCode, isTransient } from "../errors";
+import { Groups, Locks, Maps, Messages, Tasks } from "../generated/methods";
+import { CALL_BACKOFF, STREAM_BACKOFF } from "../retry";
+import { sleep } from "../signals";
+import type { Logger, Tracer } from "../telemetry";
+import { now } from "../validity";
+import { Call } from "./call";
+import { Channel, type Target } from "./channel";
+import { decode, encode, type Method } from "./fields";
+import { afterSending, type EncodedRequest, OperationStream, sidecarTimeoutMs, TIMEOUT_MS_MAX } from "./operations";
+import { beginWrite, finishWrite, toRequestId } from "./write-id";
+
+/** The largest value with its key and names. A larger request is a unary call, so that it fails alone. */
+const OPERATION_BYTES_MAX = 1024 * 1024 + 8 * 1024;
+/** The timeout of a renewal, a heartbeat and the like, which are repeated or have a substitute. */
+export const UPKEEP_TIMEOUT_MS = 1_000;
+/** The page size of listings: the largest that a sidecar accepts. */
+export const PAGE = 1_000;
+/** After these, nothing was applied, and a prompt retry may succeed. */
+const RETRYABLE = ["unreachable", "disconnected", "waiting_for_management_group", "overloaded", "shutting_down"];
+
+/** Each lane has its own streams, so that a renewal never queues behind calls to an unavailable partition. */
+type Lane = "calls" | "settlements" | "upkeep" | "waits";
+
+const inLane = (lane: Lane, ...methods: object[]): [object, Lane][] => methods.map((method) => [method, lane]);
+const LANES = new Map([
+  ...inLane("settlements", Messages.Reply, Tasks.Start, Tasks.Ack, Tasks.Fail, Tasks.Requeue, Tasks.Extend),
+  ...inLane(
+    "upkeep",
+    Groups.Self,
+    Groups.Release,
+    Groups.Leave,
+    Locks.Renew,
+    Locks.Release,
+    Tasks.Heartbeat,
+    Tasks.Drain,
+  ),
+  ...inLane(
+    "waits",
+    Groups.WaitForMembers,
+    Locks.Acquire,
+    Maps.TakePermits,
+    Maps.WaitForNumber,
+    Messages.Send,
+    Tasks.Wait,
+  ),
+]);
+
+/** The failed attempts of one call. */
+export class Retries {
+  #attempts = 0;
+  #unknown: CoterieError | undefined;
+
+  /** Returns the pause before the next attempt. Throws the error of the call if there is none. */
+  pauseMs(error: unknown, deadline: number): number {
+    // After an unknown outcome, a transient rejection proves nothing.
+    if (hasCode(error, "unknown")) this.#unknown = error;
+    else if (this.#unknown && hasCode(error, "expired")) throw this.#unknown;
+    else if (!hasCode(error, ...RETRYABLE) && !(this.#unknown && isTransient(error))) throw error;
+
+    const pauseMs = CALL_BACKOFF.pauseMs(++this.#attempts);
+    if (now() + pauseMs >= deadline) throw this.#unknown ?? error;
+    return pauseMs;
+  }
+}
+
+/** A client's way to its sidecar. It connects on first use, and again after a break. */
+export class Connection {
+  readonly #closed = new AbortController();
+  readonly #lanes: Record<Lane, OperationStream[]> = { calls: [], settlements: [], upkeep: [], waits: [] };
+  readonly #channels = new Set<Channel>();
+  readonly #credentials: OutgoingHttpHeaders;
+
+  constructor(
+    readonly target: Target,
+    token: string,
+    readonly timeoutMs: number,
+    private readonly logger: Logger,
+    private readonly tracer: Tracer | undefined,
+  ) {
+    this.#credentials = token ? { authorization: `Bearer ${token}` } : {};
+  }
+
+  get closed(): AbortSignal {
+    return this.#closed.signal;
+  }
+
+  close(): void {
+    const error = new CoterieError("closed", "this client was closed");
+    this.#closed.abort(error);
+    for (const channel of this.#channels) channel.close(error);
+  }
+
+  warn(message: string): void {
+    if (!this.closed.aborted) this.logger.warn(`coterie: ${message}`);
+  }
+
+  /** Runs work outside the caller's trace. */
+  untraced<T>(work: () => T): T {
+    return this.tracer ? this.tracer.detach(work) : work();
+  }
+
+  /** Runs one attempt in a span. */
+  async traced<T>(method: string, attempt: (traceparent?: string) => Promise<T>): Promise<T> {
+    const span = this.tracer?.start(method);
+    try {
+      const result = await attempt(span?.traceparent);
+      span?.end();
+      return result;
+    } catch (error) {
+      span?.end(error instanceof CoterieError ? error.code : "cancelled");
+      throw error;
+    }
+  }
+
+  /** Sleeps, unless the signal is aborted or the client is closed. */
+  pause(delayMs: number, signal?: AbortSignal): Promise<void> {
+    return sleep(delayMs, signal, this.closed);
+  }
+
+  /** Sends a request that is safe to repeat, and retries it until its deadline. */
+  read<Q, A>(
+    method: Method<Q, A>,
+    request: NoInfer<Q>,
+    { signal }: CallOptions = {},
+    withinMs = this.timeoutMs,
+  ): Promise<A> {
+    return this.#persist({ method, body: encode(method, request), ids: undefined, deadline: now() + withinMs, signal });
+  }
+
+  /** Sends a write. All attempts share one request ID, so the cluster applies it once. */
+  write<Q, A>(
+    method: Method<Q, A>,
+    request: NoInfer<Q>,
+    { signal, requestId }: WriteOptions = {},
+    withinMs = this.timeoutMs,
+  ): Promise<A> {
+    return this.#persist({
+      method,
+      body: encode(method, request),
+      ids: beginWrite(requestId),
+      deadline: now() + withinMs,
+      signal,
+    });
+  }
+
+  /** Sends a request that the cluster cannot deduplicate. Retries only if it has not reached the sidecar. */
+  once<Q, A>(method: Method<Q, A>, request: NoInfer<Q>, { signal }: CallOptions): Promise<A> {
+    return this.#persist(
+      { method, body: encode(method, request), ids: undefined, deadline: now() + this.timeoutMs, signal },
+      false,
+    );
+  }
+
+  /** Sends a wait without a deadline, and repeats it after every transient error, unless `check` fails. */
+  async wait<Q, A>(
+    method: Method<Q, A>,
+    request: NoInfer<Q>,
+    { signal }: CallOptions,
+    check?: () => Promise<unknown>,
+  ): Promise<A> {
+    const encoded = {
+      method,
+      body: encode(method, request),
+      ids: undefined,
+      deadline: Infinity,
+      signal,
+      stepMs: this.timeoutMs,
+    };
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#attempt(encoded, false);
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+      }
+      await this.pause(STREAM_BACKOFF.pauseMs(attempt), signal);
+      await check?.();
+    }
+  }
+
+  /** Yields the items of a listing. `split` returns those of a page, and where the next page starts. */
+  async *list<Q extends { after?: unknown }, A extends { more: boolean }, T>(
+    method: Method<Q, A>,
+    request: NoInfer<Q>,
+    options: CallOptions,
+    split: (page: A) => [T[], Q["after"]],
+  ): AsyncGenerator<T, void> {
+    for (let after: Q["after"] = request.after, more = true; more;) {
+      const page = await this.read(method, { ...request, limit: PAGE, after }, options);
+      const [items, next] = split(page);
+      yield* items;
+      [after, more] = [next, page.more];
+    }
+  }
+
+  /** Starts a gRPC call of its own, without retries. */
+  open(method: string, request?: Uint8Array, headers?: OutgoingHttpHeaders): Call {
+    this.closed.throwIfAborted();
+    const channel = [...this.#channels].find((each) => each.isUsable) ?? this.#connect();
+    return new Call(channel, method, { ...this.#credentials, ...headers }, request);
+  }
+
+  /** Returns the stream for the next operation of a method. */
+  streamFor(method: object): OperationStream {
+    const lane = LANES.get(method) ?? "calls";
+    for (const stream of this.#lanes[lane]) if (stream.takesMore) return stream;
+
+    const stream = new OperationStream(this.open("Operations/Stream"), lane === "waits");
+    this.#lanes[lane] = [stream, ...this.#lanes[lane].filter(({ call }) => call.isOpen)];
+    return stream;
+  }
+
+  #connect(): Channel {
+    const channel: Channel = this.untraced(() => new Channel(this.target, () => this.#channels.delete(channel)));
+    this.#channels.add(channel);
+    return channel;
+  }
+
+  async #persist<A>(request: EncodedRequest<A>, isRepeatable = true): Promise<A> {
+    let retries: Retries | undefined;
+    let isUnary = false;
+    try {
+      for (;;) {
+        try {
+          return await this.#attempt(request, isUnary);
+        } catch (error) {
+          if (!isRepeatable && !hasCode(error, "unreachable")) throw error;
+          let outcome = error;
+          // If only its result was too large for the stream, a write has been applied.
+          if (isUnary && request.ids && isTransient(error))
+            outcome = afterSending(new CoterieError("unknown", error.message), request.ids);
+
+          if (!isUnary && fitsStream(request) && hasCode(error, "too_large")) isUnary = true;
+          else await this.pause((retries ??= new Retries()).pauseMs(outcome, request.deadline), request.signal);
+        }
+      }
+    } finally {
+      if (request.ids) finishWrite(request.ids);
+    }
+  }
+
+  #attempt<A>(request: EncodedRequest<A>, isUnary: boolean): Promise<A> {
+    request.signal?.throwIfAborted();
+    const send = (traceparent?: string): Promise<A> =>
+      !isUnary && fitsStream(request)
+        ? this.streamFor(request.method).submit(request, traceparent)
+        : this.#unary(request, traceparent);
+    return this.tracer ? this.traced(request.method.name, send) : send();
+  }
+
+  async #unary<A>({ method, body, ids, deadline, signal }: EncodedRequest<A>, traceparent?: string): Promise<A> {
+    const leftMs = Math.min(deadline - now(), TIMEOUT_MS_MAX);
+    const id = ids && toRequestId(ids);
+    const call = this.open(method.name, body, {
+      "coterie-timeout-ms": sidecarTimeoutMs(leftMs),
+      "coterie-client-id": id?.client,
+      "coterie-request-id": id?.request,
+      traceparent,
+    });
+    try {
+      return decode(method, await call.first(leftMs, signal));
+    } catch (error) {
+      throw afterSending(error, ids);
+    } finally {
+      call.end();
+    }
+  }
+}
+
+export function fitsStream({ method, body }: EncodedRequest<unknown>): boolean {
+  return method.field !== 0 && body.length <= OPERATION_BYTES_MAX;
+}

@@ -1,0 +1,77 @@
+import { randomFillSync, randomUUID } from "node:crypto";
+import { checkObject, invalid } from "../arguments";
+import type { RequestId } from "../errors";
+
+/** A partition remembers the last 128 writes of a client ID, so fewer than that may overtake a delayed one. */
+const SLOT_WRITES_MAX = 120;
+const UUID = /^([0-9a-f]{8})-?([0-9a-f]{4})-?([0-9a-f]{4})-?([0-9a-f]{4})-?([0-9a-f]{12})$/i;
+
+/** A client ID. */
+class Slot {
+  readonly client = parseUuid("client", randomUUID());
+  inFlight = 0;
+  /** The writes since none was in flight. */
+  minted = 0;
+}
+
+/** A `RequestId` as it is sent. */
+export interface WriteId {
+  readonly client: Buffer;
+  readonly request: Buffer;
+  readonly slot?: Slot;
+}
+
+// Fake timers in an application's tests replace the global, and the cluster rejects an ID from another time.
+const wallClock = Date.now;
+const idle: Slot[] = [];
+let current = new Slot();
+
+const prefix = Buffer.alloc(12);
+let millisecond = 0;
+let counter = 0;
+
+/** Returns a UUID of version 7 (RFC 9562, section 5.7) that is greater than all earlier ones. */
+function nextRequest(): Buffer {
+  const time = wallClock();
+  if (time > millisecond) {
+    millisecond = time;
+    counter = 0;
+    randomFillSync(prefix).writeUIntBE(time, 0, 6);
+    prefix[6] = 0x70;
+    prefix[8] = 0x80;
+  }
+
+  const request = Buffer.allocUnsafe(16);
+  request.set(prefix);
+  request.writeUInt32BE(counter++, prefix.length);
+  return request;
+}
+
+/** Returns the IDs of a write: the caller's, or new ones that count as in flight until {@link finishWrite}. */
+export function beginWrite(own?: RequestId): WriteId {
+  if (own !== undefined) {
+    checkObject("requestId", own);
+    return { client: parseUuid("requestId.client", own.client), request: parseUuid("requestId.request", own.request) };
+  }
+
+  if (current.minted >= SLOT_WRITES_MAX) current = idle.pop() ?? new Slot();
+  current.minted++;
+  current.inFlight++;
+  return { client: current.client, request: nextRequest(), slot: current };
+}
+
+export function finishWrite({ slot }: WriteId): void {
+  if (!slot || --slot.inFlight > 0) return;
+  slot.minted = 0;
+  if (slot !== current) idle.push(slot);
+}
+
+export function toRequestId({ client, request }: WriteId): RequestId {
+  const format = (bytes: Buffer): string => bytes.toString("hex").replace(UUID, "$1-$2-$3-$4-$5");
+  return { client: format(client), request: format(request) };
+}
+
+function parseUuid(name: string, text: unknown): Buffer {
+  if (typeof text !== "string" || !UUID.test(text)) throw invalid(name, "a UUID", text);
+  return Buffer.from(text.replaceAll("-", ""), "hex");
+}
