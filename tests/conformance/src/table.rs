@@ -1,4 +1,4 @@
-//! Generates `docs/design/conformance.md` from the specification and the names of all Rust tests.
+//! Generates `docs/design/conformance.md` from the specification and the names of all Rust and Java tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -9,8 +9,11 @@ const SPECIFICATION: &str = "docs/design/specification.md";
 const PAGE: &str = "docs/design/conformance.md";
 const UPDATE: &str = "UPDATE=1 cargo test -p coterie-conformance --lib table";
 
+const JAVA_TESTS: &str = "client/java/client/src/test/java/dev/coterie";
+
 /// The folders that are searched for tests.
-const ROOTS: [&str; 8] = ["cli", "client/rust", "crds", "examples", "operator", "proto", "sidecar", "tests"];
+const ROOTS: [&str; 9] =
+    ["cli", JAVA_TESTS, "client/rust", "crds", "examples", "operator", "proto", "sidecar", "tests"];
 
 /// For each cited number, such as `s31`: the files that cite it, each with its count of tests.
 type Citations = BTreeMap<String, BTreeMap<String, usize>>;
@@ -36,7 +39,7 @@ fn sections() -> Vec<(String, Vec<String>)> {
 
 fn citations() -> Citations {
     let (root, mut citations) = (repository(), Citations::new());
-    for file in ROOTS.iter().flat_map(|folder| rust_files(&root.join(folder))) {
+    for file in ROOTS.iter().flat_map(|folder| source_files(&root.join(folder))) {
         let path = file.strip_prefix(&root).expect("the file is in the repository").display().to_string();
         for number in cited_numbers(&read(&file)) {
             *citations.entry(number.to_owned()).or_default().entry(path.clone()).or_default() += 1;
@@ -45,13 +48,13 @@ fn citations() -> Citations {
     citations
 }
 
-fn rust_files(folder: &Path) -> Vec<PathBuf> {
+fn source_files(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).unwrap_or_else(|error| panic!("list {}: {error}", folder.display())) {
         let path = entry.expect("a directory entry").path();
         if path.is_dir() && !path.ends_with("target") {
-            files.extend(rust_files(&path));
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            files.extend(source_files(&path));
+        } else if path.extension().is_some_and(|extension| extension == "rs" || extension == "java") {
             files.push(path);
         }
     }
@@ -60,7 +63,8 @@ fn rust_files(folder: &Path) -> Vec<PathBuf> {
 
 /// Returns the numbers with which the function names of a source file start. `s8_s11_leaves` has two.
 fn cited_numbers(source: &str) -> Vec<&str> {
-    let names = source.lines().filter_map(|line| line.trim_start().trim_start_matches("async ").strip_prefix("fn "));
+    let lines = source.lines().map(|line| line.trim_start().trim_start_matches("async "));
+    let names = lines.filter_map(|line| line.strip_prefix("fn ").or_else(|| line.strip_prefix("void ")));
     names.flat_map(|name| name.split('_').take_while(|word| is_number(word))).collect()
 }
 
@@ -74,6 +78,7 @@ fn list_files(files: &BTreeMap<String, usize>) -> String {
     for (path, &count) in files {
         let path = path.strip_prefix("tests/conformance/tests/").unwrap_or(path).trim_end_matches(".rs");
         let (folder, name) = path.rsplit_once('/').unwrap_or((".", path));
+        let (folder, name) = name.strip_suffix(".java").map_or((folder, name), |class| ("java", class));
         folders.entry(folder).or_default().push(if count == 1 { name.to_owned() } else { format!("{name} ({count})") });
     }
     let folders: Vec<_> = folders.iter().map(|(folder, names)| format!("`{folder}`: {}", names.join(", "))).collect();
@@ -84,17 +89,18 @@ fn render() -> String {
     let mut page = format!(
         "# Conformance
 
-This page lists the Rust files that test each number of the [specification](specification.md). It is generated from the
+This page lists the files that test each number of the [specification](specification.md). It is generated from the
 names of the tests, which start with the numbers that they cover:
 
 ```sh
-git grep -E 'fn ([sd][0-9]+_)*s31_'    # the tests of S31
+git grep -E '(fn|void) ([sd][0-9]+_)*s31_'    # the tests of S31
 {UPDATE}    # regenerate this page
 ```
 
 Files are grouped by folder, without `.rs`. A count in parentheses means several tests. `wires`, `sdk` and `cluster` are in
 `tests/conformance/tests` and run against real sidecar processes. The tests in `wires` run over unary gRPC, the gRPC
-operation stream and HTTP. A dash means that no test cites the number.
+operation stream and HTTP. `java` stands for the classes in `client/java/client/src/test`, which test the Java SDK against a
+real sidecar. A dash means that no test cites the number.
 "
     );
     let citations = citations();
@@ -133,4 +139,5 @@ fn every_number_in_a_test_name_is_defined_once_in_the_specification() {
 fn numbers_are_read_from_the_start_of_a_function_name() {
     assert_eq!(cited_numbers("fn s8_d14_a_member_s9_leaves() {\nfn several_things() {"), ["s8", "d14"]);
     assert_eq!(cited_numbers("    async fn s23_first<W: Wire>() {\n fn helper() {"), ["s23"]);
+    assert_eq!(cited_numbers("  @Test\n  void s6_d2_listeners() throws Exception {"), ["s6", "d2"]);
 }

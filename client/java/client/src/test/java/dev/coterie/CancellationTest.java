@@ -1,0 +1,121 @@
+package dev.coterie;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Supplier;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
+
+/** Java's ways to give up. The client stays open, so whatever it leaked would stay. */
+class CancellationTest extends SidecarFixture {
+  private static final int RACES = 60;
+
+  enum GiveUp {
+    CANCEL, OR_TIMEOUT, COMPLETE, INTERRUPT;
+
+    /** Returns the result if that came first, and otherwise null. */
+    <T> T on(CompletableFuture<T> future) {
+      switch (this) {
+        case CANCEL -> future.cancel(false);
+        case OR_TIMEOUT -> future.orTimeout(0, TimeUnit.SECONDS);
+        case COMPLETE -> future.complete(null);
+        case INTERRUPT -> Thread.currentThread().interrupt();
+      }
+
+      try {
+        return future.isCancelled() ? null : future.get();
+      } catch (InterruptedException expected) {
+        return null;
+      } catch (ExecutionException error) {
+        assertInstanceOf(TimeoutException.class, error.getCause());
+        return null;
+      } finally {
+        Thread.interrupted();
+      }
+    }
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void a_join_that_is_given_up_at_any_moment_leaves_no_member(GiveUp giveUp) throws Exception {
+    race(giveUp, group::join);
+
+    LocalMember last = group.join().get();
+    awaitEquals(List.of(last.id()), this::memberIds);
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void an_acquire_that_is_given_up_at_any_moment_leaves_no_holder(GiveUp giveUp) throws Exception {
+    race(giveUp, client.getLock(name)::acquire);
+
+    assertTrue(client.getLock(name).tryAcquire(PATIENCE).get().isPresent());
+    awaitEquals(0, () -> lockState().waiting());
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void a_lead_that_is_given_up_leaves_once_its_work_has_returned(GiveUp giveUp) throws Exception {
+    var work = new StalledWork();
+    CompletableFuture<String> leading = group.election().lead(work);
+    work.started.next();
+
+    giveUp.on(leading);
+    work.interrupted.next();
+    assertNotEquals(0, group.get().get().leader());
+
+    work.mayReturn.complete(null);
+    awaitEquals(List.of(), this::memberIds);
+  }
+
+  @Test
+  void a_cancelled_release_or_leave_still_takes_effect() throws Exception {
+    client.getLock(name).acquire().get().release().cancel(true);
+    group.join().get().leave().cancel(true);
+
+    awaitEquals(0L, () -> lockState().token());
+    awaitEquals(List.of(), this::memberIds);
+  }
+
+  @Test
+  void a_subscription_that_is_closed_at_any_moment_leaves_no_consumer() throws Exception {
+    var consumer = group.tasks().consumer("mail");
+    for (int round = 0; round < RACES; round++) {
+      Subscription subscription = consumer.onTask(task -> task.reply("closed"));
+      LockSupport.parkNanos(round * 100_000L); // plays a caller that gives up later each time
+      subscription.close();
+    }
+
+    consumer.onTask(task -> task.reply("open")).ready().get();
+    awaitEquals(1L, () -> queueState("mail").consumers());
+    assertEquals("open", group.tasks().producer("mail").submit("").get());
+  }
+
+  /** Gives up later after each win and earlier after each loss, so it stays near the response on any machine. */
+  private static <T extends AutoCloseable> void race(GiveUp giveUp, Supplier<CompletableFuture<T>> claim)
+      throws Exception {
+    long delayNanos = 10_000;
+    for (int round = 0; round < RACES; round++) {
+      CompletableFuture<T> future = claim.get();
+      LockSupport.parkNanos(delayNanos); // plays a caller that gives up
+
+      T granted = giveUp.on(future);
+      if (granted == null) {
+        delayNanos = Math.min(delayNanos * 3 / 2, TimeUnit.MILLISECONDS.toNanos(200));
+      } else {
+        granted.close();
+        delayNanos /= 2;
+      }
+    }
+  }
+}

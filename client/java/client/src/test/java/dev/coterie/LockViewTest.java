@@ -1,0 +1,173 @@
+package dev.coterie;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.lang.ref.WeakReference;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Lock;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+
+class LockViewTest extends SidecarFixture {
+  private FencedLock lock;
+  private Lock rival;
+
+  @BeforeEach
+  void openViews() {
+    lock = client.getLock(name).asLock();
+    rival = otherClient.getLock(name).asLock();
+  }
+
+  @Test
+  void threads_of_several_clients_exclude_each_other() throws Exception {
+    int rounds = 10;
+    Map<String, String> map = client.getMap(name).asMap();
+
+    var threads = Stream.of(lock, lock, rival, rival).map(view -> Background.start(() -> {
+      for (int round = 0; round < rounds; round++) {
+        view.lock();
+        map.put("tally", map.getOrDefault("tally", "") + "|");
+        view.unlock();
+      }
+      return null;
+    })).toList();
+    for (Background<?> thread : threads) {
+      thread.result();
+    }
+
+    assertEquals(threads.size() * rounds, map.get("tally").length());
+  }
+
+  @Test
+  void a_thread_reenters_with_one_token_and_holds_until_its_last_unlock() throws Exception {
+    lock.lock();
+    long token = lock.guard().token();
+    lock.lockInterruptibly();
+    assertTrue(lock.tryLock());
+    assertTrue(client.getLock(name).asLock().tryLock(0, TimeUnit.SECONDS));
+
+    for (int holds = 4; holds > 0; holds--) {
+      assertEquals(token, lockState().token());
+      lock.unlock();
+    }
+
+    assertTrue(rival.tryLock());
+    assertThrows(IllegalMonitorStateException.class, lock::unlock);
+  }
+
+  @Test
+  void another_thread_can_neither_enter_nor_unlock() throws Exception {
+    lock.lock();
+
+    Background.start(() -> {
+      assertFalse(lock.tryLock());
+      assertFalse(lock.isHeldByCurrentThread());
+      return assertThrows(IllegalMonitorStateException.class, lock::unlock);
+    }).result();
+
+    assertTrue(lock.isHeldByCurrentThread());
+  }
+
+  @Test
+  void try_lock_takes_any_time_and_never_gives_up_early() throws Exception {
+    rival.lock();
+    assertFalse(lock.tryLock(Long.MIN_VALUE, TimeUnit.DAYS));
+
+    long start = System.nanoTime();
+    assertFalse(lock.tryLock(200, TimeUnit.MILLISECONDS));
+    assertTrue(System.nanoTime() - start >= TimeUnit.MILLISECONDS.toNanos(200));
+    awaitEquals(0, () -> lockState().waiting());
+
+    var patient = Background.start(() -> lock.tryLock(Long.MAX_VALUE, TimeUnit.DAYS));
+    awaitEquals(1, () -> lockState().waiting());
+    rival.unlock();
+    assertTrue(patient.result());
+  }
+
+  @Test
+  void interrupted_waiters_leave_the_line() throws Exception {
+    rival.lock();
+    var timed = Background.start(() -> lock.tryLock(1, TimeUnit.HOURS));
+    var unlimited = Background.start(() -> {
+      lock.lockInterruptibly();
+      return true;
+    });
+    awaitEquals(2, () -> lockState().waiting());
+
+    for (var waiter : List.of(timed, unlimited)) {
+      waiter.thread().interrupt();
+      assertInstanceOf(InterruptedException.class, waiter.failure());
+    }
+
+    awaitEquals(0, () -> lockState().waiting());
+  }
+
+  @Test
+  void an_earlier_interrupt_is_thrown_and_cleared_even_if_the_lock_is_free() throws Exception {
+    Thread.currentThread().interrupt();
+
+    assertThrows(InterruptedException.class, lock::lockInterruptibly);
+
+    assertFalse(Thread.interrupted());
+    assertEquals(0, lockState().token());
+  }
+
+  @Test
+  void lock_and_unlock_complete_despite_an_interrupt_and_keep_it() throws Exception {
+    rival.lock();
+    var waiter = Background.start(() -> {
+      lock.lock();
+      lock.unlock();
+      return Thread.interrupted();
+    });
+    awaitEquals(1, () -> lockState().waiting());
+
+    waiter.thread().interrupt();
+    rival.unlock();
+
+    assertTrue(waiter.result());
+    assertEquals(0, lockState().token());
+  }
+
+  @Test
+  void after_a_loss_reentry_and_each_unlock_fail_and_then_the_thread_can_lock_again() throws Exception {
+    lock.lock();
+    lock.lock();
+
+    long taken = sidecar.takeLock(name);
+    lock.guard().lost().get();
+
+    assertFalse(lock.isHeldByCurrentThread());
+    for (Executable call : List.<Executable>of(lock::lock, lock::unlock, lock::unlock)) {
+      assertEquals("token_unknown", assertThrows(CoterieException.class, call).code());
+    }
+    assertEquals(taken, lockState().token());
+
+    sidecar.returnLock(name);
+    lock.lock();
+    assertTrue(lock.guard().token() > taken);
+  }
+
+  @Test
+  void a_name_costs_memory_only_while_it_is_locked() throws Exception {
+    client.getLock("held").asLock().lock();
+    client.getLock("used").asLock().lock();
+    var used = new WeakReference<>(client.getLock("used"));
+    client.getLock("used").asLock().unlock();
+
+    awaitEquals(true, () -> {
+      System.gc();
+      return used.refersTo(null);
+    });
+
+    assertTrue(client.getLock("held").asLock().isHeldByCurrentThread());
+  }
+}
