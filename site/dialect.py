@@ -4,7 +4,7 @@ import re
 import textwrap
 from collections.abc import Callable
 
-TAB_TITLES = {"rust": "Rust", "go": "Go", "python": "Python", "ts": "TypeScript"}
+TAB_TITLES = {"rust": "Rust", "go": "Go", "python": "Python", "java": "Java", "ts": "TypeScript"}
 """The languages whose blocks are versions of one snippet. A manifest and the command below it are not."""
 
 CODE_BLOCK = re.compile(

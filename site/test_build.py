@@ -57,12 +57,13 @@ def test_a_fault_fails_the_build(tmp_path: Path, path: str, text: str, message: 
 
 
 def test_only_consecutive_versions_of_a_snippet_become_tabs(tmp_path: Path) -> None:
-    text = blocks("console", "rust", "go", "python", "go", "python") + "Then:\n\n" + blocks("rust", "yaml", "sh")
+    text = blocks("console", "rust", "go", "python", "java", "ts", "go", "python")
+    text += "Then:\n\n" + blocks("rust", "yaml", "sh")
     page = guide(tmp_path, text)
 
     sets = [[label.text for label in labels.select("label")] for labels in page.select(".tabbed-labels")]
-    assert sets == [["Rust", "Go", "Python"], ["Go", "Python"]]
-    assert [code.text for code in page.select("pre code")] == ["a\n\n\tb\n"] * 9
+    assert sets == [["Rust", "Go", "Python", "Java", "TypeScript"], ["Go", "Python"]]
+    assert [code.text for code in page.select("pre code")] == ["a\n\n\tb\n"] * 11
 
 
 def test_a_linked_source_file_is_part_of_the_site(tmp_path: Path) -> None:
