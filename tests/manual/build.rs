@@ -10,15 +10,22 @@ mod page;
 use page::{Block, Language, Page};
 
 fn main() -> io::Result<()> {
-    println!("cargo::rerun-if-changed=../../README.md");
+    for path in page::READMES {
+        println!("cargo::rerun-if-changed=../../{path}");
+    }
     println!("cargo::rerun-if-changed=../../docs");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let pages = Page::manual()?;
     let (mixed, plain): (Vec<_>, Vec<_>) = pages.iter().partition(|page| page.marker("mixed").is_some());
     fs::write(out.join("mixed_tests.rs"), mixed.into_iter().map(test).collect::<String>())?;
-    for (name, language) in
-        [("shell", Language::Shell), ("rust", Language::Rust), ("go", Language::Go), ("python", Language::Python)]
-    {
+    for (name, language) in [
+        ("shell", Language::Shell),
+        ("rust", Language::Rust),
+        ("go", Language::Go),
+        ("python", Language::Python),
+        ("java", Language::Java),
+        ("typescript", Language::TypeScript),
+    ] {
         let pages = plain.iter().copied().filter(|page| page.steps(language).next().is_some());
         fs::write(out.join(format!("{name}_tests.rs")), pages.map(test).collect::<String>())?;
     }

@@ -1,11 +1,12 @@
-//! Tests of the manual: README.md and docs/, except docs/design/.
+//! Tests of the manual: README.md, docs/ except docs/design/, and the READMEs of the Java and TypeScript SDKs.
 //!
 //! ```text
 //! cargo build --bins                                              # the tests start real sidecars
 //! cargo test -p coterie-manual                                    # links, shell blocks, Rust snippets
 //! cargo test -p coterie-manual --test pages docs_guides_locks     # one page
 //! cargo test -p coterie-manual --test go --test python            # needs Go and Python
-//! cargo test -p coterie-manual --test mixed                       # needs both at once
+//! cargo test -p coterie-manual --test java --test typescript      # needs a JDK with Maven, and Node.js with npm
+//! cargo test -p coterie-manual --test mixed                       # needs all four
 //! ```
 //!
 //! # Writing a page
@@ -39,9 +40,9 @@
 //! **Addresses.** The ports 7300, 7310 and 7320 (API) and 7302, 7312 and 7322 (health) are rewritten to those of the test's
 //! cluster. A command with another local port or a remote URL is rejected before it runs, and so is `coterie up`.
 //!
-//! **Snippets.** A `rust`, `go` or `python` block is a whole program, or the body of a function that has `client` in scope
-//! (in Go also `ctx`, and it returns an `error`). A Rust block may also be one `#[tokio::test]`. Each snippet runs
-//! as a process of its own.
+//! **Snippets.** A `rust`, `go`, `python`, `java` or `ts` block is a whole program, or the body of a function that has
+//! `client` in scope (in Go also `ctx`, and it returns an `error`). A Rust block may also be one `#[tokio::test]`. Each
+//! snippet runs as a process of its own. `java/pom.xml` and `typescript/package.json` list the libraries that it may use.
 
 pub mod links;
 pub mod page;

@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io, mem};
 
+/// The pages of the manual outside docs/.
+pub const READMES: [&str; 3] = ["README.md", "client/java/README.md", "client/typescript/README.md"];
+
 /// Returns the root of the repository.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -19,6 +22,10 @@ pub enum Language {
     Go,
     /// `python`.
     Python,
+    /// `java`.
+    Java,
+    /// `ts`.
+    TypeScript,
 }
 
 /// A Markdown file.
@@ -71,7 +78,7 @@ impl Page {
 
     /// Reads the pages of the manual.
     pub fn manual() -> io::Result<Vec<Self>> {
-        let mut paths = vec!["README.md".to_owned()];
+        let mut paths = READMES.map(str::to_owned).to_vec();
         find_markdown("docs/", &mut paths)?;
         paths.sort();
         paths.iter().filter(|path| !path.starts_with("docs/design/")).map(|path| Self::read(path)).collect()
@@ -142,6 +149,8 @@ impl Block {
             "rust" => Some(Language::Rust),
             "go" => Some(Language::Go),
             "python" => Some(Language::Python),
+            "java" => Some(Language::Java),
+            "ts" => Some(Language::TypeScript),
             _ => None,
         }
     }
@@ -173,7 +182,9 @@ fn find_markdown(directory: &str, paths: &mut Vec<String>) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         // Build output, virtual environments and tool caches hold the pages of other projects.
-        let is_foreign = name.starts_with('.') || name == "target" || entry.path().join("pyvenv.cfg").exists();
+        let is_foreign = name.starts_with('.')
+            || matches!(&*name, "target" | "node_modules")
+            || entry.path().join("pyvenv.cfg").exists();
         if entry.file_type()?.is_dir() && !is_foreign {
             find_markdown(&format!("{directory}{name}/"), paths)?;
         } else if name.ends_with(".md") {

@@ -1,4 +1,7 @@
-//! Turns the Go and Python snippets of the manual into programs. `build.rs` does the same for Rust.
+//! Turns the snippets of the manual into programs. `build.rs` does that for Rust.
+
+mod java;
+mod typescript;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -7,6 +10,8 @@ use std::{fs, io};
 
 use anyhow::{Context as _, Result, ensure};
 
+pub use self::java::JavaSnippets;
+pub use self::typescript::TypeScriptSnippets;
 use crate::page::{Language, Page, root};
 
 /// The packages that a Go snippet may use without importing them.
@@ -112,6 +117,23 @@ fn python_file(snippet: &str) -> String {
     )
 }
 
+/// Copies the `manifests` of `language` to `project` and runs `install` there, unless that was done for the same ones.
+fn install_libraries(language: &str, manifests: &[&str], project: &Path, install: &mut Command) -> Result<()> {
+    let source = root().join("tests/manual").join(language);
+    let wanted = manifests.iter().map(|name| fs::read_to_string(source.join(name))).collect::<io::Result<String>>()?;
+    let stamp = project.join("installed");
+    if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {
+        return Ok(());
+    }
+
+    recreate(project)?;
+    for name in manifests {
+        fs::copy(source.join(name), project.join(name))?;
+    }
+    run(install.current_dir(project))?;
+    Ok(fs::write(stamp, wanted)?)
+}
+
 fn recreate(directory: &Path) -> io::Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
@@ -121,6 +143,8 @@ fn recreate(directory: &Path) -> io::Result<()> {
 
 fn run(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| format!("start {command:?}"))?;
-    ensure!(output.status.success(), "{command:?} failed:\n{}", String::from_utf8_lossy(&output.stderr));
+    // Maven and tsc report errors on standard output.
+    let printed = [output.stdout, output.stderr].concat();
+    ensure!(output.status.success(), "{command:?} failed:\n{}", String::from_utf8_lossy(&printed));
     Ok(())
 }
