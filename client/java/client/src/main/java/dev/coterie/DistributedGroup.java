@@ -89,7 +89,13 @@ public final class DistributedGroup {
     return view.read().session;
   }
 
-  /** Calls the listener for each member that joins once the subscription is {@link Subscription#ready ready}. */
+  /**
+   * Calls the listener for each member that joins once the subscription is {@link Subscription#ready ready}.
+   *
+   * <p>As a join does, it creates a missing group with the default configuration. So do {@link #onLeave},
+   * {@link #onStateChange}, {@link Election#onTerm} and {@link Election#onElection}. After a deletion they wait for a
+   * new group, and report how that differs from the old one.
+   */
   public Subscription onJoin(Consumer<GroupMember> listener) {
     return view.listen(view.joins, listener);
   }

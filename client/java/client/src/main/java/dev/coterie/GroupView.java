@@ -42,6 +42,8 @@ final class GroupView {
   private volatile Copy current;
   private volatile boolean wasRead;
   private boolean hasReaders;
+  /** Of the latest listener. */
+  private CompletableFuture<Void> registration = Futures.done();
 
   /** The listeners to one kind of change. A new one first gets the initial value. */
   static final class Listeners<T> {
@@ -66,13 +68,31 @@ final class GroupView {
 
   <T> Subscription listen(Listeners<T> kind, Consumer<T> listener) {
     Arguments.required("listener", listener);
-    return Subscription.start(loop, inbox, subscription -> until(subscription.scope, copy -> {
-      if (kind.all.putIfAbsent(subscription, listener) == null) {
-        kind.initial.apply(copy).ifPresent(value -> subscription.deliver(() -> listener.accept(value)));
-        subscription.markReady();
+    return Subscription.start(loop, inbox, subscription -> {
+      var listening = until(subscription.scope, copy -> {
+        if (kind.all.putIfAbsent(subscription, listener) == null) {
+          kind.initial.apply(copy).ifPresent(value -> subscription.deliver(() -> listener.accept(value)));
+        }
+        return false;
+      });
+
+      registration = until(subscription.scope, loaded -> true)
+          .thenCompose(loaded -> isBrief || current.exists ? Futures.done() : create(subscription.scope))
+          .thenRun(subscription::markReady);
+      return listening.whenComplete((ignored, error) -> kind.all.remove(subscription));
+    });
+  }
+
+  /** Only an existing group can be watched, and polling for it would miss a member that stays briefly. */
+  private CompletableFuture<Void> create(Scope scope) {
+    var created = group.caller.await(scope, Route.CREATE_GROUP, group.createRequest())
+        .thenCompose(ignored -> until(scope, copy -> copy.exists));
+    return created.exceptionally(error -> {
+      if (!scope.isCancelled() && !Errors.isClosed(error)) {
+        loop.warn("group creation failed, waiting for it group=" + group.name(), error);
       }
-      return false;
-    }).whenComplete((ignored, error) -> kind.all.remove(subscription)));
+      return null;
+    });
   }
 
   /** Returns the copy to an application's thread, which waits until it is loaded. */
@@ -113,23 +133,19 @@ final class GroupView {
     };
   }
 
-  /** Lets a running view load, so that the listeners that were registered before a join receive it. */
-  CompletableFuture<Void> catchUp(Scope scope) {
-    return catchUp(scope, copy -> true);
+  /** Lets the listeners that were added before a join get ready for it. It never fails. */
+  CompletableFuture<Void> awaitListeners(Scope scope) {
+    return Futures.ended(CompletableFuture.anyOf(registration, loop.delay(scope, CATCH_UP_MS)));
   }
 
   /** Lets a running view show this client's own join or leave. It never fails. */
   CompletableFuture<Void> catchUp(Scope scope, long member, boolean isPresent) {
-    return catchUp(scope, copy -> copy.members.containsKey(member) == isPresent);
-  }
-
-  private CompletableFuture<Void> catchUp(Scope scope, Predicate<Copy> condition) {
     if (current == null) {
       return Futures.done();
     }
     var waiting = new Scope();
     loop.delay(scope, CATCH_UP_MS).whenComplete((ignored, error) -> waiting.cancel());
-    return Futures.ended(until(waiting, condition));
+    return Futures.ended(until(waiting, copy -> copy.members.containsKey(member) == isPresent));
   }
 
   /** Runs the watch until the loaded copy meets a condition, which sees it after each event. */
@@ -185,6 +201,7 @@ final class GroupView {
     private volatile Election.Leader leader;
     private volatile boolean isLoaded;
     private Throwable failure;
+    private boolean exists;
     private int users;
 
     Optional<GroupMember> leadingMember() {
@@ -213,6 +230,7 @@ final class GroupView {
       if (change instanceof GroupEvent.Snapshot snapshot) {
         replace(snapshot.group().members());
         setLeader(snapshot.group().leader(), snapshot.group().term());
+        exists = true;
         isLoaded = true;
       } else if (change instanceof GroupEvent.Deleted) {
         replace(List.of());
@@ -220,6 +238,7 @@ final class GroupView {
           setLeader(0, term);
         }
         setSession(SessionState.LIVE);
+        exists = false;
         isLoaded = true;
       } else if (change instanceof GroupEvent.Joined joined) {
         put(joined.member());

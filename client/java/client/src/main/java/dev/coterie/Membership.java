@@ -66,7 +66,7 @@ final class Membership extends GrpcCall {
       return Errors.isUnavailable(error) || Errors.hasCode(error, "unknown");
     };
     Supplier<CompletableFuture<Membership>> attempt = () -> new Membership(group, options).open(attempts, deadline);
-    group.view.catchUp(attempts).thenCompose(ignored -> caller.loop.repeat(attempts, retries, attempt))
+    group.view.awaitListeners(attempts).thenCompose(ignored -> caller.loop.repeat(attempts, retries, attempt))
         .whenComplete((member, error) -> Futures.settle(result, member, error));
     return result;
   }

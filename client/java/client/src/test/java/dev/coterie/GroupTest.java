@@ -112,6 +112,19 @@ class GroupTest extends SidecarFixture {
   }
 
   @Test
+  void a_listener_of_a_missing_group_gets_a_member_that_stays_briefly() throws Exception {
+    group.create().get();
+    group.delete().get();
+    Events<GroupMember> joins = Events.of(remote::onJoin);
+    assertEquals(0, group.get().get().members().size());
+
+    LocalMember brief = group.join().get();
+    brief.close();
+
+    assertEquals(brief, joins.next());
+  }
+
+  @Test
   void s17_listeners_outlast_the_deletion_of_their_group() throws Exception {
     LocalMember deleted = group.join().get();
     Events<GroupMember> joins = Events.of(remote::onJoin);
