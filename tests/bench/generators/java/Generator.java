@@ -2,6 +2,7 @@ import dev.coterie.Codec;
 import dev.coterie.Coterie;
 import dev.coterie.DistributedMap;
 import java.io.PrintWriter;
+import java.lang.management.ManagementFactory;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -32,7 +33,7 @@ final class Generator {
   private static final Duration TIMEOUT = Duration.ofSeconds(10);
 
   private final Map<String, String> options = new HashMap<>(Map.of(
-      "--operation", "write", "--in-flight", "64", "--jit", "8", "--warm-up", "1", "--seconds", "1", "--seed", "1"));
+      "--operation", "write", "--in-flight", "64", "--jit", "20", "--warm-up", "1", "--seconds", "1", "--seed", "1"));
   private final List<String> keys = names("key-%05d", KEY_COUNT);
   private final byte[][] values = new byte[VALUE_COUNT][VALUE_BYTES];
   private final List<List<DistributedMap<byte[]>>> connections = new ArrayList<>();
@@ -60,17 +61,25 @@ final class Generator {
 
   public static void main(String[] arguments) {
     var generator = new Generator(arguments);
-    // Several rounds, so that the compiled code has also seen a load start and end.
-    int rounds = 4;
-    for (int round = 0; round < rounds; round++) {
-      long half = generator.nanos("--jit") / rounds / 2;
-      generator.run(half, half);
-    }
+    generator.runUntilCompiled();
     System.out.println("ready");
 
     var output = new PrintWriter(System.out, false, StandardCharsets.UTF_8);
     generator.run(generator.nanos("--warm-up"), generator.nanos("--seconds")).forEach(output::println);
     output.flush();
+  }
+
+  /** Runs rounds until the compiler works for less than a tenth of one, for at most the seconds of --jit. */
+  private void runUntilCompiled() {
+    var compiler = ManagementFactory.getCompilationMXBean();
+    Duration round = Duration.ofSeconds(2);
+    for (long left = nanos("--jit"); left > 0; left -= round.toNanos()) {
+      long beforeMs = compiler.getTotalCompilationTime();
+      run(round.toNanos() / 2, round.toNanos() / 2);
+      if (compiler.getTotalCompilationTime() - beforeMs < round.toMillis() / 10) {
+        return;
+      }
+    }
   }
 
   private LongStream run(long warmUpNanos, long lengthNanos) {
