@@ -15,7 +15,7 @@ export interface Method<Q, A> {
 
 type Encoder<T> = (writer: Writer, message: T) => void;
 
-export const EMPTY = Buffer.alloc(0);
+export const EMPTY: Buffer = Buffer.alloc(0);
 export const UINT32_MAX = 2 ** 32 - 1;
 
 export const varintTag = (field: number): number => field * 8;

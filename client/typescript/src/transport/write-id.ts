@@ -8,7 +8,7 @@ const UUID = /^([0-9a-f]{8})-?([0-9a-f]{4})-?([0-9a-f]{4})-?([0-9a-f]{4})-?([0-9
 
 /** A client ID. */
 class Slot {
-  readonly client = parseUuid("client", randomUUID());
+  readonly client: Buffer = parseUuid("client", randomUUID());
   inFlight = 0;
   /** The writes since none was in flight. */
   minted = 0;
