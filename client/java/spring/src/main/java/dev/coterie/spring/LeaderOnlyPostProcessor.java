@@ -1,0 +1,84 @@
+package dev.coterie.spring;
+
+import java.lang.annotation.Annotation;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.util.List;
+import java.util.function.Supplier;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.springframework.aop.framework.autoproxy.AbstractBeanFactoryAwareAdvisingPostProcessor;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.aop.support.DefaultPointcutAdvisor;
+import org.springframework.aop.support.StaticMethodMatcherPointcut;
+import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.scheduling.annotation.Schedules;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
+
+/** Puts a proxy around each bean that has leader-only methods. */
+@SuppressWarnings("serial")
+final class LeaderOnlyPostProcessor extends AbstractBeanFactoryAwareAdvisingPostProcessor
+    implements SmartInitializingSingleton {
+  private final Supplier<ReplicaElection> election;
+  private final List<Class<? extends Annotation>> annotations;
+  private volatile boolean hasFoundMethods;
+
+  LeaderOnlyPostProcessor(Supplier<ReplicaElection> election, boolean allScheduled) {
+    this.election = election;
+    annotations =
+        allScheduled ? List.of(LeaderOnly.class, Scheduled.class, Schedules.class) : List.of(LeaderOnly.class);
+
+    var pointcut = new StaticMethodMatcherPointcut() {
+      @Override
+      public boolean matches(Method method, Class<?> type) {
+        return isLeaderOnly(AopUtils.getMostSpecificMethod(method, type));
+      }
+    };
+    advisor = new DefaultPointcutAdvisor(pointcut, (MethodInterceptor) call -> {
+      election.get().runIfLeader(call::proceed);
+      return null;
+    });
+    setProxyTargetClass(true);
+
+    // The term must cover a transaction's commit, and the thread of an Async method. So this advice goes outside the
+    // existing ones, and the processor of Async, which runs last, puts its own outside this one.
+    setBeforeExistingAdvisors(true);
+    setOrder(LOWEST_PRECEDENCE - 1);
+  }
+
+  @Override
+  protected boolean isEligible(Class<?> type) {
+    if (!super.isEligible(type)) {
+      return false;
+    }
+    ReflectionUtils.doWithMethods(ClassUtils.getUserClass(type), LeaderOnlyPostProcessor::check, this::isLeaderOnly);
+    hasFoundMethods = true;
+    return true;
+  }
+
+  @Override
+  public void afterSingletonsInstantiated() {
+    if (hasFoundMethods) {
+      election.get().require();
+    }
+  }
+
+  private boolean isLeaderOnly(Method method) {
+    return annotations.stream().anyMatch(annotation -> AnnotatedElementUtils.hasAnnotation(method, annotation));
+  }
+
+  /** Rejects a method that would otherwise run outside the term without notice. */
+  private static void check(Method method) {
+    String subject = ClassUtils.getQualifiedMethodName(method) + " cannot run only on the leader: ";
+    int obstacles = method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL);
+    if (obstacles != 0) {
+      throw new IllegalStateException(
+          subject + "a proxy cannot intercept it; remove `" + Modifier.toString(obstacles) + "`");
+    }
+    if (method.getReturnType() != void.class) {
+      throw new IllegalStateException(subject + "it has a result; finish the work in the method, and return void");
+    }
+  }
+}
