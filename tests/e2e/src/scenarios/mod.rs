@@ -29,6 +29,7 @@ mod reporting;
 mod restore;
 mod rights;
 mod rollouts;
+mod spring;
 mod upgrade;
 mod validation;
 mod votes;
@@ -69,6 +70,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         Needs::Nodes,
         languages::examples_in_three_languages,
         "applications in Go and Python lead and run tasks; `coterie lead` runs a command in one pod, and then in another",
+    ),
+    scenario(
+        "spring_job_runs_in_one_pod",
+        false,
+        240,
+        Needs::Nodes,
+        spring::spring_job_runs_in_one_pod,
+        "three replicas of the Spring Boot example: its scheduled method never runs in two pods while pods are killed",
     ),
     scenario(
         "delete_leader_pod",

@@ -1,0 +1,6 @@
+# Run `mvn package` first.
+ARG BASE=docker.io/library/eclipse-temurin:17-jre
+FROM ${BASE}
+COPY target/billing.jar /billing.jar
+USER 65532:65532
+ENTRYPOINT ["java", "-jar", "/billing.jar"]
