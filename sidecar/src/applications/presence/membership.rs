@@ -186,6 +186,14 @@ impl Membership {
         self.change(|control| control.released = control.released.max(Some(term)));
     }
 
+    /// Returns, once, the term in which the member is elected although its application has released it.
+    pub(super) fn take_unfinished_release(&self) -> Option<Term> {
+        let (is_elected, term) = self.elected();
+        let mut control = self.lock();
+        let is_unfinished = is_elected && control.released >= Some(term) && control.released_in_background < Some(term);
+        is_unfinished.then(|| *control.released_in_background.insert(term))
+    }
+
     /// Limits the recorded release to `term`, the newest term: the release of a future term does not count.
     pub(super) fn cap_released(&self, term: Term) {
         self.change(|control| control.released = control.released.min(Some(term)));

@@ -20,8 +20,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use coterie_core::command::{Absence, Command, GroupOp, GroupView, Presence, Reply};
-use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, Term, version};
+use coterie_core::command::{Absence, Command, GroupOp, GroupView, Presence};
+use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, version};
 use coterie_env::Env;
 use futures_util::stream::{self, Stream};
 use tokio::sync::watch;
@@ -38,6 +38,7 @@ mod join;
 mod membership;
 mod probe;
 mod reflector;
+mod release;
 pub mod state;
 #[cfg(test)]
 mod tests;
@@ -283,62 +284,6 @@ impl Presences {
             (_, None) => {}
         }
         left.map(|(revision, _)| revision)
-    }
-
-    /// Releases the leadership of `term`. No local membership is promised that term afterwards.
-    ///
-    /// # Errors
-    /// `member_unknown` if the leader is on another sidecar and so may still act. Any rejection from the partition; the
-    /// local release holds even then.
-    pub async fn release(
-        &self,
-        address @ (partition, group): &GroupAddress,
-        term: Term,
-        request: RequestId,
-        deadline: Deadline,
-    ) -> Result<(Revision, Reply), Rejection> {
-        let members = self.members(address);
-        for membership in &members {
-            membership.mark_released(term);
-        }
-        let command = Command::Group { name: group.clone(), op: GroupOp::Release(term) };
-        let answer = match self.check_leads_here(address, &members, term).await {
-            Ok(()) => self.0.router.write(request, partition, command, deadline).await,
-            Err(rejection) => Err(rejection),
-        };
-        for membership in &members {
-            match &answer {
-                Ok((_, Reply::Group(view))) => {
-                    membership.reflector.learn_election(view);
-                    membership.cap_released(view.term);
-                }
-                Ok(_) | Err(_) => membership.cap_released(membership.elected().1.max(term)),
-            }
-        }
-        answer
-    }
-
-    /// Rejects the release of a leader on another sidecar.
-    async fn check_leads_here(
-        &self,
-        (partition, group): &GroupAddress,
-        members: &[Arc<Membership>],
-        term: Term,
-    ) -> Result<(), Rejection> {
-        // The reflector may lag, but a term has only one leader.
-        if members.iter().any(|membership| membership.elected() == (true, term)) {
-            return Ok(());
-        }
-        let view = self.0.router.read_group(partition, group).await?;
-        let leader = view.filter(|view| view.term == term).and_then(|view| view.leader);
-        if leader.is_none_or(|leader| members.iter().any(|membership| membership.id == leader)) {
-            return Ok(());
-        }
-        let message = format!(
-            "no application on this sidecar leads `{group}` in term {term}: a leader must release through its own \
-             sidecar; ask it to step down"
-        );
-        Err(Rejection::new(ErrorCode::MemberUnknown, message))
     }
 
     /// Returns, as promises, the states of the local memberships in a group, ordered by member ID, or of `only` one.

@@ -176,6 +176,8 @@ pub struct MembershipControl {
     pub withdrawn: bool,
     /// The application has released this term and all earlier ones.
     pub released: Option<Term>,
+    /// The last term whose release this sidecar has taken over from a failed call.
+    pub released_in_background: Option<Term>,
     /// No later term is promised, because the sidecar is draining.
     pub last_term: Option<Term>,
     /// When the lease expires, in monotonic milliseconds. `None` for other presences.

@@ -125,6 +125,32 @@ fn s18_s38_s103_s108_d12_without_a_quorum_calls_fail_with_a_code_and_watches_are
     });
 }
 
+#[test]
+fn a_release_that_fails_without_a_quorum_is_completed_once_the_quorum_is_back() {
+    run(async {
+        let cluster = start_cluster().await;
+        let grpc: Grpc = connect(&cluster, 0);
+        let _leader = grpc.join_stream("workers", JoinParams::default()).await.expect("join");
+        let successor = grpc.join_stream("workers", JoinParams::default()).await.expect("join");
+        let term = grpc.get("workers").await.expect("get").term;
+
+        cluster.kill(1).expect("kill");
+        cluster.kill(2).expect("kill");
+        let quick = grpc.with_deadline(Duration::from_secs(1));
+        retry_until_rejected("no_quorum", async || quick.create("not-made", None).await).await;
+        quick.release("workers", term).await.expect_err("there is no quorum");
+
+        start(&cluster, [2]).await;
+        let next_term = || async {
+            match grpc.get("workers").await {
+                Ok(group) if group.term > term => Ok(group),
+                other => Err(format!("{other:?}")),
+            }
+        };
+        assert_eq!(eventually("the next term", next_term).await.leader, successor.id());
+    });
+}
+
 /// Creates groups until a call fails. Returns the acknowledged ones, each with the number stored in its configuration.
 async fn write_until_failure<W: Wire>(wire: W, prefix: String) -> Vec<(String, u64)> {
     let mut acknowledged = Vec::new();

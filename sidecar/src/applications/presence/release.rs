@@ -1,0 +1,106 @@
+//! The release of a leadership.
+//!
+//! A released term is never promised again, so nobody acts as leader until the partition has applied the release. The
+//! sidecar therefore completes a release whose call fails or is cancelled.
+
+use std::sync::Arc;
+
+use coterie_core::command::{Command, GroupOp, Reply};
+use coterie_core::{ErrorCode, Rejection, RequestId, Revision, Term};
+
+use super::membership::Membership;
+use super::{Presences, is_already_gone};
+use crate::base::deadline::Deadline;
+use crate::routing::location::GroupAddress;
+
+/// When dropped, completes the release of a member that is still elected.
+struct ReleaseCompletion<'a> {
+    presences: &'a Presences,
+    members: &'a [Arc<Membership>],
+}
+
+impl Drop for ReleaseCompletion<'_> {
+    fn drop(&mut self) {
+        for membership in self.members {
+            let Some(term) = membership.take_unfinished_release() else { continue };
+            let (presences, membership) = (self.presences.clone(), Arc::clone(membership));
+            self.presences
+                .spawn("presence-release", async move { presences.release_until_done(&membership, term).await });
+        }
+    }
+}
+
+impl Presences {
+    /// Releases the leadership of `term`. No local membership is promised that term afterwards.
+    ///
+    /// # Errors
+    /// `member_unknown` if the leader is on another sidecar and so may still act. Any rejection from the partition; the
+    /// local release holds even then, and is completed in the background.
+    pub async fn release(
+        &self,
+        address @ (partition, group): &GroupAddress,
+        term: Term,
+        request: RequestId,
+        deadline: Deadline,
+    ) -> Result<(Revision, Reply), Rejection> {
+        let members = self.members(address);
+        for membership in &members {
+            membership.mark_released(term);
+        }
+        let _completion = ReleaseCompletion { presences: self, members: &members };
+
+        let command = Command::Group { name: group.clone(), op: GroupOp::Release(term) };
+        let answer = match self.check_leads_here(address, &members, term).await {
+            Ok(()) => self.0.router.write(request, partition, command, deadline).await,
+            Err(rejection) => Err(rejection),
+        };
+        for membership in &members {
+            match &answer {
+                Ok((_, Reply::Group(view))) => {
+                    membership.reflector.learn_election(view);
+                    membership.cap_released(view.term);
+                }
+                Ok(_) | Err(_) => membership.cap_released(membership.elected().1.max(term)),
+            }
+        }
+        answer
+    }
+
+    /// Rejects the release of a leader on another sidecar.
+    async fn check_leads_here(
+        &self,
+        (partition, group): &GroupAddress,
+        members: &[Arc<Membership>],
+        term: Term,
+    ) -> Result<(), Rejection> {
+        // The reflector may lag, but a term has only one leader.
+        if members.iter().any(|membership| membership.elected() == (true, term)) {
+            return Ok(());
+        }
+        let view = self.0.router.read_group(partition, group).await?;
+        let leader = view.filter(|view| view.term == term).and_then(|view| view.leader);
+        if leader.is_none_or(|leader| members.iter().any(|membership| membership.id == leader)) {
+            return Ok(());
+        }
+        let message = format!(
+            "no application on this sidecar leads `{group}` in term {term}: a leader must release through its own \
+             sidecar; ask it to step down"
+        );
+        Err(Rejection::new(ErrorCode::MemberUnknown, message))
+    }
+
+    /// Proposes the release until it is committed or the membership has ended.
+    async fn release_until_done(&self, membership: &Membership, term: Term) {
+        let command = Command::Group { name: membership.group.clone(), op: GroupOp::Release(term) };
+        let mut ended = membership.ended();
+        let released = tokio::select! {
+            biased;
+            _ = ended.wait_for(Option::is_some) => return,
+            released = self.0.router.write_until_done(&membership.partition, &command, &self.0.stopping) => released,
+        };
+
+        if let Some(rejection) = released.and_then(Result::err).filter(|rejection| !is_already_gone(rejection.code)) {
+            tracing::warn!(group = %membership.group, term = term.0, %rejection, "background release failed");
+        }
+    }
+}
