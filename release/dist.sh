@@ -12,7 +12,7 @@
 . "$(dirname "$0")/common.sh"
 
 # The parts that need only sources come first, so that a missing tool shows before the long build.
-parts=(chart python go crates installer macos programs notices sbom archives image krew checksums)
+parts=(chart python go java typescript crates installer macos programs notices sbom archives image krew checksums)
 
 [ "${COTERIE_VERSION:-$version}" = "$version" ] ||
   fail "the tree has version $version, not $COTERIE_VERSION: run 'make version VERSION=$COTERIE_VERSION', and commit"

@@ -7,22 +7,28 @@
 . "$(dirname "$0")/common.sh"
 
 number='[0-9]+\.[0-9]+\.[0-9]+'
-# Pairs of a file and the text that precedes a copy in it, as an extended regular expression.
+npm_version='"name": "@coterie/client",\s*"version": "'
+# Pairs of a file and the text that precedes a copy in it, as an extended regular expression. It may span lines.
 copies=(
-  Cargo.toml '^version = "'
-  Cargo.toml '^coterie-.* version = "='
-  charts/coterie/Chart.yaml '^version: '
-  charts/coterie/Chart.yaml '^appVersion: '
-  client/python/pyproject.toml '^version = "'
-  docs/install.md '(at version |coterie[-:@ ]|coterie-sidecar |@v|--version |--tag v)'
+  Cargo.toml '\nversion = "'
+  Cargo.toml '\ncoterie-[^\n]* version = "='
+  charts/coterie/Chart.yaml '\nversion: '
+  charts/coterie/Chart.yaml '\nappVersion: '
+  client/python/pyproject.toml '\nversion = "'
+  client/typescript/package.json "$npm_version"
+  client/typescript/package-lock.json "$npm_version"
+  docs/install.md '(at version |coterie[-:@ ]|coterie-client-|coterie-sidecar |@v|--version |--tag v)'
   docs/releasing.md 'VERSION='
 )
 # Stored manifests of earlier releases keep their version.
 while read -r file; do copies+=("$file" "$image:"); done < <(git grep -lE "$image:$number" -- docs examples tests/e2e)
+while read -r file; do
+  copies+=("$file" '<artifactId>coterie-[a-z-]+</artifactId>\s*<version>')
+done < <(git grep -l '<artifactId>coterie-' -- '*pom.xml' '*.md')
 
 rewrite() { # rewrite FILE PREFIX VERSION: prints the file with that version. Go's v0.0.0 means "no version".
-  grep -qE "$2$number" "$1" || fail "$1 has no version after '$2': correct the list in release/version.sh"
-  sed -E "/@v0\.0\.0/!s#($2)$number#\1$3#g" "$1"
+  sed -znE "\\#$2$number#!q1" "$1" || fail "$1 has no version after '$2': correct the list in release/version.sh"
+  sed -zE "s#@v0\.0\.0#@vNONE#g; s#($2)$number#\1$3#g; s#@vNONE#@v0.0.0#g" "$1"
 }
 
 if [ "${1:-}" = --check ]; then

@@ -9,13 +9,15 @@ diff <(cut -c 67- "$dist/SHA256SUMS" | sort) <(find "$dist" -type f ! -name SHA2
 has_licence() { # has_licence ARCHIVE
   local copy
   empty_directory unpacked
-  case $1 in *.whl | *.zip) python3 -m zipfile --extract "$1" unpacked ;; *) tar -xzf "$1" -C unpacked ;; esac
+  case $1 in *.whl | *.zip | *.jar) python3 -m zipfile --extract "$1" unpacked ;; *) tar -xzf "$1" -C unpacked ;; esac
   copy=$(find unpacked -type f -name LICENSE -print -quit)
   cmp "${copy:-/dev/null}" "$root/LICENSE" || fail "$1 lacks the licence"
 }
 mapfile -t archives < <(find "$dist" -name '*-a??64.tar.gz')
 tar -xzf "$dist/coterie-$version-goproxy.tar.gz"
-for package in "$dist"/*.{whl,crate,tgz} "${archives[@]}" "$dist/coterie-$version.tar.gz" coterie.dev/client/go/@v/*.zip; do
+tar -xzf "$dist/coterie-$version-maven.tar.gz"
+for package in "$dist"/*.{whl,crate,tgz} "${archives[@]}" "$dist/coterie-$version.tar.gz" coterie.dev/client/go/@v/*.zip \
+  dev/coterie/*/*/*.jar; do
   has_licence "$package"
 done
 

@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# The Java SDK and the Spring Boot starter, from the files of a Maven repository.
+# shellcheck source=tests/install/case.sh
+. "$(dirname "$0")/../case.sh"
+need mvn 'default-jdk-headless maven'
+
+serve_files "$dist"
+start_released_cluster
+
+# A local repository without the SDK, which shares the other artifacts with this machine's.
+mkdir -p .m2/repository ~/.m2/repository
+find ~/.m2/repository -mindepth 1 -maxdepth 1 ! -name dev -exec ln --symbolic --target-directory .m2/repository {} +
+HOME=$home documented 'the repository'
+
+build() { # build ARTIFACT SOURCE: a new project with that one dependency
+  enter "$1"
+  sed "s/coterie-client/$1/" "$apps/pom.xml" >pom.xml
+  install -D --target-directory src/main/java "$apps/$2"
+  mvn --batch-mode --quiet "-Dmaven.repo.local=$home/.m2/repository" -Dmdep.outputFile=classpath compile dependency:build-classpath
+}
+
+build coterie-client Lead.java
+[[ $(<classpath) != *:* ]] || fail "the client brings dependencies: $(<classpath)"
+elects java -cp "target/classes:$(<classpath)" Lead
+
+build coterie-spring-boot-starter SpringLead.java
+elects java -cp "target/classes:$(<classpath)" SpringLead

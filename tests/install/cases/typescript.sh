@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# The TypeScript SDK from its package, in an ES module and in CommonJS.
+# shellcheck source=tests/install/case.sh
+. "$(dirname "$0")/../case.sh"
+
+serve_files "$dist"
+start_released_cluster
+export npm_config_audit=false npm_config_fund=false
+enter app
+npm init --yes
+documented 'the package'
+
+# The oldest compiler that the manual names.
+npm install --save-dev typescript@5.4.5 @types/node@20.19.43
+cp "$apps/lead.ts" lead.mts
+cp "$apps/lead.ts" lead.cts
+node_modules/.bin/tsc --strict --target es2022 --module node16 lead.mts lead.cts
+elects node lead.mjs
+elects node lead.cjs
