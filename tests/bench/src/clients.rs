@@ -32,6 +32,11 @@ pub enum Client {
     Go,
     /// The Python SDK, with asyncio.
     Python,
+    /// The Java SDK.
+    Java,
+    /// The TypeScript SDK, on Node.js.
+    #[value(name = "typescript")]
+    TypeScript,
     /// Unary gRPC calls, without an SDK.
     Unary,
     /// HTTP/1.1 with keep-alive.
@@ -49,9 +54,21 @@ impl Client {
             Self::GoStream => "go_stream",
             Self::Go => "go",
             Self::Python => "python",
+            Self::Java => "java",
+            Self::TypeScript => "typescript",
             Self::Unary => "unary",
             Self::Http => "http",
             Self::EtcdGo => "etcd_go",
+        }
+    }
+
+    /// Returns how many times the usual warm-up the client gets. A JIT compiler shares the cores with the load.
+    fn warm_ups(self) -> u32 {
+        match self {
+            Self::Java => 15,
+            Self::TypeScript => 4,
+            Self::Stream | Self::Rust | Self::GoStream | Self::Go => 1,
+            Self::Python | Self::Unary | Self::Http | Self::EtcdGo => 1,
         }
     }
 
@@ -159,6 +176,7 @@ impl Target {
         // The result depends on which connections go to the leader. A single one goes to a follower.
         let first = (self.cluster.leader().await? + 1) % MEMBERS;
         let work = if load.op == Op::Write { Workload::Write } else { Workload::Read };
+        let settings = &Settings { warm_up: settings.warm_up * load.caller.client.warm_ups(), ..settings.clone() };
         let window = Window::after(settings.warm_up, settings.length);
         let shares = measure::shares(settings, window, work, load.in_flight, first);
         let endpoints = shares.iter().map(|share| self.endpoint(load.caller.route, share.index));
@@ -199,7 +217,7 @@ async fn drive(client: Client, endpoint: String, share: LoadShare) -> Result<Sam
         Client::Rust => share.run(slots::sdk(&endpoint, share.slots.len())?).await,
         Client::Unary => share.run(slots::unary(endpoint, share.slots.len()).await?).await,
         Client::Http => share.run(slots::http(&endpoint, share.slots.len()).await?).await,
-        Client::GoStream | Client::Go | Client::Python | Client::EtcdGo => {
+        Client::GoStream | Client::Go | Client::Python | Client::Java | Client::TypeScript | Client::EtcdGo => {
             bail!("the generator of {} was not built", client.label())
         }
     }

@@ -1,4 +1,4 @@
-//! Builds and runs the load generators in `generators/`, which are written in Go and Python.
+//! Builds and runs the load generators in `generators/`, which are written in other languages than Rust.
 //!
 //! A generator connects, prints [`READY`], and starts its warm-up. After the measured time it prints each latency in
 //! nanoseconds, and exits. It exits with an error as soon as an operation fails.
@@ -28,7 +28,7 @@ pub struct Programs(BTreeMap<(Client, bool), Program>);
 
 pub(super) struct Program {
     path: PathBuf,
-    arguments: [OsString; 2],
+    arguments: Vec<OsString>,
 }
 
 impl Programs {
@@ -40,6 +40,7 @@ impl Programs {
                 _ if programs.contains_key(&(client, is_baseline)) => continue,
                 Client::GoStream | Client::Go | Client::EtcdGo => build_go,
                 Client::Python => install_python,
+                Client::Java | Client::TypeScript => build_with_script,
                 Client::Stream | Client::Rust | Client::Unary | Client::Http => continue,
             };
             let (name, tree) = match &options.baseline {
@@ -72,7 +73,7 @@ fn build_go(client: Client, tree: &Path, directory: &Path) -> Result<Program> {
 
     go(&module, &["mod", "edit", "-replace", &format!("coterie.dev/client/go={}/client/go", tree.display())])?;
     go(&module, &["build", "-mod=mod", "-buildvcs=false", "-o", "generator", "."])?;
-    Ok(Program { path: module.join("generator"), arguments: ["--client", client.label()].map(OsString::from) })
+    Ok(Program { path: module.join("generator"), arguments: vec!["--client".into(), client.label().into()] })
 }
 
 /// Installs the SDK into a virtual environment. pip installs a directory again even if its version is the same.
@@ -85,8 +86,15 @@ fn install_python(_: Client, tree: &Path, directory: &Path) -> Result<Program> {
     run(Command::new(pip).args(["install", "--quiet", "--disable-pip-version-check"]).arg(tree.join("client/python")))?;
 
     // With `-I`, PYTHONPATH cannot select another SDK.
-    let arguments = ["-I".into(), format!("{GENERATORS}/python/generator.py").into()];
+    let arguments = vec!["-I".into(), format!("{GENERATORS}/python/generator.py").into()];
     Ok(Program { path: environment.join("bin/python"), arguments })
+}
+
+/// Builds a generator that has the scripts `build.sh` and `run.sh`.
+fn build_with_script(client: Client, _: &Path, _: &Path) -> Result<Program> {
+    let scripts = Path::new(GENERATORS).join(client.label());
+    run(&mut Command::new(scripts.join("build.sh")))?;
+    Ok(Program { path: scripts.join("run.sh"), arguments: Vec::new() })
 }
 
 fn run(command: &mut Command) -> Result<()> {
