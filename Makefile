@@ -38,8 +38,8 @@ SUITES := raft/clients primary-backup/members primary-backup/clients
 ALL_WIRES ?= $(SUITES)
 # The sidecars that the tests of the Go and Python SDKs call, in one run each.
 SDK_SIDECARS := members clients
-# The languages of the suite that all SDKs share.
-SDK_LANGUAGES := go python rust
+# The SDKs that are tested.
+SDK_LANGUAGES := go java python rust typescript
 sdk_suite = tests/sdks/test.sh $(SDK_LANGUAGES:%=--language=%) $(SDK_SIDECARS:%=--sidecars=%)
 sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars client/$(1)/test.sh; done
 # SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
@@ -50,8 +50,8 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
-	needs-python needs-e2e released dist version test-install test-install-short
+.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -110,16 +110,11 @@ test-portable: needs-cargo ## what also runs on macOS: the unit tests of the lap
 	$(CARGO) test --lib --package coterie-env --package coterie-store --package coterie-cli --package coterie-client
 	$(CARGO) test --package coterie-conformance --test wires -- --skip ::also_
 
-test-all: needs-go needs-python test lint deny test-sim test-clients test-programs test-suites ## every test that needs neither Kubernetes nor root
+test-all: needs-sdks test lint deny test-sim test-clients test-programs test-suites ## every test that needs neither Kubernetes nor root
 
-test-clients: needs-cargo needs-go needs-python ## the tests of the Go and Python SDKs, and the scenarios that all SDKs share
-	$(BUILD)
-	$(call sdk_tests,go)
-	$(call sdk_tests,python)
-	$(sdk_suite)
-	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet .
+test-clients: needs-sdks $(patsubst %,test-%,$(filter-out rust,$(SDK_LANGUAGES))) test-sdks ## each SDK's linter and tests, and the scenarios that all share
 
-test-programs: needs-cargo needs-go needs-python ## all wires on two threads, failures of real processes, the commands and the manual
+test-programs: needs-sdks ## all wires on two threads, failures of real processes, the commands and the manual
 	$(BUILD)
 	COTERIE_THREADS=2 $(TEST) --test '*'
 	$(TEST) --doc
@@ -133,17 +128,25 @@ test-suites: needs-cargo ## the conformance suite in memory, and through client 
 test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
 	cd tests/sim && $(CARGO) test --release
 
-test-go: needs-cargo needs-go ## the Go SDK and the manual's Go snippets, against real processes
+test-go: needs-cargo needs-go ## the Go SDK's linter, and its tests against real processes
 	$(BUILD)
 	$(call sdk_tests,go)
-	$(TEST) --test go
+	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet .
 
-test-python: needs-cargo needs-python ## the same for Python; installs its dependencies into target/python
+test-python: needs-cargo needs-python ## the same for Python, and the tests of tooz; installs its dependencies into target/python
 	$(BUILD)
 	$(call sdk_tests,python)
-	$(TEST) --test python
+	tests/tooz/test.sh
 
-test-sdks: needs-cargo needs-go needs-python ## the scenarios that all SDKs share: make test-sdks SDK_LANGUAGES=go SDK_SIDECARS=clients
+test-java: needs-cargo needs-java ## the same for Java and Spring, and Guava's tests of a ConcurrentMap
+	$(BUILD)
+	client/java/test.sh
+
+test-typescript: needs-cargo needs-typescript ## the same for TypeScript
+	$(BUILD)
+	client/typescript/test.sh
+
+test-sdks: needs-sdks ## the scenarios that all SDKs share: make test-sdks SDK_LANGUAGES=go SDK_SIDECARS=clients
 	$(BUILD)
 	$(sdk_suite)
 
@@ -288,6 +291,14 @@ needs-go:
 
 needs-python:
 	@python3 -c 'import ensurepip' 2>/dev/null || { echo 'python3 with venv is missing: sudo apt-get install python3-venv' >&2; exit 1; }
+
+needs-java:
+	@command -v javac >/dev/null && command -v mvn >/dev/null || { echo 'a JDK or Maven is missing: sudo apt-get install default-jdk-headless maven' >&2; exit 1; }
+
+needs-typescript:
+	@command -v npm >/dev/null && node -e 'process.exit(+(parseInt(process.versions.node) < 20))' || { echo 'Node.js 20 or newer is missing: https://nodejs.org' >&2; exit 1; }
+
+needs-sdks: needs-cargo needs-python $(patsubst %,needs-%,$(filter-out rust,$(SDK_LANGUAGES)))
 
 # The scenarios report a missing tool themselves. This reports it before the build.
 needs-e2e: needs-cargo

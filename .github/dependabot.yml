@@ -25,8 +25,15 @@ updates:
     groups:
       python: {patterns: ["*"]}
 
+  - package-ecosystem: maven
+    directory: /client/java
+    schedule: {interval: weekly}
+    cooldown: {default-days: 7}
+    groups:
+      maven: {patterns: ["*"]}
+
   - package-ecosystem: npm
-    directory: /tests/openapi
+    directories: [/client/typescript, /tests/openapi]
     schedule: {interval: weekly}
     cooldown: {default-days: 7}
     groups:

@@ -44,6 +44,10 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+          package-manager-cache: false
       - uses: azure/setup-helm@v4
         with:
           version: v3.21.1
@@ -57,7 +61,7 @@ jobs:
           git config --global --add safe.directory "$PWD"
           apt-get update
           apt-get install -y --no-install-recommends buildah skopeo docker-registry jq zip python3-venv musl libnss-myhostname \
-            gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static libarchive-tools
+            gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static libarchive-tools default-jdk-headless maven
           rustup component add llvm-tools
           rustup target add aarch64-unknown-linux-gnu aarch64-unknown-linux-musl x86_64-unknown-linux-musl
       - name: Build the release, and install it

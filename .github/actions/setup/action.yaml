@@ -1,5 +1,5 @@
 name: setup
-description: Installs the Rust of Cargo.toml and Go, and restores the compiled dependencies.
+description: Installs the Rust of Cargo.toml, Go, Java and Node.js, and restores the compiled dependencies.
 
 inputs:
   cache:
@@ -22,6 +22,13 @@ runs:
       with:
         go-version: stable
         cache: false
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: 17
+    - uses: actions/setup-node@v5
+      with:
+        node-version: 20
     - uses: Swatinem/rust-cache@v2
       with:
         key: ${{ inputs.cache }}
