@@ -62,7 +62,7 @@ public final class LocalMember extends GroupMember implements AutoCloseable {
 
   /** Gives up a term at once. The member moves to the end of the election order. */
   public CompletableFuture<Void> release(long term) {
-    membership.renounce(Arguments.atLeast("term", term, 1));
+    membership.renounceBegun(Arguments.atLeast("term", term, 1));
     return group.caller.run(Route.RELEASE, scope -> membership.release(scope, term));
   }
 

@@ -33,7 +33,9 @@ final class Membership extends GrpcCall {
   private final AtomicLong renounced = new AtomicLong();
   private volatile Confirmation confirmation;
   private MemberInfo info;
-  private long term;
+  private volatile long term;
+  /** A term that was released before the member knew of it. It may be another group's, so it covers no earlier one. */
+  private long releasedAhead;
   private boolean isReleasing;
   private SessionState session = SessionState.LIVE;
   private Scope query = new Scope();
@@ -104,13 +106,21 @@ final class Membership extends GrpcCall {
     renounced.accumulateAndGet(last, Math::max);
   }
 
+  /** As in the sidecar, the release of a future term gives up only those that have begun. Any thread may call it. */
+  void renounceBegun(long released) {
+    renounce(Math.min(released, term));
+  }
+
   Leadership leadership() {
     boolean leads = guard().isPresent();
     return new Leadership(leads, term, leads && isReleasing, ended.isDone() ? SessionState.LOST : session);
   }
 
   CompletableFuture<Void> release(Scope scope, long released) {
-    renounce(released);
+    renounceBegun(released);
+    if (released > term) {
+      releasedAhead = released;
+    }
     changes.check();
     var request = Wire.ReleaseRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup);
     return caller.call(scope, Route.RELEASE, request.setTerm(released)).thenApply(after -> null);
@@ -180,6 +190,9 @@ final class Membership extends GrpcCall {
     Deadline validity = sent.plus(state.getValidMs());
     term = state.getTerm();
     isReleasing = state.getReleasing();
+    if (term == releasedAhead) {
+      renounce(term);
+    }
     confirmation = state.getLeads() ? new Confirmation(term, validity) : null;
 
     expiry.cancel();

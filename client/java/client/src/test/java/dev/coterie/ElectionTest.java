@@ -150,6 +150,19 @@ class ElectionTest extends SidecarFixture {
     }
   }
 
+  @Test
+  void a_member_that_has_released_a_future_term_can_lead_again() throws Exception {
+    LocalMember member = group.join().get();
+    awaitEquals(true, member::isLeader);
+    long term = member.guard().orElseThrow();
+
+    member.release(term + 1_000_000).get();
+    assertTrue(member.guard().orElse(0) != term);
+    member.release(term).get();
+
+    awaitEquals(term + 1, () -> member.guard().orElse(0));
+  }
+
   private static Events<Object> termsAndLeaders(Election election) throws Exception {
     var events = new Events<Object>();
     election.onTerm(events::accept).ready().get();
