@@ -4,6 +4,7 @@ import dev.coterie.Coterie;
 import dev.coterie.Tracer;
 import java.util.List;
 import net.javacrumbs.shedlock.core.LockProvider;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
@@ -77,12 +78,19 @@ public final class CoterieAutoConfiguration {
     @ConditionalOnMissingBean(LockRegistryLeaderInitiator.class)
     SmartInitializingSingleton coterieLeaderEvents(ReplicaElection election, CoterieProperties properties,
         ObjectProvider<Candidate> candidates, ObjectProvider<LeaderEventPublisher> publishers,
-        ApplicationEventPublisher context) {
+        ApplicationEventPublisher context, Environment environment) {
       return () -> {
         if (!properties.leader().events()) {
           return;
         }
         List<Candidate> declared = candidates.orderedStream().toList();
+        boolean isRequested = !declared.isEmpty() || environment.containsProperty("coterie.leader.events");
+        if (!isRequested && !election.hasName()) { // The application may use Spring Integration only for its locks.
+          LogFactory.getLog(CoterieAutoConfiguration.class).warn(
+              "leader events are off, because the election has no name; set spring.application.name to get them");
+          return;
+        }
+
         List<Candidate> fallback = List.of(new DefaultCandidate(null, properties.leader().role().strip()));
         LeaderEventPublisher publisher = publishers.getIfAvailable(() -> new DefaultLeaderEventPublisher(context));
 

@@ -46,9 +46,13 @@ final class ReplicaElection implements SmartLifecycle {
     this.startTimeout = startTimeout;
   }
 
+  boolean hasName() {
+    return !groupName.isEmpty();
+  }
+
   /** Makes this replica a candidate while the context runs. */
   synchronized void require() {
-    if (groupName.isEmpty()) {
+    if (!hasName()) {
       throw new IllegalStateException(
           "coterie.leader.group: the leader election needs a name; set it, or spring.application.name");
     }
