@@ -125,10 +125,13 @@ export class Client implements AsyncDisposable {
     return this.#connection.read(ClusterInfo.Status, {}, checkOptions(options, CALL));
   }
 
-  /** Ends the client's memberships, locks and streams. Running and later calls fail with `closed`. */
+  /**
+   * Ends the client's memberships, locks and streams. Running and later calls fail with `closed`.
+   *
+   * It first aborts the work of each `lead`, and waits for that for up to `timeoutMs`.
+   */
   close(): Promise<void> {
-    this.#connection.close();
-    return Promise.resolve();
+    return this.#connection.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

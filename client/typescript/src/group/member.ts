@@ -63,6 +63,8 @@ export class Member implements AsyncDisposable {
   #tenure: Tenure | undefined;
   /** The member must not act in this term or an earlier one, even if the sidecar still reports it as leader. */
   #releasedTerm = 0n;
+  /** A term that was released before the member led in it. It may be another group's, so it covers no earlier one. */
+  #releasedAhead = 0n;
   /** Each is aborted to wake its waiters, and then replaced. */
   #changed = new AbortController();
   #pushed = new AbortController();
@@ -158,12 +160,13 @@ export class Member implements AsyncDisposable {
   async lead<T>(work: LeaderWork<T>, options: CallOptions = {}): Promise<T> {
     checkFunction("work", work);
     for (;;) {
+      this.#connection.closing.throwIfAborted();
       const leadership = await this.elected(options);
-      const scope = new Scope(leadership.signal, options.signal);
+      const scope = new Scope(leadership.signal, options.signal, this.#connection.closing);
       refreshOnRead(scope.signal, () => this.guard());
       try {
         scope.signal.throwIfAborted();
-        const result = await work({ ...leadership, signal: scope.signal });
+        const result = await this.#connection.keepOpenFor(work({ ...leadership, signal: scope.signal }));
         if (!scope.signal.aborted) return result;
       } catch (error) {
         if (!scope.signal.aborted) throw error;
@@ -176,7 +179,10 @@ export class Member implements AsyncDisposable {
 
   /** Releases the leadership of a term. The member stays in the group, at the end of the election order. */
   async release(term: bigint): Promise<void> {
-    if (checkBigInt("term", term) > this.#releasedTerm) this.#releasedTerm = term;
+    // As in the sidecar, the release of a future term gives up only those that have begun.
+    const latest = this.#tenure?.term ?? 0n;
+    if (checkBigInt("term", term) > latest) this.#releasedAhead = term;
+    if (term >= latest) this.#releasedTerm = latest;
     if (this.#tenure && this.#tenure.term <= term) this.#depose("it has released its term");
     await this.#connection.write(Groups.Release, { ...this.#address, term });
   }
@@ -242,7 +248,7 @@ export class Member implements AsyncDisposable {
     this.#restrict(state);
     if (!state.leads || this.signal.aborted) return;
 
-    if (term <= this.#releasedTerm) {
+    if (term <= this.#releasedTerm || term === this.#releasedAhead) {
       await this.release(term).catch(ignore);
     } else if (this.#tenure?.validity.holds()) {
       this.#tenure.validity.extend(deadline);

@@ -3,7 +3,7 @@ import type { CallOptions, WriteOptions } from "../arguments";
 import { CoterieError, hasCode, isTransient } from "../errors";
 import { Groups, Locks, Maps, Messages, Tasks } from "../generated/methods";
 import { CALL_BACKOFF, STREAM_BACKOFF } from "../retry";
-import { sleep } from "../signals";
+import { settledWithin, sleep } from "../signals";
 import type { Logger, Tracer } from "../telemetry";
 import { now } from "../validity";
 import { Call } from "./call";
@@ -68,9 +68,11 @@ export class Retries {
 
 /** A client's way to its sidecar. It connects on first use, and again after a break. */
 export class Connection {
+  readonly #closing = new AbortController();
   readonly #closed = new AbortController();
   readonly #lanes: Record<Lane, OperationStream[]> = { calls: [], settlements: [], upkeep: [], waits: [] };
   readonly #channels = new Set<Channel>();
+  readonly #leaderWork = new Set<Promise<unknown>>();
   readonly #credentials: OutgoingHttpHeaders;
 
   constructor(
@@ -87,8 +89,24 @@ export class Connection {
     return this.#closed.signal;
   }
 
-  close(): void {
+  /** Is aborted before {@link closed}, while calls still work. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Delays a close until a leader's work has settled, because the end of the connection elects its successor. */
+  keepOpenFor<T>(work: T | Promise<T>): Promise<T> {
+    const running: Promise<T> = Promise.resolve(work).finally(() => this.#leaderWork.delete(running));
+    this.#leaderWork.add(running);
+    return running;
+  }
+
+  async close(): Promise<void> {
     const error = new CoterieError("closed", "this client was closed");
+    this.#closing.abort(error);
+    if (this.#leaderWork.size > 0 && !this.closed.aborted)
+      await settledWithin(this.timeoutMs, Promise.allSettled(this.#leaderWork));
+
     this.#closed.abort(error);
     for (const channel of this.#channels) channel.close(error);
   }
