@@ -66,9 +66,9 @@ final class Leading<T> {
         ignored -> running.interruption() == null
             ? running.result
             : CompletableFuture.failedFuture(running.interruption()));
-    // The membership repeats a release that fails.
-    return Futures.andFinally(
-        outcome, () -> member.ended.isDone() ? Futures.done() : member.release(new Scope(), term));
+    // No other member can lead before the release. After a cancellation it gets one more call.
+    return Futures.andFinally(outcome, () -> loop.repeat(
+        scope, Errors::isTemporary, () -> member.ended.isDone() ? Futures.done() : member.release(new Scope(), term)));
   }
 
   /** Work that checks the guard can end before its interrupt arrives. Its outcome is discarded all the same. */
