@@ -194,11 +194,6 @@ impl Membership {
         is_unfinished.then(|| *control.released_in_background.insert(term))
     }
 
-    /// Limits the recorded release to `term`, the newest term: the release of a future term does not count.
-    pub(super) fn cap_released(&self, term: Term) {
-        self.change(|control| control.released = control.released.min(Some(term)));
-    }
-
     /// Stops promising leadership for terms after `term`.
     pub(super) fn set_last_term(&self, term: Term) {
         self.change(|control| control.last_term = Some(term));

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use coterie_core::command::{Command, GroupOp, Reply};
-use coterie_core::{ErrorCode, Rejection, RequestId, Revision, Term};
+use coterie_core::command::{Command, GroupOp, GroupView, Reply};
+use coterie_core::{ErrorCode, GroupName, Rejection, RequestId, Revision, Term};
 
 use super::membership::Membership;
 use super::{Presences, is_already_gone};
@@ -31,7 +31,8 @@ impl Drop for ReleaseCompletion<'_> {
 }
 
 impl Presences {
-    /// Releases the leadership of `term`. No local membership is promised that term afterwards.
+    /// Releases the leadership of `term`. No local membership is promised that term afterwards. The release of a
+    /// future term has no effect.
     ///
     /// # Errors
     /// `member_unknown` if the leader is on another sidecar and so may still act. Any rejection from the partition; the
@@ -44,49 +45,26 @@ impl Presences {
         deadline: Deadline,
     ) -> Result<(Revision, Reply), Rejection> {
         let members = self.members(address);
+        let _completion = ReleaseCompletion { presences: self, members: &members };
+
+        // The reflector may lag, but a term has only one leader.
+        if !members.iter().any(|membership| membership.elected() == (true, term)) {
+            match self.0.router.read_group(partition, group).await? {
+                Some(view) if view.term < term => return Ok((view.revision, Reply::Group(Box::new(view)))),
+                Some(view) if view.term == term => check_leads_here(group, &view, &members)?,
+                Some(_) | None => {}
+            }
+        }
         for membership in &members {
             membership.mark_released(term);
         }
-        let _completion = ReleaseCompletion { presences: self, members: &members };
 
         let command = Command::Group { name: group.clone(), op: GroupOp::Release(term) };
-        let answer = match self.check_leads_here(address, &members, term).await {
-            Ok(()) => self.0.router.write(request, partition, command, deadline).await,
-            Err(rejection) => Err(rejection),
-        };
-        for membership in &members {
-            match &answer {
-                Ok((_, Reply::Group(view))) => {
-                    membership.reflector.learn_election(view);
-                    membership.cap_released(view.term);
-                }
-                Ok(_) | Err(_) => membership.cap_released(membership.elected().1.max(term)),
-            }
+        let answer = self.0.router.write(request, partition, command, deadline).await;
+        if let Ok((_, Reply::Group(view))) = &answer {
+            members.iter().for_each(|membership| membership.reflector.learn_election(view));
         }
         answer
-    }
-
-    /// Rejects the release of a leader on another sidecar.
-    async fn check_leads_here(
-        &self,
-        (partition, group): &GroupAddress,
-        members: &[Arc<Membership>],
-        term: Term,
-    ) -> Result<(), Rejection> {
-        // The reflector may lag, but a term has only one leader.
-        if members.iter().any(|membership| membership.elected() == (true, term)) {
-            return Ok(());
-        }
-        let view = self.0.router.read_group(partition, group).await?;
-        let leader = view.filter(|view| view.term == term).and_then(|view| view.leader);
-        if leader.is_none_or(|leader| members.iter().any(|membership| membership.id == leader)) {
-            return Ok(());
-        }
-        let message = format!(
-            "no application on this sidecar leads `{group}` in term {term}: a leader must release through its own \
-             sidecar; ask it to step down"
-        );
-        Err(Rejection::new(ErrorCode::MemberUnknown, message))
     }
 
     /// Proposes the release until it is committed or the membership has ended.
@@ -103,4 +81,17 @@ impl Presences {
             tracing::warn!(group = %membership.group, term = term.0, %rejection, "background release failed");
         }
     }
+}
+
+/// Rejects the release of a leader on another sidecar.
+fn check_leads_here(group: &GroupName, view: &GroupView, members: &[Arc<Membership>]) -> Result<(), Rejection> {
+    if view.leader.is_none_or(|leader| members.iter().any(|membership| membership.id == leader)) {
+        return Ok(());
+    }
+    let message = format!(
+        "no application on this sidecar leads `{group}` in term {}: a leader must release through its own \
+         sidecar; ask it to step down",
+        view.term
+    );
+    Err(Rejection::new(ErrorCode::MemberUnknown, message))
 }

@@ -138,6 +138,7 @@ fn a_release_that_fails_without_a_quorum_is_completed_once_the_quorum_is_back() 
         cluster.kill(2).expect("kill");
         let quick = grpc.with_deadline(Duration::from_secs(1));
         retry_until_rejected("no_quorum", async || quick.create("not-made", None).await).await;
+        quick.release("workers", term + 10).await.expect_err("a future term, which must not count");
         quick.release("workers", term).await.expect_err("there is no quorum");
 
         start(&cluster, [2]).await;
@@ -148,6 +149,13 @@ fn a_release_that_fails_without_a_quorum_is_completed_once_the_quorum_is_back() 
             }
         };
         assert_eq!(eventually("the next term", next_term).await.leader, successor.id());
+        let acts = || async {
+            match grpc.get_self("workers").await {
+                Ok(own) if own.leads => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        };
+        eventually("the successor may act", acts).await;
     });
 }
 
