@@ -19,7 +19,7 @@ import org.springframework.boot.convert.DurationUnit;
 public record CoterieProperties(
     String endpoint,
     String token,
-    @DefaultValue("5s") Duration timeout,
+    @DefaultValue("5s") @DurationUnit(ChronoUnit.SECONDS) Duration timeout,
     @DefaultValue("") String lockPrefix,
     @DefaultValue Leader leader) {
 
