@@ -270,7 +270,7 @@ test-install-short: needs-cargo needs-go ## the same with the debug programs, an
 
 e2e: needs-e2e ## the core scenarios on a real Kubernetes: KUBECONFIG, else kind, else tests/kube (root)
 	$(BUILD)
-	$(E2E) run $(SHARE_FLAGS)
+	$(E2E) run $(or $(SCENARIOS),$(SHARE_FLAGS))
 
 e2e-all: needs-e2e ## every scenario on a real Kubernetes
 	$(BUILD)

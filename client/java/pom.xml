@@ -98,6 +98,7 @@
             <directory>${project.basedir}/spring/src</directory>
             <directory>${project.basedir}/../../examples/spring/src</directory>
             <directory>${project.basedir}/../../tests/sdks/java</directory>
+            <directory>${project.basedir}/../../tests/install/apps</directory>
             <directory>${project.basedir}/../../tests/bench/generators/java</directory>
           </sourceDirectories>
         </configuration>

@@ -7,7 +7,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 COTERIE_SIDECAR=$(cd "${COTERIE_BIN:-$root/target/debug}" && pwd)/coterie-sidecar
 cd "$root"
 sdk=client/typescript
-users=(tests/sdks/typescript tests/bench/generators/typescript)
+users=(tests/sdks/typescript tests/bench/generators/typescript tests/install/apps)
 
 $sdk/build.sh $sdk/test "${users[@]}"
 if (($# == 0)); then
