@@ -237,6 +237,42 @@ fn an_idle_partition_holds_no_old_segments_and_loses_nothing() {
 }
 
 #[test]
+fn idle_partitions_share_the_flushes_that_copy_them_forward() {
+    const IDLE_PARTITIONS: u64 = 64;
+    let disk = disk();
+    let open = || Log::open(&env(&disk, 1), Path::new(DIR), Options { segment_bytes: 128 << 10, ..small() }).unwrap();
+    let keys = || (0..IDLE_PARTITIONS).map(|number| format!("idle-{number}"));
+    let assert_intact = |log: &Log| {
+        for key in keys() {
+            assert_eq!(log.partition(&key).state().vote, Some(bytes(&key)));
+            assert_eq!(log.partition(&key).read(1..=1, 0).unwrap(), [(1, bytes(&key))]);
+        }
+    };
+
+    run_process(async {
+        let log = open();
+        for key in keys() {
+            log.partition(&key).save_vote(bytes(&key)).await.unwrap();
+            append_now(&log.partition(&key), vec![(1, bytes(&key))]).await.unwrap().unwrap();
+        }
+
+        let (busy, first_segment) = (log.partition("busy"), segments(&disk).remove(0));
+        for index in 1..=60 {
+            let syncs_before = disk.syncs();
+            append_now(&busy, vec![(index, bytes(vec![1; 30_000]))]).await.unwrap().unwrap();
+            busy.purge(index, bytes("id")).await.unwrap();
+            settle().await;
+            let syncs = disk.syncs() - syncs_before;
+            assert!(syncs < IDLE_PARTITIONS / 2, "entry {index} took {syncs} flushes");
+        }
+        assert!(!segments(&disk).contains(&first_segment));
+        assert_intact(&log);
+    });
+    disk.crash();
+    run_process(async { assert_intact(&open()) });
+}
+
+#[test]
 fn the_next_segment_is_ready_before_it_is_needed_and_full_of_zeros() {
     let disk = disk();
     run_process(async {

@@ -1,6 +1,5 @@
 //! Finds obsolete segments, and copies live records forward so that the oldest segment becomes obsolete.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -27,6 +26,20 @@ struct LiveRecords {
     metadata: Vec<Change>,
     entries: Vec<(u64, Location)>,
     from: Arc<Segment>,
+}
+
+/// Copies that share one flush. Appends wait for the whole cleanup, so it must not flush once for each partition.
+#[derive(Default)]
+struct CopyBatch<'a> {
+    copies: Vec<RecordCopy<'a>>,
+    bytes: u64,
+}
+
+struct RecordCopy<'a> {
+    key: &'a Arc<str>,
+    change: Change,
+    /// Where the record's entries are, in their order.
+    old_locations: &'a [(u64, Location)],
 }
 
 /// Plans the cleanup of the segments before `active`, from the in-memory state, which includes the queued records.
@@ -72,36 +85,48 @@ impl Writer {
             return Ok(());
         }
         self.needs_cleanup = true;
-        for copies in plan.copies {
-            self.copy_metadata(&copies)?;
-            self.copy_entries(&copies)?;
+
+        let mut batch = CopyBatch::default();
+        for LiveRecords { key, metadata, entries, from } in &plan.copies {
+            for change in metadata {
+                self.add_copy(&mut batch, RecordCopy { key, change: change.clone(), old_locations: &[] })?;
+            }
+            let mut left = entries.as_slice();
+            while !left.is_empty() {
+                let (chunk, rest) = left.split_at(chunk_len(left));
+                left = rest;
+                let change = Change::Entries(read(from, chunk)?);
+                self.add_copy(&mut batch, RecordCopy { key, change, old_locations: chunk })?;
+            }
         }
+        self.write_copies(batch)
+    }
+
+    /// Adds a record to the batch, which is written first if the record does not fit.
+    fn add_copy<'a>(&mut self, batch: &mut CopyBatch<'a>, copy: RecordCopy<'a>) -> io::Result<()> {
+        // A batch that exceeds a segment would need a file of its own, which a full volume has no space for.
+        let bytes_max = (limits::BATCH_BYTES_MAX as u64).min(self.shared.segment_bytes / 2);
+        let bytes = copy.change.encoded_len(copy.key) as u64;
+        if !batch.copies.is_empty() && batch.bytes + bytes > bytes_max {
+            self.write_copies(std::mem::take(batch))?;
+        }
+
+        batch.bytes += bytes;
+        batch.copies.push(copy);
         Ok(())
     }
 
-    fn copy_metadata(&mut self, copies: &LiveRecords) -> io::Result<()> {
-        if copies.metadata.is_empty() {
-            return Ok(());
-        }
-        let changes: Vec<_> = copies.metadata.iter().map(|change| (&*copies.key, change)).collect();
-        let (segment, _) = self.put(&changes)?;
+    fn write_copies(&mut self, batch: CopyBatch<'_>) -> io::Result<()> {
+        let changes: Vec<_> = batch.copies.iter().map(|copy| (&**copy.key, &copy.change)).collect();
+        let (segment, locations) = self.put(&changes)?;
+
         let mut state = self.shared.lock();
-        let Some(partition) = state.partitions.get_mut(&copies.key) else { return Ok(()) };
-        copies.metadata.iter().for_each(|change| partition.metadata_written(change, segment));
-        Ok(())
-    }
-
-    fn copy_entries(&mut self, copies: &LiveRecords) -> io::Result<()> {
-        let mut left = copies.entries.as_slice();
-        while !left.is_empty() {
-            let (chunk, rest) = left.split_at(chunk_len(left));
-            left = rest;
-            let entries = read(&copies.from, chunk)?;
-            let (_, locations) = self.put(&[(&copies.key, &Change::Entries(entries))])?;
-            let old_locations: BTreeMap<u64, Location> = chunk.iter().copied().collect();
-            let mut state = self.shared.lock();
-            for (index, to) in locations.into_iter().flatten() {
-                state.moved(&copies.key, index, old_locations[&index], to);
+        for (copy, new_locations) in batch.copies.iter().zip(locations) {
+            if let Some(partition) = state.partitions.get_mut(copy.key) {
+                partition.metadata_written(&copy.change, segment);
+            }
+            for (&(index, from), (_, to)) in copy.old_locations.iter().zip(new_locations) {
+                state.moved(copy.key, index, from, to);
             }
         }
         Ok(())
