@@ -45,6 +45,10 @@ spec:
       name: Data losses
       priority: 1
       type: integer
+    - jsonPath: .status.defaultFor.namespaces
+      name: Default for
+      priority: 1
+      type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
       priority: 1
@@ -60,6 +64,59 @@ spec:
           spec:
             description: "The desired state of a PartitionGroup: a named set of partitions with one protocol, on the members of a Cluster."
             properties:
+              clients:
+                description: |-
+                  Which pods with a client sidecar may use the group. A pod that no rule covers has no access, so an empty list
+                  admits none. Without this field all may do everything, but removing it opens a group only with the annotation
+                  `coterie.dev/open: "true"`.
+                items:
+                  description: The access of a namespace, or of some of its ServiceAccounts.
+                  properties:
+                    access:
+                      default: Use
+                      description: |-
+                        What the pods may do. Read allows gets, listings and watches. Use adds writes, messages, and their own locks,
+                        memberships and tasks. Administer adds dropping maps, deleting groups, purging queues and ending others' claims.
+                      enum:
+                      - None
+                      - Read
+                      - Use
+                      - Administer
+                      type: string
+                    default:
+                      description: |-
+                        Whether this partition group serves the whole namespace's requests that name none. A namespace has one default.
+                        A change takes effect once all its pods with a client sidecar have stopped.
+                      type: boolean
+                    namespace:
+                      description: >-
+                        The namespace of the pods. Unless it is the Cluster's own, the Cluster's
+                        `spec.clients.namespaces` must admit it.
+                      maxLength: 63
+                      type: string
+                      x-kubernetes-validations:
+                      - message: "spec.clients[].namespace must name one namespace, in lower-case letters, digits and `-`: there are no wildcards, so write a rule for each"
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                    serviceAccounts:
+                      description: >-
+                        The ServiceAccounts of the pods. Without this field, the rule covers all that
+                        no other rule names.
+                      items:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      maxItems: 256
+                      nullable: true
+                      type: array
+                      x-kubernetes-validations:
+                      - message: "spec.clients[].serviceAccounts is empty: name a ServiceAccount, or remove the field to cover the whole namespace"
+                        rule: self.size() > 0
+                  required:
+                  - namespace
+                  type: object
+                maxItems: 256
+                nullable: true
+                type: array
               clusterRef:
                 description: >-
                   The Cluster, in the same namespace, whose members host the partitions.
@@ -216,6 +273,34 @@ spec:
                     - Asynchronous
                     type: string
                 type: object
+              quota:
+                description: >-
+                  The most that the group may take of the Cluster. By default only the Cluster's
+                  limits apply.
+                nullable: true
+                properties:
+                  clientSidecars:
+                    description: The number of client sidecars. Leave room for the extra pods of a rollout.
+                    format: int32
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  memory:
+                    description: The memory of one copy of the group's data, for example `32Mi`.
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: "spec.quota.memory must be a quantity of at least 64Ki: write it like 32Mi or 1Gi"
+                      rule: >-
+                        isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('65536'))
+                        >= 0
+                  names:
+                    description: The number of groups and maps.
+                    format: int32
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                type: object
               raft:
                 description: Options for the type Raft.
                 nullable: true
@@ -299,9 +384,9 @@ spec:
             nullable: true
             properties:
               conditions:
-                description: >-
-                  The conditions Ready, Available, Degraded, DataAtRisk, NameConflict and
-                  DeletionBlocked.
+                description: |-
+                  The conditions Ready, Available, Degraded, DataAtRisk, NameConflict and DeletionBlocked.
+                  With `spec.clients` or `spec.quota`, also Warning.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -358,6 +443,24 @@ spec:
                   PrimaryBackup only.
                 format: int64
                 type: integer
+              defaultFor:
+                description: |-
+                  The namespaces for which the members have recorded this group as the default. New pods of a namespace with
+                  `default: true` wait for this.
+                nullable: true
+                properties:
+                  clusterId:
+                    description: The ID of the cluster that has recorded them.
+                    type: string
+                  namespaces:
+                    description: The namespaces.
+                    items:
+                      type: string
+                    type: array
+                required:
+                - clusterId
+                - namespaces
+                type: object
               leaders:
                 description: The members that lead a partition, for example `orders-0,orders-2`.
                 type: string
@@ -430,6 +533,34 @@ spec:
               ready:
                 description: Healthy partitions out of all partitions, for example `3/3`.
                 type: string
+              usage:
+                description: >-
+                  What the group takes of the Cluster. Present with `spec.clients` or
+                  `spec.quota`.
+                nullable: true
+                properties:
+                  clientSidecars:
+                    description: The client sidecars that count towards `spec.quota.clientSidecars`.
+                    format: int64
+                    type: integer
+                  lastUpdateTime:
+                    description: When the operator last changed these numbers.
+                    format: date-time
+                    type: string
+                  memoryBytes:
+                    description: The bytes that count towards `spec.quota.memory`.
+                    format: int64
+                    type: integer
+                  names:
+                    description: The names that count towards `spec.quota.names`.
+                    format: int64
+                    type: integer
+                required:
+                - clientSidecars
+                - lastUpdateTime
+                - memoryBytes
+                - names
+                type: object
             type: object
         required:
         - spec

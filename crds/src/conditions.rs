@@ -130,11 +130,22 @@ const WARNINGS: &[Reason] = &[
     VolumeResizePending,
     VolumesCannotShrink,
     UnknownLogLevel,
+    QuotasExceedCapacity,
+    QuotaMissing,
 ];
 
 /// Why a PartitionGroup has no partitions to report on.
-const GROUP_ABSENT: &[Reason] =
-    &[InvalidSpec, NameConflict, ClusterNotFound, ClusterNotReady, PodsNotReady, Refused, Forming];
+const GROUP_ABSENT: &[Reason] = &[
+    InvalidSpec,
+    NameConflict,
+    ClusterNotFound,
+    ClusterNotReady,
+    PodsNotReady,
+    Refused,
+    MembersTooOld,
+    ChangeWaits,
+    Forming,
+];
 
 macro_rules! conditions {
     ($($resource:ident $kind:ident: true [$($yes:expr),*] false [$($no:expr),*] $(unknown [$($unknown:expr),*])?;)*) => {
@@ -173,7 +184,7 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
 
     PartitionGroup Ready:
         true [&[Ready]]
-        false [GROUP_ABSENT, &[ChangeWaits, RollingOut, Deleting, Hibernated, Resuming], PARTITION_FAILURES]
+        false [GROUP_ABSENT, &[DefaultHeld, RollingOut, Deleting, Hibernated, Resuming], PARTITION_FAILURES]
         unknown [&[ReconcileFailed]];
     PartitionGroup Available:
         true [&[PartitionsServe]]
@@ -183,6 +194,7 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     PartitionGroup DataAtRisk: true [&[OneCopyLeft, NoCopyLeft]] false [&[EnoughCopies, OnDisks]] unknown [&[Unknown]];
     PartitionGroup NameConflict: true [&[NameConflict]] false [&[NoConflict]];
     PartitionGroup DeletionBlocked: true [&[HoldsData, ClusterNotReady]] false [&[NotAsked]];
+    PartitionGroup Warning: true [&[QuotaFillingUp, NamespaceNotAdmitted, DefaultHeld]] false [&[NothingToSay]];
 
     Backup Complete: true [&[BackupCompleted]] false [&[BackupPending, BackupRunning, BackupFailed, BackupCopied, Hibernated]];
     Backup Ready: true [] false [&[InvalidSpec]] unknown [&[ReconcileFailed]];

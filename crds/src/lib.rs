@@ -25,6 +25,7 @@ pub mod partition_group;
 pub mod reason;
 pub mod recovery;
 pub mod scheduled_backup;
+pub mod tenancy;
 pub mod traces;
 pub mod upgrade;
 

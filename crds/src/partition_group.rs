@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::{Resources, Storage};
 use crate::cluster_ref::ClusterRef;
 use crate::opaque;
+use crate::tenancy::{ClientRule, DefaultFor, Quota, Usage};
 
 /// The maximum number of dedicated pods of a PartitionGroup.
 pub const DEDICATED_MEMBERS_MAX: u32 = 32;
@@ -34,6 +35,7 @@ pub const DEDICATED_MEMBERS_MAX: u32 = 32;
     printcolumn(name = "Status", type_ = "string", json_path = ".status.phase", description = "The state in one word"),
     printcolumn(name = "Terms", type_ = "string", json_path = ".status.partitions[*].term", priority = 1),
     printcolumn(name = "Data losses", type_ = "integer", json_path = ".status.dataLosses", description = "How often a partition lost its data", priority = 1),
+    printcolumn(name = "Default for", type_ = "string", json_path = ".status.defaultFor.namespaces", priority = 1),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].message", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("(has(self.spec.name) ? self.spec.name : self.metadata.name) != 'system'")
@@ -112,10 +114,28 @@ pub struct PartitionGroupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedicated: Option<Dedicated>,
 
+    /// Which pods with a client sidecar may use the group. A pod that no rule covers has no access, so an empty list
+    /// admits none. Without this field all may do everything, but removing it opens a group only with the annotation
+    /// `coterie.dev/open: "true"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub clients: Option<Vec<ClientRule>>,
+
+    /// The most that the group may take of the Cluster. By default only the Cluster's limits apply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<Quota>,
+
     /// What deleting this object does to its data. `Retain` blocks the deletion while the group holds a primitive.
     /// `Delete` deletes the data.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
+}
+
+impl PartitionGroup {
+    /// Returns the name by which applications address the partition group.
+    pub fn group_name(&self) -> &str {
+        self.spec.name.as_deref().or(self.metadata.name.as_deref()).unwrap_or_default()
+    }
 }
 
 /// A replication protocol.
@@ -234,7 +254,15 @@ pub struct PartitionGroupStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "partitions")]
     pub partitions: Vec<Partition>,
+    /// The namespaces for which the members have recorded this group as the default. New pods of a namespace with
+    /// `default: true` wait for this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_for: Option<DefaultFor>,
+    /// What the group takes of the Cluster. Present with `spec.clients` or `spec.quota`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
     /// The conditions Ready, Available, Degraded, DataAtRisk, NameConflict and DeletionBlocked.
+    /// With `spec.clients` or `spec.quota`, also Warning.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "opaque::conditions")]
     pub conditions: Vec<Condition>,

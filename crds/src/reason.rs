@@ -170,13 +170,27 @@ reasons! {
         "See the Cluster's conditions. To unblock a deletion when the Cluster never comes back, delete the Cluster too.";
     NameConflict => "An older PartitionGroup or a profile of the Cluster has this name.",
         "Delete one of the two, or recreate this one with another `spec.name`.";
-    Refused => "The members rejected the partition group.", "Correct what the message quotes.";
+    Refused => "The members rejected the partition group or its client rules.", "Correct what the message quotes.";
     HoldsData => "The group holds primitives, and `spec.deletionPolicy` is Retain.",
         "Delete the primitives, or set `spec.deletionPolicy` to Delete.";
     OneCopyLeft => "An in-memory partition has no in-sync backup.", "Bring the backup's member back, or raise `spec.replicas` if it is 1.";
     NoCopyLeft => "All replicas of an in-memory partition have stopped. It restarts empty.",
         "Have the application restore the data.";
     Unknown => "No member reports the state of the group's partitions.", "See the condition Ready.";
+
+    // Tenants.
+    MembersTooOld => "The active machine version has no client rules or quotas. A new group is not created, and an existing one stays open.",
+        "Finish the [upgrade](../operations/upgrade.md), and raise or remove the Cluster's `spec.sidecar.maxMachineVersion`.";
+    DefaultHeld => "A namespace keeps its former default partition group, so that its old and new pods do not each elect a leader.",
+        "[Stop all its pods](../operations/tenants.md#move-a-running-namespace) with a client sidecar once.";
+    NamespaceNotAdmitted => "A client rule names a namespace whose pods get no sidecar.",
+        "Correct the rule, or add the namespace to the Cluster's `spec.clients.namespaces`.";
+    QuotaFillingUp => "The group uses 80% of a [quota](../operations/quotas.md), or more.",
+        "Delete data or stop pods, or raise `spec.quota`.";
+    QuotasExceedCapacity => "The quotas together allow more memory or names than the Cluster has.",
+        "Lower them, or raise `spec.sidecar.resources.limits.memory`.";
+    QuotaMissing => "A Cluster with tenants has a partition group that can take all memory or names.",
+        "Set `spec.quota` in its PartitionGroup. A [profile's group](../operations/tenants.md#close-the-group-of-a-profile) can have one too.";
 
     // Recoveries.
     NotNeeded => "Every partition has a majority, so there is nothing to recover.", "Delete the Recovery.";

@@ -61,7 +61,15 @@ fn rejected_cases() -> Vec<(&'static str, Option<Value>, Value, &'static str)> {
     let leader = |service: &str| json!({"service": service, "group": "workers", "ports": [{"port": 80}]});
     let storage = |storage: Value| json!({"spec": {"storage": storage}});
     let source = |backup: Value| json!({"spec": {"bootstrap": {"backup": backup}}});
+    let client = |rule: Value| json!({"spec": {"clients": [rule]}});
+    let memory = |amount: Value| json!({"spec": {"quota": {"memory": amount}}});
     vec![
+        (GROUP, None, client(json!({"namespace": "*"})), "must name one namespace"),
+        (GROUP, None, client(json!({"namespace": "shop, web"})), "must name one namespace"),
+        (GROUP, None, client(json!({"namespace": "shop", "serviceAccounts": []})), "serviceAccounts is empty"),
+        (GROUP, None, memory(json!("32MB")), "write it like 32Mi"),
+        (GROUP, None, memory(json!("32m")), "write it like 32Mi"),
+        (GROUP, None, memory(json!(32)), "write it like 32Mi"),
         (BACKUP, None, storage(json!({})), "must name one location"),
         (BACKUP, None, storage(json!({"claimName": "a", "url": "s3://b"})), "must name one location"),
         (BACKUP, None, storage(json!({"url": "s3://b", "path": "a"})), "path is for a volume claim"),
@@ -295,6 +303,8 @@ fn valid_objects_and_safe_changes_are_accepted() {
         ),
         (CLUSTER, None, json!({"spec": {"profiles": ["DataGrid", "Consensus"]}})),
         (GROUP, None, json!({})),
+        (GROUP, None, json!({"spec": {"clients": [], "quota": {"memory": "0.5Gi"}}})),
+        (GROUP, None, json!({"spec": {"clients": [{"namespace": "shop"}], "quota": {"memory": 33_554_432}}})),
         (GROUP, None, json!({"spec": {"type": "PrimaryBackup", "replicas": 2, "primaryBackup": {"minInSync": 2}}})),
         (GROUP, Some(json!({})), json!({"spec": {"deletionPolicy": "Delete"}})),
         (

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use coterie_crds::Cluster;
+use coterie_crds::{Cluster, PartitionGroup};
 use coterie_operator_core::certificate::{RotationPhase, Validity, renewal_interval};
 use coterie_operator_core::issue::{self, IssuePolicy, Requester, SidecarIdentity};
 use coterie_operator_core::names;
@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::certificates::{self, Certificates};
-use crate::kube_api::ClientExt as _;
+use crate::kube_api::{ClientExt as _, list_readable};
 
 /// The size limit of a token or a key. Real tokens have a few thousand bytes, and keys about a hundred.
 const BYTES_MAX: usize = 16 * 1024;
@@ -43,6 +43,8 @@ const SHARED_FOR: Duration = Duration::from_secs(1);
 struct IssuingCluster {
     object: DynamicObject,
     certificates: Result<Certificates, Status>,
+    /// The PartitionGroups of its namespace. Only the first request of a client sidecar needs them.
+    groups: OnceCell<Result<Vec<PartitionGroup>, Status>>,
 }
 
 /// One reading of a Cluster, which the first request makes and the others wait for.
@@ -81,7 +83,7 @@ impl IssuerService {
             Status::not_found(format!("there is no Cluster `{name}` in the namespace `{namespace}`: create it first"))
         })?;
         let certificates = certificates::read(&self.client, &Owner::from(&object.metadata)).await.map_err(unavailable);
-        Ok(Arc::new(IssuingCluster { object, certificates }))
+        Ok(Arc::new(IssuingCluster { object, certificates, groups: OnceCell::new() }))
     }
 
     /// Like [`Self::cluster`], but shares the reading with the other requests of the same moment.
@@ -95,6 +97,17 @@ impl IssuerService {
         reading.get_or_init(|| self.cluster(namespace, name)).await.clone()
     }
 
+    /// Makes a client sidecar wait until its namespace has its default partition group.
+    async fn check_default(&self, cluster: &IssuingCluster, owner: &Owner, namespace: &str) -> Result<(), Status> {
+        let list = || async {
+            let groups = list_readable(&self.client, &owner.namespace, &ListParams::default()).await;
+            groups.map_err(api_failure("list the PartitionGroups"))
+        };
+        let groups = cluster.groups.get_or_init(list).await.as_ref().map_err(Status::clone)?;
+        let cluster_id = cluster.object.data["status"]["clusterId"].as_str();
+        issue::check_default(owner, cluster_id, groups, namespace).map_err(Status::unavailable)
+    }
+
     /// Returns the UID of a member's data claim, or nothing if it has none. A restored claim has a new UID.
     async fn claim_uid(&self, requester: &Requester) -> Result<String, Status> {
         let named = ListParams::default().fields(&format!("metadata.name={}", names::claim(&requester.pod)));
@@ -104,7 +117,7 @@ impl IssuerService {
     }
 
     async fn pod(&self, requester: &Requester) -> Result<ObjectMeta, Status> {
-        let Requester { namespace, pod: name, uid: _ } = requester;
+        let Requester { namespace, pod: name, .. } = requester;
         let pod =
             self.client.api::<Pod>(namespace).get_metadata_opt(name).await.map_err(api_failure("read the pod"))?;
         Ok(pod.ok_or_else(|| Status::not_found(format!("there is no pod {namespace}/{name}")))?.metadata)
@@ -140,8 +153,13 @@ impl Issuer for IssuerService {
         };
         let (spec, status) = (&found.object.data["spec"], &found.object.data["status"]);
         let (owner, issue_policy) = (Owner::from(&found.object.metadata), IssuePolicy::from_spec(spec));
-        let SidecarIdentity { role, member } = issue::identify(&owner, &issue_policy, &requester, &pod, set.as_ref())
+        let identity = issue::identify(&owner, &issue_policy, &requester, &pod, set.as_ref())
             .map_err(Status::permission_denied)?;
+        let SidecarIdentity { role, ref member, ref client } = identity;
+        let held_until_s = i64::try_from(held_until_s).unwrap_or(0);
+        if client.is_some() && issue::is_first_certificate(&found.object.metadata, &issue_policy, held_until_s) {
+            self.check_default(&found, &owner, &requester.namespace).await?;
+        }
 
         let certificates = found.certificates.as_ref().map_err(Status::clone)?;
         let now = Timestamp::now().as_second();
@@ -159,10 +177,11 @@ impl Issuer for IssuerService {
             response.volume_id = self.claim_uid(&requester).await?;
             response.min_timeline = issue::timeline(&spec["minTimeline"]);
         }
-        if phase.should_issue(i64::try_from(held_until_s).unwrap_or(0), now, issue_policy.certificate_seconds) {
+        if phase.should_issue(held_until_s, now, issue_policy.certificate_seconds) {
             let validity = Validity::new(now, issue_policy.certificate_seconds);
-            let own = format!("{member}.{}", names::PERSONAL_NAME);
-            let signed = authority.sign(&public_key, &[role, names::PERSONAL_NAME, &own], validity);
+            let dns_names = identity.dns_names();
+            let dns_names: Vec<&str> = dns_names.iter().map(String::as_str).collect();
+            let signed = authority.sign(&public_key, &dns_names, validity);
             response.certificate =
                 signed.map_err(|error| Status::invalid_argument(format!("signing the public key failed: {error}")))?;
             response.expires_s = u64::try_from(validity.not_after).unwrap_or_default();

@@ -35,6 +35,15 @@ impl ConditionUpdate {
         Self { kind, status, reason, message: message.into() }
     }
 
+    /// Creates the condition Warning. The message lists every warning, and the reason is the first one's.
+    pub(crate) fn warning(found: impl Iterator<Item = Warning>) -> Self {
+        let (reasons, messages): (Vec<Reason>, Vec<String>) = found.unzip();
+        match reasons.first() {
+            Some(reason) => Self::new(ConditionType::Warning, true, *reason, messages.join(". ")),
+            None => Self::new(ConditionType::Warning, false, Reason::NothingToSay, "there are no warnings"),
+        }
+    }
+
     /// Creates the condition Available of a Cluster or PartitionGroup whose partitions all serve.
     pub(crate) fn available() -> Self {
         Self::new(ConditionType::Available, true, Reason::PartitionsServe, "every partition has a leader with a quorum")

@@ -1,6 +1,9 @@
 //! Decides which certificate a sidecar gets. The sidecar presents its pod's ServiceAccount token, and its role in the
 //! Cluster follows from that pod as the API server knows it.
 
+use coterie_core::certificate::sidecar_names;
+use coterie_core::tenancy::ClientIdentity;
+use coterie_crds::PartitionGroup;
 use k8s_openapi::api::authentication::v1::TokenReview;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use serde_json::Value;
@@ -13,6 +16,8 @@ use crate::ownership::Owner;
 pub struct Requester {
     /// The pod's namespace.
     pub namespace: String,
+    /// The pod's ServiceAccount.
+    pub service_account: String,
     /// The pod's name.
     pub pod: String,
     /// The pod's UID.
@@ -32,13 +37,16 @@ impl Requester {
             return Err(format!("the token is not valid for the audience `{}`: {cause}", names::AUDIENCE));
         }
         let user = status.user.unwrap_or_default();
-        let namespace = user.username.as_deref().and_then(|name| name.strip_prefix("system:serviceaccount:"));
-        let namespace = namespace.and_then(|account| account.split(':').next());
+        let account = user.username.as_deref().and_then(|name| name.strip_prefix("system:serviceaccount:"));
+        let account = account.and_then(|account| account.split_once(':'));
         let extra = |key: &str| user.extra.as_ref()?.get(&format!("authentication.kubernetes.io/{key}"))?.first();
-        match (namespace, extra("pod-name"), extra("pod-uid")) {
-            (Some(namespace), Some(pod), Some(uid)) => {
-                Ok(Self { namespace: namespace.to_owned(), pod: pod.clone(), uid: uid.clone() })
-            }
+        match (account, extra("pod-name"), extra("pod-uid")) {
+            (Some((namespace, account)), Some(pod), Some(uid)) => Ok(Self {
+                namespace: namespace.to_owned(),
+                service_account: account.to_owned(),
+                pod: pod.clone(),
+                uid: uid.clone(),
+            }),
             _ => Err("the token is not bound to a pod: mount one as a projected volume".to_owned()),
         }
     }
@@ -91,6 +99,15 @@ pub struct SidecarIdentity {
     pub role: &'static str,
     /// The member name.
     pub member: String,
+    /// What the rules of partition groups match. Members are trusted, and have none.
+    pub client: Option<ClientIdentity>,
+}
+
+impl SidecarIdentity {
+    /// Returns the DNS names of the certificate.
+    pub fn dns_names(&self) -> Vec<String> {
+        sidecar_names(self.role, &self.member, self.client.as_ref())
+    }
 }
 
 /// Returns the pod's controller reference, if it is to a StatefulSet.
@@ -111,7 +128,7 @@ pub fn identify(
     pod: &ObjectMeta,
     stateful_set: Option<&ObjectMeta>,
 ) -> Result<SidecarIdentity, String> {
-    let Requester { namespace, pod: name, uid } = requester;
+    let Requester { namespace, service_account, pod: name, uid } = requester;
     if pod.uid.as_ref() != Some(uid) {
         return Err(format!("the pod {namespace}/{name} has been replaced since the token was issued"));
     }
@@ -125,7 +142,7 @@ pub fn identify(
             && stateful_set.is_some_and(|set| owner.owns(set))
             && stateful_set.and_then(|set| names::index(set.name.as_deref()?, name)).is_some();
         return match is_own {
-            true => Ok(SidecarIdentity { role: names::MEMBER_ROLE_NAME, member: name.clone() }),
+            true => Ok(SidecarIdentity { role: names::MEMBER_ROLE_NAME, member: name.clone(), client: None }),
             false => Err(format!("the pod {namespace}/{name} was not created by the Cluster `{}`", owner.name)),
         };
     }
@@ -139,7 +156,51 @@ pub fn identify(
         ));
     }
     let member = if *namespace == owner.namespace { name.clone() } else { format!("{name}.{namespace}") };
-    Ok(SidecarIdentity { role: names::CLIENT_ROLE_NAME, member })
+    Ok(SidecarIdentity {
+        role: names::CLIENT_ROLE_NAME,
+        member,
+        client: Some(ClientIdentity::new(namespace, service_account)),
+    })
+}
+
+/// Returns whether a sidecar has no certificate of this Cluster yet: none at all, or one of an earlier Cluster.
+pub fn is_first_certificate(cluster: &ObjectMeta, issue_policy: &IssuePolicy, held_until_s: i64) -> bool {
+    let issued = held_until_s - issue_policy.certificate_seconds;
+    cluster.creation_timestamp.as_ref().is_some_and(|created| issued < created.0.as_second())
+}
+
+/// Checks that the members have recorded the default partition group that a PartitionGroup gives this namespace. A pod
+/// that joined before that would keep its namespace in the Cluster's default, among the names of others.
+///
+/// # Errors
+/// What the pod waits for.
+pub fn check_default(
+    owner: &Owner,
+    cluster_id: Option<&str>,
+    groups: &[PartitionGroup],
+    namespace: &str,
+) -> Result<(), String> {
+    let is_recorded = |group: &PartitionGroup| {
+        let recorded = group.status.as_ref().and_then(|status| status.default_for.as_ref());
+        recorded.is_some_and(|it| {
+            Some(it.cluster_id.as_str()) == cluster_id && it.namespaces.iter().any(|it| it == namespace)
+        })
+    };
+    let is_wanted = |group: &&PartitionGroup| {
+        let mut rules = group.spec.clients.iter().flatten();
+        group.spec.cluster_ref.name == owner.name
+            && group.metadata.deletion_timestamp.is_none()
+            && rules.any(|rule| rule.is_default && rule.namespace == namespace)
+    };
+    // A second claim to a namespace is refused by the members, and must not stop its pods.
+    let wanted = || groups.iter().filter(is_wanted);
+    let Some(pending) = wanted().next().filter(|_| !wanted().any(is_recorded)) else { return Ok(()) };
+
+    let name = pending.metadata.name.as_deref().unwrap_or_default();
+    Err(format!(
+        "the default partition group of the namespace `{namespace}` is not in effect yet: see `kubectl describe -n {} partitiongroup {name}`",
+        owner.namespace
+    ))
 }
 
 /// Returns the error message for pods of a namespace that the Cluster does not allow.
@@ -170,7 +231,12 @@ mod tests {
 
     /// Identifies a pod with this role, whose StatefulSet is controlled by the Cluster with the UID `cluster`.
     fn identity(namespace: &str, pod: &str, role: &str, cluster: &str) -> Result<SidecarIdentity, String> {
-        let requester = Requester { namespace: namespace.to_owned(), pod: pod.to_owned(), uid: "p-1".to_owned() };
+        let requester = Requester {
+            namespace: namespace.to_owned(),
+            service_account: "report".to_owned(),
+            pod: pod.to_owned(),
+            uid: "p-1".to_owned(),
+        };
         let labels = json!({"coterie.dev/cluster": "orders", "coterie.dev/role": role});
         let set = json!({"name": "orders", "ownerReferences": [{
             "apiVersion": "coterie.dev/v1alpha1", "kind": "Cluster", "name": "orders", "uid": cluster, "controller": true,
@@ -182,7 +248,8 @@ mod tests {
 
     #[test]
     fn only_pods_that_the_cluster_created_are_members() {
-        let member = |pod: &str| SidecarIdentity { role: "member.coterie.internal", member: pod.to_owned() };
+        let member =
+            |pod: &str| SidecarIdentity { role: "member.coterie.internal", member: pod.to_owned(), client: None };
         assert_eq!(identity("shop", "orders-2", "member", "u-1"), Ok(member("orders-2")));
         for (namespace, pod, cluster) in
             [("web", "orders-2", "u-1"), ("shop", "other", "u-1"), ("shop", "orders-2", "u-9")]
@@ -194,9 +261,13 @@ mod tests {
 
     #[test]
     fn clients_come_from_the_clusters_namespace_or_an_allowed_one() {
-        let client = |member: &str| SidecarIdentity { role: "client.coterie.internal", member: member.to_owned() };
-        assert_eq!(identity("shop", "report-x", "client", "u-1"), Ok(client("report-x")));
-        assert_eq!(identity("web", "report-x", "client", "u-1"), Ok(client("report-x.web")));
+        let client = |member: &str, namespace: &str| SidecarIdentity {
+            role: "client.coterie.internal",
+            member: member.to_owned(),
+            client: Some(ClientIdentity::new(namespace, "report")),
+        };
+        assert_eq!(identity("shop", "report-x", "client", "u-1"), Ok(client("report-x", "shop")));
+        assert_eq!(identity("web", "report-x", "client", "u-1"), Ok(client("report-x.web", "web")));
         let cause = identity("other", "report-x", "client", "u-1").unwrap_err();
         assert!(cause.contains("add that to its spec.clients.namespaces"), "{cause}");
         assert!(is_allowed(&owner(), &["*".to_owned()], "other"));
@@ -208,7 +279,12 @@ mod tests {
             json!({"authentication.kubernetes.io/pod-name": ["p"], "authentication.kubernetes.io/pod-uid": ["u"]});
         let user = json!({"username": "system:serviceaccount:shop:default", "extra": extra});
         let read = |status| Requester::from_review(&review(status));
-        let requester = Requester { namespace: "shop".to_owned(), pod: "p".to_owned(), uid: "u".to_owned() };
+        let requester = Requester {
+            namespace: "shop".to_owned(),
+            service_account: "default".to_owned(),
+            pod: "p".to_owned(),
+            uid: "u".to_owned(),
+        };
         assert_eq!(read(json!({"authenticated": true, "audiences": ["coterie"], "user": user})), Ok(requester));
         let cause = read(json!({"authenticated": true, "audiences": ["api"], "user": user})).unwrap_err();
         assert!(cause.contains("not valid for the audience `coterie`"), "{cause}");

@@ -38,3 +38,4 @@ pub mod recovery;
 pub mod scheduled_backup;
 
 pub use coterie_core::config::log_level;
+pub use coterie_core::tenancy;

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_core::placement::zone;
+use coterie_core::tenancy::Tenancy;
 
 use crate::names;
 
@@ -43,6 +44,21 @@ pub struct MemberReport {
     pub awaits_restore: Option<bool>,
     /// The timeline; 0 unless the cluster was restored.
     pub timeline: u32,
+    /// The client rules and quotas, by partition group. The group may not exist yet.
+    pub tenancies: BTreeMap<String, Tenancy>,
+    /// The namespaces whose default partition group is about to change.
+    pub held_defaults: Vec<HeldDefault>,
+}
+
+/// A namespace that keeps its former default partition group while it has client sidecars.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HeldDefault {
+    /// The namespace.
+    pub namespace: String,
+    /// The default in use.
+    pub partition_group: String,
+    /// The default that the rules give it.
+    pub next_partition_group: String,
 }
 
 /// A member, as it appears in a report.
@@ -94,6 +110,8 @@ pub struct Group {
     pub state: String,
     /// The number of primitives in the group.
     pub primitives: u64,
+    /// The number of client sidecars that count towards the group's quota.
+    pub client_sidecars: u64,
     /// The partitions, by number.
     pub states: BTreeMap<u32, Partition>,
 }
@@ -121,6 +139,8 @@ pub struct Partition {
     pub data_losses: u64,
     /// Why the leader rejects writes, or empty while it accepts them.
     pub read_only: String,
+    /// The memory that the reporting member's replica takes.
+    pub memory_bytes: u64,
 }
 
 impl Partition {
@@ -291,6 +311,16 @@ impl MembersView {
         self.leader_report()?.default_group.as_deref()
     }
 
+    /// Returns the recorded client rules and quota of a partition group, if it is known to have any.
+    pub fn tenancy(&self, name: &str) -> Option<&Tenancy> {
+        self.leader_report()?.tenancies.get(name)
+    }
+
+    /// Returns the namespaces that keep a former default partition group.
+    pub fn held_defaults(&self) -> &[HeldDefault] {
+        self.leader_report().map_or(&[], |report| &report.held_defaults)
+    }
+
     /// Returns the active machine version, as the management group's leader reports it.
     pub fn machine_version(&self) -> Option<u32> {
         self.leader_report()?.machine_version
@@ -453,6 +483,7 @@ impl Group {
             }
         }
         self.primitives = self.primitives.max(other.primitives);
+        self.client_sidecars = self.client_sidecars.max(other.client_sidecars);
         if other.state == "deleting" {
             self.state.clone_from(&other.state);
         }

@@ -71,6 +71,8 @@ pub const SPEC_ANNOTATION: &str = "coterie.dev/spec-hash";
 pub const LEAD_PROBES_ANNOTATION: &str = "coterie.dev/lead-probes";
 /// The Cluster annotation that names a partition group to become the default although the current one holds data.
 pub const FORCE_DEFAULT_ANNOTATION: &str = "coterie.dev/force-default-partition-group";
+/// The PartitionGroup annotation that lets a group with client rules become open to all.
+pub const OPEN_ANNOTATION: &str = "coterie.dev/open";
 /// The StatefulSet annotation that repeats `status.assignedIds`, for a Cluster that loses its status.
 pub const ASSIGNED_IDS_ANNOTATION: &str = "coterie.dev/assigned-ids";
 /// The label that exempts a pod from the operator's PodDisruptionBudget. Its value says since when, in Unix seconds.
@@ -103,9 +105,6 @@ pub const MEMBER_ROLE_NAME: &str = "member.coterie.internal";
 pub const CLIENT_ROLE_NAME: &str = "client.coterie.internal";
 /// The DNS name in the operator's certificate.
 pub const OPERATOR_ROLE_NAME: &str = "operator.coterie.internal";
-/// The DNS name that marks a certificate as personal. Such a certificate also has the name
-/// `MEMBER.own.coterie.internal`.
-pub const PERSONAL_NAME: &str = "own.coterie.internal";
 
 /// Returns the name of the pod with this ordinal, which is also the member name.
 pub fn pod(cluster: &str, index: u32) -> String {

@@ -1,5 +1,7 @@
 //! Parses Kubernetes quantities, so that `1Gi` and `1024Mi` compare equal.
 
+use serde_json::Value;
+
 /// Returns the quantity in thousandths, rounded down, or `None` if the text is not a quantity.
 ///
 /// ```
@@ -39,6 +41,16 @@ pub fn thousandths(text: &str) -> Option<u128> {
     let parts: u128 = if fraction.is_empty() { 0 } else { fraction.parse().ok()? };
     let fraction = parts.checked_mul(scale)? / 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
     whole.checked_mul(scale)?.checked_add(fraction)
+}
+
+/// Like [`thousandths`], for a field that is a string or a number.
+pub(crate) fn thousandths_of(amount: &Value) -> Option<u128> {
+    amount.as_str().map_or_else(|| thousandths(&amount.to_string()), thousandths)
+}
+
+/// Returns an amount of memory in whole bytes.
+pub(crate) fn bytes(amount: &Value) -> Option<u64> {
+    u64::try_from(thousandths_of(amount)? / 1_000).ok()
 }
 
 #[cfg(test)]

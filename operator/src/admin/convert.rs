@@ -1,9 +1,10 @@
-//! Converts the admin service's responses to the core's types.
+//! Converts between the admin service's messages and the core's types.
 
 use coterie_operator_core::members::{self, AdminOutcome, GroupSpec, MemberReport};
 use coterie_operator_core::recovery::{
     MemberName, MemberSurvey, NodeId, PartitionGroupName, PartitionId, ReplicaSurvey,
 };
+use coterie_operator_core::tenancy::{Access, ClientRule, Quota, Tenancy};
 use coterie_proto::admin::{self, StatusResponse};
 use jiff::Timestamp;
 use tonic::Code;
@@ -47,6 +48,8 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         awaits_restore,
         timeline,
         machine_version,
+        tenancies,
+        held_defaults,
     } = response;
     MemberReport {
         cluster_id,
@@ -57,11 +60,44 @@ pub(super) fn report(response: StatusResponse) -> MemberReport {
         awaits_restore,
         timeline,
         leading_applications,
+        tenancies: tenancies.into_iter().filter_map(|it| Some((it.partition_group, tenancy(it.tenancy?)))).collect(),
+        held_defaults: held_defaults.into_iter().map(held_default).collect(),
         default_group: Some(default_partition_group).filter(|name| !name.is_empty()),
         machine_version: Some(machine_version).filter(|version| *version > 0),
         clock_ahead_seconds: clock_ahead(now_ms, Timestamp::now()),
         certificate_expires: i64::try_from(certificate_expires_s).ok().filter(|expires| *expires > 0),
     }
+}
+
+fn tenancy(tenancy: admin::Tenancy) -> Tenancy {
+    let admin::Tenancy { restricted, clients, quota } = tenancy;
+    let admin::Quota { memory_bytes, names, client_sidecars } = quota.unwrap_or_default();
+    // A rule with a level of a later release is left out, so that it equals no rule of a spec.
+    let rule = |admin::ClientRule { namespace, service_accounts, access, is_default }| {
+        Some(ClientRule { namespace, service_accounts, access: Access::from_label(&access)?, is_default })
+    };
+    let clients = restricted.then(|| clients.into_iter().filter_map(rule).collect());
+    Tenancy { clients, quota: Quota { memory_bytes, names, client_sidecars } }
+}
+
+pub(super) fn encode_tenancy(tenancy: Tenancy) -> admin::Tenancy {
+    let Tenancy { clients, quota: Quota { memory_bytes, names, client_sidecars } } = tenancy;
+    let rule = |ClientRule { namespace, service_accounts, access, is_default }| admin::ClientRule {
+        namespace,
+        service_accounts,
+        access: access.label().to_owned(),
+        is_default,
+    };
+    admin::Tenancy {
+        restricted: clients.is_some(),
+        clients: clients.into_iter().flatten().map(rule).collect(),
+        quota: Some(admin::Quota { memory_bytes, names, client_sidecars }),
+    }
+}
+
+fn held_default(held: admin::HeldDefault) -> members::HeldDefault {
+    let admin::HeldDefault { namespace, partition_group, next_partition_group, client_sidecars: _ } = held;
+    members::HeldDefault { namespace, partition_group, next_partition_group }
 }
 
 /// Returns how many seconds a member's clock is ahead. Older sidecars report no time, which counts as 0.
@@ -116,11 +152,12 @@ fn group(group: admin::PartitionGroupState) -> members::Group {
         members,
         asynchronous,
         sets,
+        client_sidecars,
     } = group;
     let states = partition_states.into_iter().map(partition).collect();
     let spec =
         GroupSpec { name, protocol: r#type, partitions, replicas, members, min_in_sync, is_asynchronous: asynchronous };
-    members::Group { spec, sets: sets.max(1), state, primitives, states }
+    members::Group { spec, sets: sets.max(1), state, primitives, client_sidecars, states }
 }
 
 fn partition(state: admin::PartitionState) -> (u32, members::Partition) {
@@ -136,6 +173,7 @@ fn partition(state: admin::PartitionState) -> (u32, members::Partition) {
         read_only,
         leaving,
         coming,
+        memory_bytes,
     } = state;
     let leader = Some(leader).filter(|leader| !leader.is_empty());
     let state = members::Partition {
@@ -149,6 +187,7 @@ fn partition(state: admin::PartitionState) -> (u32, members::Partition) {
         in_sync,
         data_losses,
         read_only,
+        memory_bytes,
     };
     (partition, state)
 }

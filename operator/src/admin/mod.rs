@@ -16,11 +16,12 @@ use coterie_operator_core::cluster::validate::DefaultGroup;
 use coterie_operator_core::members::{AdminOutcome, GroupSpec, MembersView};
 use coterie_operator_core::names;
 use coterie_operator_core::recovery::{MemberSurvey, ResumePartition};
+use coterie_operator_core::tenancy::Tenancy;
 use coterie_proto::admin::admin_client::AdminClient;
 use coterie_proto::admin::{
     self, DeletePartitionGroupRequest, LocateMemberRequest, PartitionGroupSpec, RecoverRequest, RecoveredPartition,
-    RetireMemberRequest, SetDefaultPartitionGroupRequest, StatusRequest, SurveyRequest, TransferPartitionRequest,
-    WatchLeaderRequest,
+    RetireMemberRequest, SetDefaultPartitionGroupRequest, SetTenancyRequest, StatusRequest, SurveyRequest,
+    TransferPartitionRequest, WatchLeaderRequest,
 };
 use futures_util::future::join_all;
 use hyper_util::rt::TokioIo;
@@ -104,6 +105,13 @@ impl MembersClient {
             asynchronous: *is_asynchronous,
         };
         self.change(observed, spec, |mut client, it| async move { client.apply_partition_group(it).await }).await
+    }
+
+    /// Records the client rules and the quota of a partition group, which need not exist.
+    pub(crate) async fn set_tenancy(&self, observed: &ObservedState, group: &str, tenancy: Tenancy) -> AdminOutcome {
+        let request =
+            SetTenancyRequest { partition_group: group.to_owned(), tenancy: Some(convert::encode_tenancy(tenancy)) };
+        self.change(observed, request, |mut client, it| async move { client.set_tenancy(it).await }).await
     }
 
     /// Retires a member, or returns it to service.

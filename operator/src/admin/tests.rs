@@ -102,6 +102,10 @@ impl Admin for Member {
         Ok(Response::new(admin::SetDefaultPartitionGroupResponse {}))
     }
 
+    async fn set_tenancy(&self, _: Request<SetTenancyRequest>) -> Result<Response<admin::SetTenancyResponse>, Status> {
+        Err(Status::unimplemented("an earlier release"))
+    }
+
     async fn transfer_partition(
         &self,
         _: Request<TransferPartitionRequest>,
@@ -210,6 +214,8 @@ async fn the_operator_calls_members_over_mutual_tls() {
         AdminOutcome::Rejected("it holds data".to_owned())
     );
     assert_eq!(members_client.delete(&observed(ip), "data", true).await, AdminOutcome::Done);
+    let recorded = members_client.set_tenancy(&observed(ip), "data", Tenancy::default()).await;
+    assert_eq!(recorded, AdminOutcome::Rejected("an earlier release".to_owned()));
     let mut stream = members_client.watch_leader(&observed(ip), 5, "workers", "").await.expect("the stream opens");
     let leader_state = GroupLeader { member: Some("leader-of-workers".to_owned()), term: 7 };
     assert_eq!((stream.next().await, stream.next().await), (Ok(Some(leader_state)), Ok(None)));

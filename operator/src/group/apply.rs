@@ -3,6 +3,7 @@
 use coterie_crds::PartitionGroup;
 use coterie_operator_core::cluster::{ObservedState, ValidatedCluster};
 use coterie_operator_core::group::Decision;
+use coterie_operator_core::group::rules::{self, RulesObstacle};
 use coterie_operator_core::members::AdminOutcome;
 use coterie_operator_core::names;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -14,6 +15,25 @@ use super::dedicated;
 use crate::admin::MembersClient;
 use crate::kube_api::ClientExt as _;
 use crate::reconcile_error::Error;
+
+/// Brings the members' client rules and quota to the spec. Returns what prevents that.
+pub(super) async fn record_rules(
+    group: &PartitionGroup,
+    observed: &mut ObservedState,
+    members_client: &MembersClient,
+) -> Option<RulesObstacle> {
+    let tenancy = match rules::change(group, &observed.view) {
+        Ok(change) => change?,
+        Err(obstacle) => return Some(obstacle),
+    };
+
+    let outcome = members_client.set_tenancy(observed, group.group_name(), tenancy).await;
+    if outcome == AdminOutcome::Done {
+        // The group must not be ready for a moment if the members hold a former default.
+        observed.view = members_client.poll(observed).await;
+    }
+    RulesObstacle::from_outcome(&outcome)
+}
 
 /// Carries out a decision. Returns the outcome, and whether the finalizer was removed.
 pub(super) async fn apply(
@@ -52,6 +72,7 @@ pub(super) async fn apply(
             | Decision::Hibernated(_)
             | Decision::Settled(_)
             | Decision::WaitForPods(_)
+            | Decision::WaitForRules(_)
             | Decision::DeleteLater(_),
             _,
         ) => AdminOutcome::Done,

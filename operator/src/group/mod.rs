@@ -13,7 +13,7 @@ use coterie_operator_core::cluster::{
 };
 use coterie_operator_core::condition;
 use coterie_operator_core::group::status::{self, Rollout};
-use coterie_operator_core::group::{Decision, decide, decide_unreadable, group_name};
+use coterie_operator_core::group::{Decision, decide, decide_unreadable, tenant_status};
 use coterie_operator_core::members::AdminOutcome;
 use jiff::Timestamp;
 use kube::core::{DeserializeGuard, DynamicObject};
@@ -66,7 +66,7 @@ pub(crate) async fn reconcile(
     if group.metadata.deletion_timestamp.is_some() && !apply::has_finalizer(&group.metadata) {
         return Ok(Action::await_change());
     }
-    let (cluster, observed, members_client) = observe_cluster(client, identity, settings, group).await?;
+    let (cluster, mut observed, members_client) = observe_cluster(client, identity, settings, group).await?;
     let siblings: Vec<PartitionGroup> = groups
         .state()
         .into_iter()
@@ -82,13 +82,20 @@ pub(crate) async fn reconcile(
         apply::set_finalizer(client, &group.metadata, true).await?;
         return Ok(Action::await_change());
     }
-    let pods = match (&cluster, &group.spec.dedicated) {
-        (ReferencedCluster::Found(_, Some(cluster)), Some(options)) => {
-            Some(cluster.dedicated_to(group_name(group), options))
+    let obstacle = match &members_client {
+        Some(members_client) if decision.has_rules() && apply::has_finalizer(&group.metadata) => {
+            apply::record_rules(group, &mut observed, members_client).await
         }
         _ => None,
     };
-    let is_left_over = group.metadata.deletion_timestamp.is_some() && observed.view.group(group_name(group)).is_none();
+    let decision = decision.or_wait_for_rules(obstacle);
+    let pods = match (&cluster, &group.spec.dedicated) {
+        (ReferencedCluster::Found(_, Some(cluster)), Some(options)) => {
+            Some(cluster.dedicated_to(group.group_name(), options))
+        }
+        _ => None,
+    };
+    let is_left_over = group.metadata.deletion_timestamp.is_some() && observed.view.group(group.group_name()).is_none();
     let dedicated::Progress { pod_wait_reason, is_outdated, apply_result, has_more_steps } = match &pods {
         Some(pods) if apply::has_finalizer(&group.metadata) && decision.has_pods() && !is_left_over => {
             dedicated::ensure(client, pods, &observed, members_client.as_ref()).await?
@@ -115,7 +122,10 @@ pub(crate) async fn reconcile(
             rollout.restarting = progress::restarting(cluster, &observed, Timestamp::now());
         }
     }
-    let next = status::status(group, &decision, &outcome, &observed.view, &rollout, Timestamp::now());
+    let mut next = status::status(group, &decision, &outcome, &observed.view, &rollout, Timestamp::now());
+    if let ReferencedCluster::Found(object, _) = &cluster {
+        tenant_status::add_warning(&mut next, group, object, &observed.view, Timestamp::now());
+    }
     let is_settled = (condition::is_true(&next.conditions, ConditionType::Ready) && !has_more_steps)
         || matches!(decision, Decision::Hibernated(_));
     crate::status::update(client, group, &next, status::events(&previous, &next)).await.map_err(Error::WriteStatus)?;

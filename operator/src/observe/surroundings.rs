@@ -6,7 +6,6 @@ use coterie_crds::PartitionGroup;
 use coterie_crds::cluster::AssignedIds;
 use coterie_operator_core::cluster::observed::{Pod, UserBudget};
 use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, default_group, placement, pod};
-use coterie_operator_core::group::group_name;
 use coterie_operator_core::members::MembersView;
 use coterie_operator_core::ownership::{self, Owner, Ownership};
 use k8s_openapi::api::core::v1::{Node, Pod as PodObject};
@@ -81,8 +80,8 @@ pub(super) async fn oldest_group(
     let own = all
         .iter()
         .filter_map(|group| group.0.as_ref().ok())
-        .filter(|group| group.spec.cluster_ref.name == cluster.name && view.group(group_name(group)).is_some());
-    Ok(own.min_by_key(|group| group.creation_timestamp()).map(|group| group_name(group).to_owned()))
+        .filter(|group| group.spec.cluster_ref.name == cluster.name && view.group(group.group_name()).is_some());
+    Ok(own.min_by_key(|group| group.creation_timestamp()).map(|group| group.group_name().to_owned()))
 }
 
 /// Finds out by dry runs which IDs a pod must leave to the platform, while Kubernetes does not create the Cluster's pods.

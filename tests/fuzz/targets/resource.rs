@@ -10,7 +10,7 @@ use coterie_core::config::{Config, Overrides};
 use coterie_crds::{Cluster, PartitionGroup};
 use coterie_fuzz::Input;
 use coterie_operator_core::cluster::{ObservedState, OperatorSettings, configuration, plan, validate};
-use coterie_operator_core::group::{Decision, decide, group_name};
+use coterie_operator_core::group::{Decision, decide};
 use coterie_operator_core::members::MembersView;
 use serde_json::{Value, json};
 
@@ -63,7 +63,7 @@ fn partition_group(json: &[u8]) {
     let view = MembersView::new(Default::default());
     for cluster in [None, Some(&cluster)] {
         if let Decision::Apply(asked) = decide(&group, std::slice::from_ref(&group), cluster, &view) {
-            assert_eq!(asked.name, group_name(&group));
+            assert_eq!(asked.name, group.group_name());
         }
     }
 }

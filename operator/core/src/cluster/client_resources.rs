@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::LimitRange;
 use serde_json::Value;
 
 use super::validate::ValidatedCluster;
-use crate::quantity;
+use crate::quantity::{self, thousandths_of};
 
 /// No container starts with less memory. Such a limit lacks its unit, or has `m` for `Mi`.
 const MEMORY_LIMIT_MIN: &str = "6Mi";
@@ -17,10 +17,6 @@ const BOUNDS: [&str; 2] = ["requests", "limits"];
 /// Returns the annotation that overrides one amount, such as `coterie.dev/sidecar-memory-limit`.
 fn annotation(resource: &str, bound: &str) -> String {
     format!("coterie.dev/sidecar-{resource}-{}", bound.trim_end_matches('s'))
-}
-
-fn thousandths(amount: &Value) -> Option<u128> {
-    amount.as_str().map_or_else(|| quantity::thousandths(&amount.to_string()), quantity::thousandths)
 }
 
 fn fix(resource: &str, bound: &str) -> String {
@@ -44,7 +40,7 @@ pub(super) fn resolve(cluster: &ValidatedCluster, annotations: &Value, ranges: &
             let amount = &resources[bound][resource];
             let least = if (bound, resource) == ("limits", "memory") { MEMORY_LIMIT_MIN } else { "0" };
             // Kubernetes takes 0 as no limit.
-            let is_usable = thousandths(amount) == Some(0) || thousandths(amount) >= quantity::thousandths(least);
+            let is_usable = thousandths_of(amount) == Some(0) || thousandths_of(amount) >= quantity::thousandths(least);
             if !amount.is_null() && !is_usable {
                 let fix = fix(resource, bound);
                 return Err(format!(
@@ -54,7 +50,7 @@ pub(super) fn resolve(cluster: &ValidatedCluster, annotations: &Value, ranges: &
         }
 
         let [request, limit] = BOUNDS.map(|bound| resources[bound][resource].clone());
-        if !limit.is_null() && thousandths(&request) > thousandths(&limit) {
+        if !limit.is_null() && thousandths_of(&request) > thousandths_of(&limit) {
             match BOUNDS.map(own) {
                 [None, _] => resources["requests"][resource] = limit,
                 [Some(_), None] => resources["limits"][resource] = request,
@@ -79,7 +75,7 @@ fn check_range(resources: &Value, resource: &str, range: &LimitRange) -> Result<
         let [min, max] = [&rule.min, &rule.max].map(|all| Some(all.as_ref()?.get(resource)?.0.as_str()));
         for bound in BOUNDS {
             let amount = &resources[bound][resource];
-            let Some(value) = thousandths(amount) else { continue };
+            let Some(value) = thousandths_of(amount) else { continue };
             let allowed = match (min, max) {
                 (Some(min), _) if quantity::thousandths(min).is_some_and(|min| value < min) => {
                     format!("at least {min}")
@@ -94,7 +90,7 @@ fn check_range(resources: &Value, resource: &str, range: &LimitRange) -> Result<
         }
 
         let Some(ratio) = rule.max_limit_request_ratio.as_ref().and_then(|all| all.get(resource)) else { continue };
-        let [request, limit] = BOUNDS.map(|bound| thousandths(&resources[bound][resource]));
+        let [request, limit] = BOUNDS.map(|bound| thousandths_of(&resources[bound][resource]));
         let highest =
             request.zip(quantity::thousandths(&ratio.0)).map(|(request, ratio)| request.saturating_mul(ratio));
         if limit.zip(highest).is_some_and(|(limit, highest)| limit.saturating_mul(1_000) > highest) {

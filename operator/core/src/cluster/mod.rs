@@ -23,6 +23,7 @@ pub mod plan;
 pub mod pod;
 mod probes;
 pub mod progress;
+mod quotas;
 pub mod restore;
 pub mod rollout;
 pub mod status;

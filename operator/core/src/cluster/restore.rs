@@ -9,11 +9,11 @@
 //! A Job starts only while the members report that they await a restore. So a lost status never restores over data.
 //! A Job that fails or disappears after the members have committed the restore also leads to Restored.
 
-use coterie_crds::ClusterStatus;
 use coterie_crds::backup::BackupStorage;
 use coterie_crds::bootstrap::{BackupSource, RestoreStatus};
 use coterie_crds::conditions::ConditionType;
 use coterie_crds::reason::Reason;
+use coterie_crds::{ClusterStatus, PartitionGroup};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -163,6 +163,14 @@ fn next_job(
     if !missing.is_empty() {
         return Err(waiting(&format!("members have not joined yet ({})", missing.join(", "))));
     }
+    // The backup may be older than a group's rules.
+    let lacks_rules = |it: &&PartitionGroup| {
+        it.spec.clients.is_some() && observed.view.tenancy(it.group_name()).is_none_or(|it| it.clients.is_none())
+    };
+    if let Some(group) = own_groups(cluster, observed).find(lacks_rules) {
+        let name = group.metadata.name.as_deref().unwrap_or_default();
+        return Err(waiting(&format!("the rules of the PartitionGroup `{name}` are not in effect; see its status")));
+    }
     if rollout::outdated_count(observed) > 0 {
         return Err(waiting("its pods are being replaced"));
     }
@@ -198,17 +206,15 @@ fn locate<'a>(
     }
 }
 
+fn own_groups<'a>(cluster: &ValidatedCluster, observed: &'a ObservedState) -> impl Iterator<Item = &'a PartitionGroup> {
+    let groups = observed.restore.groups.iter();
+    groups.filter(|it| it.spec.cluster_ref.name == cluster.name && it.metadata.deletion_timestamp.is_none())
+}
+
 /// Returns the data members that do not run yet, dedicated ones included. A restore would place their replicas elsewhere.
 fn missing_members(cluster: &ValidatedCluster, observed: &ObservedState) -> Vec<String> {
-    let groups = observed
-        .restore
-        .groups
-        .iter()
-        .filter(|it| it.spec.cluster_ref.name == cluster.name && it.metadata.deletion_timestamp.is_none());
-    let dedicated = groups.filter_map(|group| {
-        let name = group.spec.name.as_ref().or(group.metadata.name.as_ref())?;
-        Some(cluster.dedicated_to(name, group.spec.dedicated.as_ref()?))
-    });
+    let dedicated = own_groups(cluster, observed)
+        .filter_map(|group| Some(cluster.dedicated_to(group.group_name(), group.spec.dedicated.as_ref()?)));
     let pods = dedicated
         .chain([cluster.clone()])
         .flat_map(|set| (0..set.replicas.min(set.data_pods().end)).map(move |index| set.pod(index)));

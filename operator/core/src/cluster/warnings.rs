@@ -1,12 +1,11 @@
 //! The condition Warning: things to change although the Cluster matches its spec.
 
 use coterie_core::config::log_level;
-use coterie_crds::conditions::ConditionType;
 use coterie_crds::reason::Reason;
 
 use super::observed::ObservedState;
 use super::validate::ValidatedCluster;
-use super::{budget, default_group, placement, probes, volumes};
+use super::{budget, default_group, placement, probes, quotas, volumes};
 use crate::condition::{ConditionUpdate, Warning};
 
 /// The clock skew above which the operator warns. No guarantee depends on synchronized clocks, but certificates are
@@ -31,12 +30,7 @@ pub(super) fn condition(cluster: &ValidatedCluster, observed: &ObservedState) ->
         volumes::warning(cluster, observed),
         unknown_log_level(cluster),
     ];
-    let found: Vec<Warning> = found.into_iter().flatten().collect();
-    let Some((reason, _)) = found.first() else {
-        return ConditionUpdate::new(ConditionType::Warning, false, Reason::NothingToSay, "there are no warnings");
-    };
-    let all: Vec<&str> = found.iter().map(|(_, message)| message.as_str()).collect();
-    ConditionUpdate::new(ConditionType::Warning, true, *reason, all.join(". "))
+    ConditionUpdate::warning(found.into_iter().flatten().chain(quotas::warnings(cluster, &observed.view)))
 }
 
 /// Warns of sidecars that the kernel killed. Kubernetes restarts the sidecar, and the application keeps running.

@@ -8,6 +8,7 @@ use coterie_crds::partition_group::{
     Replication,
 };
 
+use super::rules::{self, RulesObstacle};
 use crate::apply_result::ApplyResult;
 use crate::cluster::hibernation;
 use crate::cluster::observed::ObservedState;
@@ -34,6 +35,8 @@ pub enum Decision {
     Settled(GroupSpec),
     /// The group waits for its dedicated pods. Holds the cause.
     WaitForPods(String),
+    /// The members lack the client rules or the quota of the spec, so the group is neither created nor changed.
+    WaitForRules(RulesObstacle),
     /// The group must be deleted.
     Delete {
         /// The group's name in the Cluster.
@@ -51,6 +54,21 @@ impl Decision {
     /// Returns whether the group's dedicated pods, if it has any, are maintained.
     pub fn has_pods(&self) -> bool {
         !matches!(self, Self::Invalid(_) | Self::NameConflict(_) | Self::ClusterNotFound(_) | Self::RemoveFinalizer)
+    }
+
+    /// Returns whether the group's client rules and quota are maintained. A withdrawal must also work while another
+    /// field is invalid, or while the group's data blocks its deletion.
+    pub fn has_rules(&self) -> bool {
+        matches!(self, Self::Apply(_) | Self::Settled(_) | Self::Invalid(_) | Self::Delete { force: false, .. })
+    }
+
+    /// Replaces `Apply` and `Settled` with `WaitForRules` if there is an obstacle.
+    pub fn or_wait_for_rules(self, obstacle: Option<RulesObstacle>) -> Self {
+        match (self, obstacle) {
+            (Self::Apply(_) | Self::Settled(_), Some(obstacle)) => Self::WaitForRules(obstacle),
+            (Self::Invalid(cause), Some(obstacle)) => Self::Invalid(format!("{cause}; {}", obstacle.message)),
+            (decision, _) => decision,
+        }
     }
 
     /// Holds `Apply` back while the Cluster awaits a restore, which may bring the group.
@@ -72,11 +90,6 @@ impl Decision {
     }
 }
 
-/// Returns the name by which applications address a PartitionGroup.
-pub fn group_name(group: &PartitionGroup) -> &str {
-    group.spec.name.as_deref().or(group.metadata.name.as_deref()).unwrap_or_default()
-}
-
 /// Decides what to do for `group`. `siblings` are the PartitionGroups of its namespace, with or without `group`.
 /// `cluster` is the Cluster that it refers to, and `view` holds the reports of that Cluster's members.
 pub fn decide(
@@ -92,10 +105,11 @@ pub fn decide(
         // This object never created a group. The data under its name, if any, belongs to another object.
         (true, Some(_), _) | (true, _, None) => Decision::RemoveFinalizer,
         (true, None, Some(cluster)) if cluster.metadata.deletion_timestamp.is_some() => Decision::RemoveFinalizer,
+        (true, None, Some(cluster)) if profile(group, cluster).is_some() => Decision::RemoveFinalizer,
         (true, None, Some(cluster)) if hibernation::is_in_effect(cluster) => {
             Decision::DeleteLater(hibernated(cluster_name))
         }
-        (true, None, Some(_)) => delete(group_name(group), *deletion_policy, group.spec.dedicated.is_some(), view),
+        (true, None, Some(_)) => delete(group.group_name(), *deletion_policy, group.spec.dedicated.is_some(), view),
         (false, _, None) => Decision::ClusterNotFound(format!(
             "there is no Cluster `{cluster_name}` in this namespace; create it, or recreate the PartitionGroup with another spec.clusterRef"
         )),
@@ -125,8 +139,8 @@ fn delete(name: &str, policy: DeletionPolicy, has_pods: bool, view: &MembersView
     if !view.has_management_quorum() {
         return Decision::DeleteLater("the Cluster's management group is unavailable".to_owned());
     }
-    // Dedicated pods can exist without the group.
-    if view.group(name).is_none() && !has_pods {
+    // Dedicated pods and rules can exist without the group.
+    if view.group(name).is_none() && view.tenancy(name).is_none() && !has_pods {
         return Decision::RemoveFinalizer;
     }
     let force = match policy {
@@ -137,7 +151,11 @@ fn delete(name: &str, policy: DeletionPolicy, has_pods: bool, view: &MembersView
 }
 
 fn apply(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Decision {
-    let wanted = match validate(group, cluster, view) {
+    let validated = match profile(group, cluster) {
+        Some(profile) => validate_for_profile(group, profile).map(|()| None),
+        None => validate(group, cluster, view).map(Some),
+    };
+    let wanted = match validated {
         Ok(wanted) => wanted,
         Err(problems) => return Decision::Invalid(problems.join("; ")),
     };
@@ -153,6 +171,11 @@ fn apply(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Decis
             "the Cluster `{cluster_name}` has no management group with a quorum; see `kubectl describe cluster.coterie.dev {cluster_name}`"
         ));
     }
+    let Some(wanted) = wanted else {
+        // The Cluster maintains a profile's group, and this object only its rules.
+        let known = view.group(group.group_name()).map(|known| known.spec.clone());
+        return Decision::Settled(known.unwrap_or_default());
+    };
     match view.group(&wanted.name) {
         Some(known) if known.spec == wanted && known.state != "deleting" => Decision::Settled(wanted),
         _ => Decision::Apply(wanted),
@@ -219,13 +242,15 @@ fn validate(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Re
         raft,
         primary_backup,
         dedicated,
+        clients: _,
+        quota: _,
         deletion_policy: _,
     } = &group.spec;
     let protocol = match type_ {
         Protocol::Raft => members::RAFT,
         Protocol::PrimaryBackup => members::PRIMARY_BACKUP,
     };
-    let name = group_name(group);
+    let name = group.group_name();
     if name == SYSTEM || name.is_empty() {
         problems.push(
             "the name `system` is reserved for the management group: choose another metadata.name or spec.name"
@@ -291,17 +316,38 @@ fn validate(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Re
     })
 }
 
+/// Returns the Cluster's profile whose partition group has the name of `group`.
+fn profile(group: &PartitionGroup, cluster: &Cluster) -> Option<Profile> {
+    let profile = match group.group_name() {
+        CONSENSUS_GROUP => Profile::Consensus,
+        DATA_GRID_GROUP => Profile::DataGrid,
+        _ => return None,
+    };
+    cluster.spec.profiles.contains(&profile).then_some(profile)
+}
+
+/// Checks that an object with the rules of a profile's group does not describe another group.
+fn validate_for_profile(group: &PartitionGroup, profile: Profile) -> Result<(), Vec<String>> {
+    let PartitionGroupSpec { type_, partitions, raft, primary_backup, dedicated, .. } = &group.spec;
+    let protocol = if profile == Profile::Consensus { Protocol::Raft } else { Protocol::PrimaryBackup };
+    if *type_ == protocol && matches!((partitions, raft, primary_backup, dedicated), (None, None, None, None)) {
+        return Ok(());
+    }
+    Err(vec![format!(
+        "`{}` is the group of the Cluster's profile {profile:?}: recreate the PartitionGroup with only clusterRef, `type: {protocol:?}`, clients and quota, or with another name",
+        group.group_name()
+    )])
+}
+
 /// Returns why `group` cannot have its name: the Cluster's profile or an older PartitionGroup has it. A PartitionGroup
 /// that is being deleted keeps its name until it is gone.
 fn conflict(group: &PartitionGroup, siblings: &[PartitionGroup], cluster: Option<&Cluster>) -> Option<String> {
-    let name = group_name(group);
+    let name = group.group_name();
     let cluster_name = &group.spec.cluster_ref.name;
-    for (profile, profile_group) in [(Profile::Consensus, CONSENSUS_GROUP), (Profile::DataGrid, DATA_GRID_GROUP)] {
-        if name == profile_group && cluster.is_some_and(|cluster| cluster.spec.profiles.contains(&profile)) {
-            return Some(format!(
-                "the Cluster `{cluster_name}` has a partition group `{name}` from its profile {profile:?}; choose another spec.name"
-            ));
-        }
+    if let Some(profile) = cluster.and_then(|cluster| profile(group, cluster)).filter(|_| !rules::are_declared(group)) {
+        return Some(format!(
+            "the Cluster `{cluster_name}` has a partition group `{name}` from its profile {profile:?}; choose another spec.name, or set spec.clients or spec.quota to limit that group"
+        ));
     }
     let age = |group: &PartitionGroup| {
         (group.metadata.creation_timestamp.as_ref().map(|time| time.0), group.metadata.uid.clone())
@@ -309,7 +355,7 @@ fn conflict(group: &PartitionGroup, siblings: &[PartitionGroup], cluster: Option
     let is_same = |other: &&PartitionGroup| {
         other.metadata.uid != group.metadata.uid
             && other.spec.cluster_ref.name == *cluster_name
-            && group_name(other) == name
+            && other.group_name() == name
     };
     let older =
         siblings.iter().filter(is_same).filter(|other| age(other) < age(group)).min_by_key(|other| age(other))?;

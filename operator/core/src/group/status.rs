@@ -11,7 +11,9 @@ use coterie_crds::reason::Reason;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use super::decide::{Decision, group_name};
+use super::decide::Decision;
+use super::rules::{self, RulesObstacle};
+use super::tenant_status;
 use crate::condition::{self, ConditionUpdate, Event};
 use crate::members::{self, AdminOutcome, MembersView};
 
@@ -46,8 +48,9 @@ pub fn status(
         Decision::Apply(_)
         | Decision::Settled(_)
         | Decision::WaitForPods(_)
+        | Decision::WaitForRules(_)
         | Decision::Delete { .. }
-        | Decision::Invalid(_) => view.group(group_name(group)),
+        | Decision::Invalid(_) => view.group(group.group_name()),
         Decision::NameConflict(_)
         | Decision::ClusterNotFound(_)
         | Decision::ClusterNotReady(_)
@@ -55,7 +58,13 @@ pub fn status(
         | Decision::DeleteLater(_)
         | Decision::RemoveFinalizer => None,
     };
-    let service = service(decision, outcome, known, group).with_rollout(rollout, known);
+    let mut service = service(decision, outcome, known, group).with_rollout(rollout, known);
+    let held = tenant_status::held_defaults(view, |held| held.next_partition_group == group.group_name());
+    if let Some(message) =
+        held.filter(|_| service.ready.status == ConditionStatus::True && group.spec.clients.is_some())
+    {
+        service = service.not_ready("Pending", Reason::DefaultHeld, &message);
+    }
     let updates = vec![
         service.ready,
         service.available,
@@ -86,6 +95,11 @@ pub fn status(
         data_losses: partitions.iter().map(|partition| partition.data_losses).sum::<i64>().max(previous.data_losses),
         primitives: known.map_or(previous.primitives, |known| i64::try_from(known.primitives).unwrap_or(i64::MAX)),
         partitions,
+        default_for: match known.filter(|_| view.knows_members()) {
+            Some(known) => tenant_status::default_for(known, view),
+            None => previous.default_for.clone(),
+        },
+        usage: tenant_status::usage(known, previous.usage.as_ref(), now).filter(|_| rules::are_declared(group)),
         conditions: condition::conditions(updates, &previous.conditions, generation, now),
     }
 }
@@ -96,7 +110,9 @@ pub fn events(previous: &PartitionGroupStatus, next: &PartitionGroupStatus) -> V
         Some(ConditionType::Ready) => [Reason::Forming, Reason::RollingOut, Reason::Hibernated, Reason::Resuming]
             .into_iter()
             .all(|planned| condition.reason != planned),
-        Some(ConditionType::NameConflict | ConditionType::DeletionBlocked) => condition.status == "True",
+        Some(ConditionType::NameConflict | ConditionType::DeletionBlocked | ConditionType::Warning) => {
+            condition.status == "True"
+        }
         // False is worth an event only after True.
         Some(ConditionType::DataAtRisk) => {
             condition.status == "True" || condition::is_true(&previous.conditions, ConditionType::DataAtRisk)
@@ -208,6 +224,14 @@ fn service(
             available: ConditionUpdate::new(ConditionType::Available, false, Reason::Hibernated, cause),
             degraded: ConditionUpdate::new(ConditionType::Degraded, false, Reason::AsWanted, cause),
         },
+        (Decision::WaitForRules(RulesObstacle { reason, message }), _) => {
+            let service = waiting(known, group, *reason, message);
+            match reason {
+                Reason::InvalidSpec => ServiceStatus { phase: "Invalid", ..service },
+                Reason::Refused => ServiceStatus { phase: "Refused", ..service },
+                _ => service,
+            }
+        }
         (Decision::WaitForPods(cause), _) => waiting(known, group, Reason::PodsNotReady, cause),
         (Decision::Apply(_), AdminOutcome::RetryLater(cause)) if known.is_some() => {
             waiting(known, group, Reason::ChangeWaits, &format!("the change of the spec is not applied yet: {cause}"))

@@ -11,7 +11,7 @@ use coterie_operator_core::cluster::observed::Pod;
 use coterie_operator_core::cluster::plan::{self, DesiredPodSet};
 use coterie_operator_core::cluster::{ObservedState, ValidatedCluster, configuration};
 use coterie_operator_core::group::decide::pod_wait_reason;
-use coterie_operator_core::group::{Decision, decide, group_name};
+use coterie_operator_core::group::{Decision, decide};
 use coterie_operator_core::members::{Member, MembersView};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
@@ -30,7 +30,7 @@ fn pods(members: i32) -> ValidatedCluster {
     let mut group = group();
     group.spec.dedicated.as_mut().unwrap().members = members;
     validated(json!({"template": {"spec": {"containers": [{"name": "app", "image": "app:1"}]}}}))
-        .dedicated_to(group_name(&group), group.spec.dedicated.as_ref().unwrap())
+        .dedicated_to(group.group_name(), group.spec.dedicated.as_ref().unwrap())
 }
 
 /// Returns a state in which `count` dedicated pods run and `registered` have registered.
@@ -149,7 +149,7 @@ fn dedicated_pods_inherit_the_clusters_pull_secrets_and_volume_retention() {
     let cluster = validated(json!({"template": template, "storage": {"retention": "Delete"}}));
     let mut retaining = group();
     retaining.spec.dedicated.as_mut().unwrap().storage.retention = Retention::Retain;
-    let pods = cluster.dedicated_to(group_name(&retaining), retaining.spec.dedicated.as_ref().unwrap());
+    let pods = cluster.dedicated_to(retaining.group_name(), retaining.spec.dedicated.as_ref().unwrap());
     let set = plan::pod_set(&pods, &running(0, 0)).stateful_set;
     let pod = &set["spec"]["template"]["spec"];
     assert_eq!((&pod["imagePullSecrets"], pod.get("hostname")), (&json!([{"name": "key"}]), None));

@@ -56,6 +56,7 @@ pub fn partition(leader: Option<&str>, term: u64) -> Partition {
         in_sync: Vec::new(),
         data_losses: 0,
         read_only: String::new(),
+        memory_bytes: 0,
     }
 }
 
@@ -69,7 +70,14 @@ pub fn group(name: &str, states: Vec<Partition>) -> Group {
         min_in_sync: 1,
         is_asynchronous: false,
     };
-    Group { spec, sets: 1, state: "running".to_owned(), primitives: 0, states: (1..).zip(states).collect() }
+    Group {
+        spec,
+        sets: 1,
+        state: "running".to_owned(),
+        primitives: 0,
+        client_sidecars: 0,
+        states: (1..).zip(states).collect(),
+    }
 }
 
 pub fn pods(count: u32) -> Vec<String> {
@@ -99,6 +107,8 @@ pub fn member_report(groups: Vec<Group>) -> MemberReport {
         machine_version: None,
         awaits_restore: None,
         timeline: 0,
+        tenancies: BTreeMap::new(),
+        held_defaults: Vec::new(),
     }
 }
 

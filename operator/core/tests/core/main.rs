@@ -19,6 +19,7 @@ mod restore;
 mod rollout;
 mod samples;
 mod status;
+mod tenants;
 mod traces;
 mod upgrade;
 mod user_ids;

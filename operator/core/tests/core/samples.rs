@@ -9,6 +9,7 @@ use crate::fixtures::{healthy, settings};
 
 const CLUSTER: &str = include_str!("../../../../examples/manifests/cluster.yaml");
 const ALONE: &str = include_str!("../../../../examples/manifests/cluster-sidecars-alone.yaml");
+const TENANTS: &str = include_str!("../../../../examples/manifests/tenants.yaml");
 const JOB: &str = include_str!("../../../../examples/manifests/job-injected.yaml");
 const CLIENT: &str = include_str!("../../../../examples/manifests/deployment-client-sidecar.yaml");
 
@@ -18,7 +19,7 @@ fn documents(text: &str) -> Vec<Value> {
 
 #[test]
 fn every_cluster_and_partition_group_is_valid() {
-    for text in [CLUSTER, ALONE] {
+    for text in [CLUSTER, ALONE, TENANTS] {
         let documents = documents(text);
         let cluster: Cluster = serde_json::from_value(documents[0].clone()).unwrap();
         assert_eq!(validate(&cluster, &settings()).map(|cluster| cluster.voters), Ok(3), "{text}");

@@ -1,0 +1,113 @@
+//! The part of a PartitionGroup's status that reports on its client rules and its quota.
+
+use std::collections::BTreeSet;
+
+use coterie_crds::reason::Reason;
+use coterie_crds::tenancy::{Access, DefaultFor, Usage};
+use coterie_crds::{Cluster, PartitionGroup, PartitionGroupStatus};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use super::rules;
+use crate::condition::{self, ConditionUpdate, Warning};
+use crate::issue;
+use crate::members::{Group, HeldDefault, MembersView};
+use crate::ownership::Owner;
+
+/// How long the usage stays as it is. Each write of a status triggers a reconciliation, which would find new numbers.
+const USAGE_SECONDS: i64 = 10;
+/// The share of a quota from which the operator warns, as the alert does.
+const WARNING_PERCENT: u64 = 80;
+
+/// Returns the namespaces whose recorded default is this existing group.
+pub(super) fn default_for(known: &Group, view: &MembersView) -> Option<DefaultFor> {
+    let namespaces: BTreeSet<&str> = view.tenancy(&known.spec.name)?.default_namespaces().collect();
+    let namespaces: Vec<String> = namespaces.into_iter().map(str::to_owned).collect();
+    let cluster_id = view.cluster_id()?.to_owned();
+    (!namespaces.is_empty()).then_some(DefaultFor { cluster_id, namespaces })
+}
+
+/// Returns the usage. It keeps its last value while a partition has no leader.
+pub(super) fn usage(known: Option<&Group>, previous: Option<&Usage>, now: Timestamp) -> Option<Usage> {
+    let is_reported = |known: &&Group| known.is_complete() && known.states.values().all(|it| it.is_available());
+    let Some(known) = known.filter(is_reported) else { return previous.cloned() };
+
+    let number = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
+    let at = |last_update_time| Usage {
+        memory_bytes: number(known.states.values().map(|state| state.memory_bytes).sum()),
+        names: number(known.primitives),
+        client_sidecars: number(known.client_sidecars),
+        last_update_time,
+    };
+    let stays = |previous: &&Usage| {
+        let age_seconds = now.as_second() - previous.last_update_time.0.as_second();
+        age_seconds.abs() < USAGE_SECONDS || **previous == at(previous.last_update_time.clone())
+    };
+    Some(previous.filter(stays).cloned().unwrap_or_else(|| at(Time(now))))
+}
+
+/// Describes the matching namespaces that keep a former default, if there are any.
+pub(super) fn held_defaults(view: &MembersView, matches: impl Fn(&HeldDefault) -> bool) -> Option<String> {
+    let held = view.held_defaults().iter().filter(|held| matches(held));
+    let each: Vec<String> = held.map(|held| format!("{} keeps `{}`", held.namespace, held.partition_group)).collect();
+    let cause = "a namespace keeps its former default partition group while it has client sidecars";
+    let fix = "scale all its workloads with a sidecar to 0, and then back";
+    (!each.is_empty()).then(|| format!("{cause} ({}): {fix}", condition::list_some(&each, ", ")))
+}
+
+/// Adds the condition Warning to the status of a group with rules or a quota.
+pub fn add_warning(
+    status: &mut PartitionGroupStatus,
+    group: &PartitionGroup,
+    cluster: &Cluster,
+    view: &MembersView,
+    now: Timestamp,
+) {
+    if !rules::are_declared(group) {
+        return;
+    }
+
+    let name = group.group_name();
+    let found = [
+        status.usage.as_ref().and_then(|usage| filling_up(name, usage, view)),
+        not_admitted(group, cluster),
+        held_defaults(view, |held| held.partition_group == name).map(|message| (Reason::DefaultHeld, message)),
+    ];
+    let update = ConditionUpdate::warning(found.into_iter().flatten());
+    let previous = group.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    status.conditions.extend(condition::conditions(vec![update], previous, group.metadata.generation, now));
+}
+
+fn filling_up(name: &str, usage: &Usage, view: &MembersView) -> Option<Warning> {
+    let quota = view.tenancy(name)?.quota;
+    let resources = [
+        ("spec.quota.memory", usage.memory_bytes, quota.memory_bytes),
+        ("spec.quota.names", usage.names, quota.names.map(u64::from)),
+        ("spec.quota.clientSidecars", usage.client_sidecars, quota.client_sidecars.map(u64::from)),
+    ];
+    let high = resources.into_iter().filter_map(|(field, used, limit)| {
+        let percent = used.unsigned_abs().saturating_mul(100) / limit?.max(1);
+        (percent >= WARNING_PERCENT).then(|| format!("{percent}% of {field}"))
+    });
+    let high: Vec<String> = high.collect();
+
+    let message = || format!("the group uses {}: free some, or raise the quota", high.join(" and "));
+    (!high.is_empty()).then(|| (Reason::QuotaFillingUp, message()))
+}
+
+fn not_admitted(group: &PartitionGroup, cluster: &Cluster) -> Option<Warning> {
+    let owner = Owner::from(&cluster.metadata);
+    let granting = group.spec.clients.iter().flatten().filter(|rule| rule.access != Access::None);
+    let mut missing: BTreeSet<String> = granting.map(|rule| rule.namespace.clone()).collect();
+    missing.retain(|namespace| !issue::is_allowed(&owner, &cluster.spec.clients.namespaces, namespace));
+    if missing.is_empty() {
+        return None;
+    }
+
+    let message = format!(
+        "spec.clients names namespaces whose pods get no sidecar ({}): add them to spec.clients.namespaces of the Cluster `{}`",
+        condition::list_some(&Vec::from_iter(missing), ", "),
+        owner.name
+    );
+    Some((Reason::NamespaceNotAdmitted, message))
+}

@@ -1,0 +1,241 @@
+//! Client rules and quotas: the order in which they reach the members, and what the resources report.
+
+use coterie_core::version;
+use coterie_crds::reason::Reason;
+use coterie_crds::{ClusterStatus, PartitionGroup, PartitionGroupStatus};
+use coterie_operator_core::cluster::{ObservedState, restore};
+use coterie_operator_core::group::rules::{self, RulesObstacle};
+use coterie_operator_core::group::status::{self, Rollout};
+use coterie_operator_core::group::{Decision, decide, tenant_status};
+use coterie_operator_core::issue::{self, IssuePolicy};
+use coterie_operator_core::members::{AdminOutcome, HeldDefault, MemberReport, MembersView, SYSTEM};
+use coterie_operator_core::tenancy::{Access, ClientIdentity, Tenancy};
+use serde_json::{Value, json};
+
+use crate::fixtures::{self, cluster, observed, partition, pods, status_after, time, validated};
+
+fn group(name: &str, mut spec: Value) -> PartitionGroup {
+    (spec["clusterRef"], spec["type"]) = (json!({"name": "orders"}), json!("Raft"));
+    serde_json::from_value(json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec})).unwrap()
+}
+
+fn web() -> PartitionGroup {
+    group("web", json!({"clients": [{"namespace": "web", "default": true}], "quota": {"memory": "1M", "names": 10}}))
+}
+
+fn deleted(mut group: PartitionGroup) -> PartitionGroup {
+    group.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+    group
+}
+
+/// Returns the report of a member that has these groups, with their rules.
+fn report(groups: &[PartitionGroup]) -> MemberReport {
+    let running = |name| fixtures::group(name, vec![partition(Some("orders-1"), 2)]);
+    let mut report = fixtures::member_report(vec![running(SYSTEM)]);
+    report.machine_version = Some(version::TENANTS);
+    for group in groups {
+        let tenancy = rules::change(group, &view(&report)).unwrap();
+        report.tenancies.extend(tenancy.map(|tenancy| (group.group_name().to_owned(), tenancy)));
+        report.groups.push(running(group.group_name()));
+    }
+    report
+}
+
+fn view(report: &MemberReport) -> MembersView {
+    MembersView::new(pods(3).into_iter().map(|pod| (pod, Ok(report.clone()))).collect())
+}
+
+fn decision(group: &PartitionGroup, report: &MemberReport) -> Decision {
+    let view = &view(report);
+    decide(group, &[], Some(&cluster(json!({}))), view).or_wait_for_rules(rules::change(group, view).err())
+}
+
+fn status_at(group: &PartitionGroup, report: &MemberReport, second: i64) -> PartitionGroupStatus {
+    let (decision, view, now) = (&decision(group, report), &view(report), time(second));
+    let mut status = status::status(group, decision, &AdminOutcome::Done, view, &Rollout::default(), now);
+    tenant_status::add_warning(&mut status, group, &cluster(json!({"clients": {"namespaces": ["web"]}})), view, now);
+    status
+}
+
+#[track_caller]
+fn assert_reports(status: &PartitionGroupStatus, kind: &str, reason: Reason, part: &str) {
+    let found = status.conditions.iter().find(|condition| condition.type_ == kind).unwrap();
+    assert!(found.reason == reason && found.message.contains(part), "{found:?}");
+}
+
+#[test]
+fn rules_are_recorded_until_the_members_have_them() {
+    let tenancy = rules::change(&web(), &view(&report(&[]))).unwrap().unwrap();
+    let access = |namespace| tenancy.access(Some(&ClientIdentity::new(namespace, "default")));
+    assert_eq!((access("web"), access("shop")), (Access::Use, Access::None));
+    assert_eq!(rules::change(&web(), &view(&report(&[web()]))), Ok(None));
+}
+
+#[test]
+fn a_group_without_rules_asks_nothing_of_old_members_and_reports_nothing_more() {
+    let plain = [group("web", json!({}))];
+    let old = MemberReport { machine_version: None, ..report(&plain) };
+    assert_eq!(rules::change(&plain[0], &view(&old)), Ok(None));
+
+    let status = status_at(&plain[0], &old, 0);
+    assert!(status.conditions.iter().all(|condition| condition.type_ != "Warning"));
+    assert_eq!((status.usage, status.default_for), (None, None));
+}
+
+#[test]
+fn members_that_are_too_old_for_the_rules_do_not_get_the_group() {
+    for machine_version in [None, Some(version::TENANTS - 1)] {
+        let old = MemberReport { machine_version, ..report(&[]) };
+        assert!(matches!(decision(&web(), &old), Decision::WaitForRules(_)));
+        assert_reports(&status_at(&web(), &old, 0), "Ready", Reason::MembersTooOld, "maxMachineVersion");
+    }
+}
+
+#[test]
+fn a_group_is_not_created_after_a_failure_to_record_its_rules() {
+    for outcome in [AdminOutcome::Rejected(String::new()), AdminOutcome::RetryLater(String::new())] {
+        let decided = decision(&web(), &report(&[])).or_wait_for_rules(RulesObstacle::from_outcome(&outcome));
+        assert!(matches!(decided, Decision::WaitForRules(_)), "{decided:?}");
+    }
+}
+
+#[test]
+fn only_an_annotation_opens_a_group_that_has_rules() {
+    let (closed, mut plain) = (report(&[web()]), group("web", json!({"clients": null})));
+    assert_reports(&status_at(&plain, &closed, 0), "Ready", Reason::InvalidSpec, "coterie.dev/open");
+
+    let emptied = rules::change(&group("web", json!({"clients": []})), &view(&closed));
+    assert_eq!(emptied.unwrap().unwrap().clients, Some(Vec::new()));
+
+    plain.metadata.annotations = Some([("coterie.dev/open".to_owned(), "True".to_owned())].into());
+    assert_eq!(rules::change(&plain, &view(&closed)), Ok(Some(Tenancy::default())));
+}
+
+#[test]
+fn a_right_is_withdrawn_although_another_field_is_invalid() {
+    let (running, edited) = (report(&[web()]), group("web", json!({"clients": [], "replicas": 5})));
+    let decided = decision(&edited, &running);
+    assert!(matches!(decided, Decision::Invalid(_)) && decided.has_rules(), "{decided:?}");
+    assert!(rules::change(&edited, &view(&running)).unwrap().is_some());
+}
+
+#[test]
+fn every_spelling_of_a_memory_quota_gives_the_same_bytes() {
+    for memory in [json!("4Gi"), json!("4096Mi"), json!("4.0Gi"), json!("4294967296"), json!(4_u64 << 30)] {
+        let change = rules::change(&group("web", json!({"quota": {"memory": memory}})), &view(&report(&[])));
+        assert_eq!(change.unwrap().unwrap().quota.memory_bytes, Some(4 << 30), "{memory}");
+    }
+}
+
+#[test]
+fn a_mistake_in_the_rules_names_its_field() {
+    for (spec, field) in [
+        (json!({"clients": [{"namespace": "web"}, {"namespace": "web", "access": "Read"}]}), "spec.clients[1]"),
+        (
+            json!({"clients": [{"namespace": "web", "serviceAccounts": ["system:serviceaccount:web:a"]}]}),
+            "spec.clients[0]",
+        ),
+        (json!({"quota": {"memory": "100Ei"}}), "spec.quota.memory"),
+    ] {
+        assert_reports(&status_at(&group("web", spec), &report(&[]), 0), "Ready", Reason::InvalidSpec, field);
+    }
+}
+
+#[test]
+fn a_restore_waits_for_the_rules() {
+    let mut awaiting = MemberReport { awaits_restore: Some(true), ..report(&[]) };
+    let starts = |report: &MemberReport| {
+        let mut observed = ObservedState { view: view(report), ..observed() };
+        observed.restore.groups.push(web());
+        let cluster = validated(json!({"bootstrap": {"backup": {"storage": {"url": "s3://b"}}}}));
+        restore::decide(&cluster, &observed, &ClusterStatus::default(), time(0)).unwrap().job.is_some()
+    };
+    assert!(!starts(&awaiting));
+
+    let tenancy = rules::change(&web(), &view(&awaiting)).unwrap().unwrap();
+    awaiting.tenancies.insert("web".to_owned(), tenancy);
+    assert!(starts(&awaiting));
+}
+
+#[test]
+fn rules_are_deleted_although_their_group_was_never_created() {
+    let only_rules = MemberReport { tenancies: report(&[web()]).tenancies, ..report(&[]) };
+    assert!(matches!(decision(&deleted(web()), &only_rules), Decision::Delete { .. }));
+}
+
+#[test]
+fn an_object_limits_the_group_of_a_profile_but_never_changes_or_deletes_it() {
+    let running = report(&[group("raft", json!({}))]);
+    let limits = group("raft", json!({"clients": [], "replicas": 1, "deletionPolicy": "Delete"}));
+    assert!(matches!(decision(&limits, &running), Decision::Settled(_)));
+    assert_eq!(decision(&deleted(limits), &running), Decision::RemoveFinalizer);
+
+    let dedicated = group("raft", json!({"clients": [], "dedicated": {}}));
+    assert_reports(&status_at(&dedicated, &running, 0), "Ready", Reason::InvalidSpec, "profile Consensus");
+}
+
+#[test]
+fn a_new_pod_waits_until_this_cluster_has_the_default_of_its_namespace() {
+    let owner = validated(json!({})).owner();
+    let check = |id, groups: &[PartitionGroup], namespace| issue::check_default(&owner, Some(id), groups, namespace);
+    assert!(check("c1", &[web()], "web").unwrap_err().contains("-n shop partitiongroup web"));
+    assert_eq!(check("c1", &[web()], "blog"), Ok(()));
+
+    let recorded = PartitionGroup { status: Some(status_at(&web(), &report(&[web()]), 0)), ..web() };
+    let groups = [group("copy", json!({"clients": web().spec.clients})), recorded];
+    assert_eq!(check("c1", &groups, "web"), Ok(()));
+    assert!(check("re-created", &groups, "web").is_err());
+}
+
+#[test]
+fn a_renewal_waits_only_if_the_cluster_was_created_again() {
+    const CREATED: i64 = 1_800_000_000;
+    let cluster = serde_json::from_value(json!({"creationTimestamp": time(CREATED).to_string()})).unwrap();
+    let policy = IssuePolicy::from_spec(&json!({}));
+    let held_until = [0, CREATED - 1 + policy.certificate_seconds, CREATED + policy.certificate_seconds];
+    assert_eq!(held_until.map(|until| issue::is_first_certificate(&cluster, &policy, until)), [true, true, false]);
+}
+
+#[test]
+fn a_group_is_not_ready_while_its_namespace_keeps_another_default() {
+    let mut running = report(&[web()]);
+    let [namespace, partition_group, next_partition_group] = ["web", "raft", "web"].map(str::to_owned);
+    running.held_defaults.push(HeldDefault { namespace, partition_group, next_partition_group });
+    assert_reports(&status_at(&web(), &running, 0), "Ready", Reason::DefaultHeld, "web keeps `raft`");
+}
+
+#[test]
+fn a_full_group_warns_and_stays_ready_and_writes_do_not_rewrite_its_status_at_once() {
+    let mut running = report(&[web()]);
+    let empty = status_at(&web(), &running, 0);
+    let web = PartitionGroup { status: Some(empty.clone()), ..web() };
+    assert_eq!(status_at(&web, &running, 60), empty);
+
+    running.groups[1].states.get_mut(&1).unwrap().memory_bytes = 950_000;
+    assert_eq!(status_at(&web, &running, 1), empty);
+
+    let full = status_at(&web, &running, 15);
+    assert_reports(&full, "Warning", Reason::QuotaFillingUp, "95% of spec.quota.memory");
+    assert_eq!((full.phase.as_str(), full.usage.unwrap().memory_bytes), ("Running", 950_000));
+}
+
+#[test]
+fn a_rule_for_a_namespace_that_the_cluster_does_not_admit_is_reported() {
+    let clients = ["shop", "web", "wbe"].map(|namespace| json!({"namespace": namespace}));
+    let status = status_at(&group("web", json!({"clients": clients})), &report(&[]), 0);
+    assert_reports(&status, "Warning", Reason::NamespaceNotAdmitted, "(wbe)");
+}
+
+#[test]
+fn a_cluster_warns_of_quotas_that_do_not_protect_its_tenants() {
+    for (quota, reason) in [
+        (json!({"memory": "96Mi", "names": 10}), "NothingToSay"),
+        (json!({"memory": "100Mi", "names": 10}), "QuotasExceedCapacity"),
+        (json!({"memory": "1Mi", "names": 100_000}), "QuotasExceedCapacity"),
+        (json!({"names": 10}), "QuotaMissing"),
+    ] {
+        let view = view(&report(&[web(), group("raft", json!({"quota": quota}))]));
+        let status = status_after(&ClusterStatus::default(), json!({}), &ObservedState { view, ..observed() }, 0);
+        assert_eq!(fixtures::condition(&status, "Warning").1, reason, "{quota}");
+    }
+}
