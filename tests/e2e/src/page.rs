@@ -71,7 +71,7 @@ mod tests {
 
     use super::*;
 
-    const PAGES: [&str; 17] = [
+    const PAGES: [&str; 19] = [
         "docs/quickstart-kubernetes.md",
         "docs/operations/backup-and-recovery.md",
         "docs/operations/backups-on-kubernetes.md",
@@ -83,8 +83,10 @@ mod tests {
         "docs/operations/losses.md",
         "docs/operations/monitoring.md",
         "docs/operations/production.md",
+        "docs/operations/quotas.md",
         "docs/operations/scaling.md",
         "docs/operations/security.md",
+        "docs/operations/tenants.md",
         "docs/operations/troubleshooting.md",
         "docs/operations/uninstall.md",
         "docs/operations/upgrade.md",

@@ -151,7 +151,7 @@ pub(super) fn apply_example(context: &Context<'_>, file: &str) -> Result<()> {
     context.kube.apply(&read_example(context, file)?).with_context(|| format!("apply {file}")).map(drop)
 }
 
-fn read_example(context: &Context<'_>, file: &str) -> Result<String> {
+pub(super) fn read_example(context: &Context<'_>, file: &str) -> Result<String> {
     let path = repository()?.join("examples/manifests").join(file);
     let text = std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
     Ok(text.replace(EXAMPLE_IMAGE, context.installation.image()))

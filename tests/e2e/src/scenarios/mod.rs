@@ -30,6 +30,7 @@ mod restore;
 mod rights;
 mod rollouts;
 mod spring;
+mod tenants;
 mod upgrade;
 mod validation;
 mod votes;
@@ -523,6 +524,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     clients::CLIENTS_AFTER_RESTORE,
     clients::FORCED_RELEASE,
     clients::OPERATOR_MEMORY,
+    tenants::TENANTS,
+    tenants::TENANTS_ADDED_LATER,
     platform::ASSIGNED_USER,
     platform::CRASH_LOOP_DRAIN,
     scenario(
