@@ -21,6 +21,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use coterie_core::command::{Absence, Command, GroupOp, GroupView, Presence};
+use coterie_core::machine::ClaimRef;
+use coterie_core::rights::Action;
 use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, version};
 use coterie_env::Env;
 use futures_util::stream::{self, Stream};
@@ -183,7 +185,7 @@ impl Presences {
         let existing = table.memberships.get(&address).and_then(|members| members.get(&id)).cloned();
         if existing.is_none() && table.is_closed {
             drop(table);
-            self.remove_unowned_member(join, id);
+            self.remove_unowned_member(join, id, session);
             return Err(shutting_down());
         }
         let membership = existing.unwrap_or_else(|| {
@@ -281,9 +283,19 @@ impl Presences {
                 self.leave_in_background(membership, None)
             }
             (Err(_), Some(membership)) => membership.reinstate(),
-            (_, None) => {}
+            (Ok(_), None) => self.0.router.audit(Action::RemoveForeignMember, partition, &format!("group/{group}")),
+            (Err(_), None) => {}
         }
         left.map(|(revision, _)| revision)
+    }
+
+    /// Returns whether a member or a leadership of this group is on this sidecar.
+    pub(crate) fn holds(&self, address: &GroupAddress, claim: ClaimRef<'_>) -> bool {
+        match claim {
+            ClaimRef::Member(_, member) => self.find(address, member).is_some(),
+            ClaimRef::Leadership(..) => self.members(address).iter().any(|membership| membership.elected().0),
+            _ => false,
+        }
     }
 
     /// Returns, as promises, the states of the local memberships in a group, ordered by member ID, or of `only` one.
