@@ -1,6 +1,7 @@
 //! `coterie status`, `members` and `partitions`: the cluster as one sidecar sees it.
 
-use coterie_client::{Client, LookAlikeNames, Status, StatusPartition};
+use coterie_client::{Client, LookAlikeNames, QuotaUsage, Status, StatusPartition};
+use coterie_core::quota::format_bytes;
 use serde_json::{Value, json};
 
 use crate::output::Format;
@@ -23,11 +24,17 @@ pub async fn run(client: &Client, section: Section, format: Format) -> anyhow::R
     let mut json = to_json(&status);
     let (text, json) = match section {
         Section::All => {
-            let (names, default) = tokio::try_join!(client.look_alike_names(), client.default_partition_group())?;
+            let (names, default, usage) =
+                tokio::try_join!(client.look_alike_names(), client.default_partition_group(), client.quotas())?;
             let headline = format!("{}\ndefault partition group: {}", headline(&status), or_dash(&default));
             json["default_partition_group"] = default.into();
             json["look_alike_names"] = names.iter().map(look_alike_json).collect();
-            ([headline, members(&status), partitions(&status), look_alikes(&names)].join("\n\n"), &json)
+            json["quotas"] = usage.iter().map(quota_json).collect();
+
+            let mut sections =
+                vec![headline, members(&status), partitions(&status), quotas(&usage), look_alikes(&names)];
+            sections.retain(|section| !section.is_empty());
+            (sections.join("\n\n"), &json)
         }
         Section::Members => (members(&status), &json["members"]),
         Section::Partitions => (partitions(&status), &json["partition_groups"]),
@@ -90,6 +97,24 @@ fn partitions(status: &Status) -> String {
         }
     }
     partitions.trim_fmt()
+}
+
+/// Formats the quotas. Returns an empty string if there are none.
+fn quotas(usage: &[QuotaUsage]) -> String {
+    if usage.is_empty() {
+        return String::new();
+    }
+    let mut table = table(&["PARTITION GROUP", "QUOTA", "USED", "LIMIT", "REACHED"]);
+    for QuotaUsage { partition_group, resource, used, limit, .. } in usage {
+        let amount = |value: u64| if resource == "memory" { format_bytes(value) } else { value.to_string() };
+        table.add_row([partition_group, resource, &amount(*used), &amount(*limit), yes_no(used >= limit)]);
+    }
+    table.trim_fmt()
+}
+
+fn quota_json(QuotaUsage { partition_group, resource, used, limit, .. }: &QuotaUsage) -> Value {
+    let [used, limit] = [used, limit].map(u64::to_string);
+    json!({"partition_group": partition_group, "resource": resource, "used": used, "limit": limit})
 }
 
 /// Formats the names that look alike. Returns an empty string if there are none.
@@ -203,6 +228,17 @@ mod tests {
             partitions(&status.into()).contains("member-2")
         };
         assert_eq!([true, false].map(shows_leader), [true, false]);
+    }
+
+    #[test]
+    fn a_quota_shows_its_usage_and_whether_it_is_reached() {
+        let usage = [("memory", 3 << 19, 32 << 20), ("names", 2_000, 2_000)].map(|(resource, used, limit)| {
+            v1::QuotaUsage { partition_group: "shop".into(), resource: resource.into(), used, limit }.into()
+        });
+        let words = quotas(&usage).split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.ends_with("shop memory 1.5 MiB 32 MiB no shop names 2000 2000 yes"), "{words}");
+        assert_eq!(quota_json(&usage[0])["used"], "1572864");
+        assert_eq!(quotas(&[]), "");
     }
 
     #[test]

@@ -90,6 +90,18 @@ groups:
         annotations:
           summary: The data of {{ $labels.namespace }}/{{ $labels.pod }} takes {{ $value | humanizePercentage }} of its memory budget.
 
+      - alert: CoterieQuotaFillingUp
+        expr: |
+          max by (namespace, coterie_cluster, partition_group, resource) (
+            coterie_quota_used{job="coterie-sidecars"} / coterie_quota_limit{job="coterie-sidecars"}
+          ) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.partition_group }} of {{ $labels.namespace }}/{{ $labels.coterie_cluster }} uses
+            {{ $value | humanizePercentage }} of its {{ $labels.resource }} quota.
+
       - alert: CoterieVolumeFillingUp
         expr: |
           min by (namespace, coterie_cluster, pod) (

@@ -36,10 +36,10 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), certificate })
     }
 
-    /// Writes a certificate for the DNS name `role`, and its key, into `directory`.
-    pub(super) fn issue(&self, role: &str, directory: &Path) -> Result<(), Error> {
+    /// Writes a certificate for these DNS names, and its key, into `directory`.
+    pub(super) fn issue(&self, names: Vec<String>, directory: &Path) -> Result<(), Error> {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::new(vec![role.to_owned()])?;
+        let mut params = CertificateParams::new(names)?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.issuer)?;

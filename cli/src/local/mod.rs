@@ -36,8 +36,10 @@ use std::process::ExitStatus;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use coterie_core::config::builder::{Builder, Member, Security};
+use coterie_core::certificate::sidecar_names;
+use coterie_core::config::builder::{Builder, Member, Profile, Security};
 use coterie_core::registry::MemberKind;
+use coterie_core::tenancy::ClientIdentity;
 
 use crate::admin::{AdminAccess, MEMBER_DNS_NAME};
 use certificates::Authority;
@@ -86,7 +88,7 @@ impl LocalCluster {
         let sidecar = sidecar::find(plan.sidecar.as_deref())?;
         let (home, temporary) = create_home(&plan.home)?;
         let authority = Authority::create(&home)?;
-        authority.issue(certificates::OPERATOR_DNS_NAME, &home.join("tls"))?;
+        authority.issue(vec![certificates::OPERATOR_DNS_NAME.to_owned()], &home.join("tls"))?;
         let mut members = Vec::new();
         for (index, name) in plan.members.iter().enumerate() {
             members.push(Arc::new(allocate_member(&home, name, plan.api_ports, index)?));
@@ -135,6 +137,24 @@ impl LocalCluster {
         locked(&self.members).push(Arc::new(member));
         locked(&self.processes).push(None);
         Ok(index)
+    }
+
+    /// Like [`LocalCluster::add`], for a client sidecar with the certificate that the operator issues to a pod.
+    pub fn add_client(
+        &self,
+        name: &str,
+        identity: &ClientIdentity,
+        configure: impl FnOnce(Builder) -> Builder,
+    ) -> Result<usize, Error> {
+        let index = self.add(name, name, |_, builder| configure(builder.profile(Profile::Client)))?;
+        self.issue_client_certificate(index, Some(identity))?;
+        Ok(index)
+    }
+
+    /// Replaces a client sidecar's certificate with one that is bound to its name.
+    pub fn issue_client_certificate(&self, index: usize, identity: Option<&ClientIdentity>) -> Result<(), Error> {
+        let client = self.member(index);
+        self.authority.issue(sidecar_names(certificates::CLIENT_DNS_NAME, &client.name, identity), &client.directory)
     }
 
     /// Sets an environment variable of members that start afterwards.
@@ -330,7 +350,7 @@ impl LocalCluster {
             .as_ref()
             .is_ok_and(|config| config.local.kind == MemberKind::Ephemeral && config.local.address.is_none());
         let role = if is_client { certificates::CLIENT_DNS_NAME } else { MEMBER_DNS_NAME };
-        self.authority.issue(role, &member.directory)?;
+        self.authority.issue(vec![role.to_owned()], &member.directory)?;
 
         let declared = config.map(|config| config.partition_groups).unwrap_or_default();
         let declared = declared.into_keys().map(|name| name.to_string()).collect();

@@ -61,6 +61,14 @@ impl Client {
     pub async fn default_partition_group(&self) -> Result<String, Error> {
         Ok(self.read_status().await?.default_partition_group)
     }
+
+    /// Returns the quotas of the partition groups, with their usage.
+    ///
+    /// # Errors
+    /// As for [`Client::status`].
+    pub async fn quotas(&self) -> Result<Vec<crate::status::QuotaUsage>, Error> {
+        Ok(self.read_status().await?.quotas.into_iter().map(Into::into).collect())
+    }
 }
 
 #[cfg(test)]

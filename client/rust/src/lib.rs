@@ -85,7 +85,7 @@ pub use queue::waiting::{WaitingTask, WaitingTasks};
 pub use queue::{CompleteWhen, Consumer, MemberEnd, Queue, QueueInfo, SubmitOptions, Submitted, Task, To};
 pub use request_id::RequestId;
 pub use retry::RetryPolicy;
-pub use status::{Status, StatusMember, StatusPartition, StatusPartitionGroup};
+pub use status::{QuotaUsage, Status, StatusMember, StatusPartition, StatusPartitionGroup};
 pub use subscription::Subscription;
 pub use terms::TermRecord;
 pub use types::{

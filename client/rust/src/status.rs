@@ -90,6 +90,26 @@ pub struct StatusPartition {
     pub leaving: Vec<String>,
 }
 
+/// One quota of a partition group. Returned by [`crate::Client::quotas`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QuotaUsage {
+    /// The partition group's name.
+    pub partition_group: String,
+    /// `memory`, `names` or `client_sidecars`.
+    pub resource: String,
+    /// The usage; of memory, in bytes.
+    pub used: u64,
+    /// The usage from which on more is refused.
+    pub limit: u64,
+}
+
+impl From<v1::QuotaUsage> for QuotaUsage {
+    fn from(v1::QuotaUsage { partition_group, resource, used, limit }: v1::QuotaUsage) -> Self {
+        Self { partition_group, resource, used, limit }
+    }
+}
+
 impl From<v1::StatusResponse> for Status {
     fn from(status: v1::StatusResponse) -> Self {
         let v1::StatusResponse {
@@ -104,6 +124,7 @@ impl From<v1::StatusResponse> for Status {
             start_counter,
             look_alike_names: _,
             default_partition_group: _,
+            quotas: _,
         } = status;
         Self {
             member,

@@ -126,7 +126,8 @@ codes! {
     LimitReached = "limit_reached", 8, 429, Later;
     /// The partition's replicas are short of memory or disk space, or have used up a disk quota. Nothing was applied.
     /// The message names the members and what they lack. Reads, watches, deletions, sessions and elections continue.
-    /// [Capacity](../operations/capacity.md) says which writes stop when.
+    /// [Capacity](../operations/capacity.md) says which writes stop when. A partition group at its
+    /// [memory quota](../operations/quotas.md) returns this code too, with what takes the space.
     ///
     /// **What to do:** delete data, drain queues, or give those members a higher memory limit or a larger volume.
     /// Writes resume by themselves once there is space.
@@ -194,12 +195,12 @@ codes! {
     /// **What to do:** stop the process that runs on the copy. Never clone a volume to add a member: start it on an
     /// empty volume, under its own name.
     DirectoryCopied = "directory_copied", 9, 409, Never;
-    /// The caller is not allowed to do this. On the application API, the token is missing or the request has a [foreign
-    /// `Host` or `Origin`](api.md#browsers). On the peer port, the certificate has the wrong role: a client cannot
-    /// vote, and only the operator may use the admin service.
+    /// The caller is not allowed to do this. On the application API, the token is missing, the request has a [foreign
+    /// `Host` or `Origin`](api.md#browsers), or the sidecar lacks the [right](rights.md) in the partition group. On the
+    /// peer port, the certificate has the wrong role: a client cannot vote, and only the operator may use the admin service.
     ///
-    /// **What to do:** send the token, extend `api.allowed-hosts` or `api.allowed-origins`, or use a certificate with
-    /// the right role.
+    /// **What to do:** send the token, extend `api.allowed-hosts` or `api.allowed-origins`, change the partition group's
+    /// `clients`, or use a certificate with the right role.
     Forbidden = "forbidden", 7, 403, Never;
     /// A bug, or a fault of the host. The message and the sidecar's log say more.
     ///

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::code::Rejection;
 use crate::ids::{
-    ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, QueueId, RequestId, Revision, SessionId, TaskId,
+    ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, Primitive, QueueId, RequestId, Revision, SessionId,
+    TaskId,
 };
 use crate::primary_backup::Configuration;
 use crate::registry::{PartitionGroupRecord, PrimitiveRecord};
@@ -144,6 +145,17 @@ pub enum Command {
     },
     /// Drops the deduplication state that is older than the retry window. The partition's leader proposes it.
     ExpireResults,
+    /// Drops what a partition retains beyond its share of a quota. The partition's leader proposes it.
+    Trim(Trim),
+}
+
+/// What [`Command::Trim`] drops.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trim {
+    /// Empty groups and maps. One that is in use again stays.
+    pub names: Vec<Primitive>,
+    /// The size down to which read results, and unread small ones, are dropped.
+    pub result_bytes: u64,
 }
 
 impl Command {
@@ -159,6 +171,7 @@ impl Command {
             Self::Schedule { queue: _, name: _, op } => op.version(),
             Self::ExpireEntries => version::TRANSACTIONS,
             Self::ExpireResults => version::RESULT_EXPIRY,
+            Self::Trim(_) => version::TENANTS,
             Self::OpenSession { .. }
             | Self::CloseSession(_)
             | Self::ExpireSessions(_)
@@ -192,6 +205,8 @@ impl Command {
                 | RegistryOp::Retire { member: _, is_retired: _ }
                 | RegistryOp::MoveReplicas(_)
                 | RegistryOp::SetZone { .. }
+                | RegistryOp::SetTenancy { .. }
+                | RegistryOp::RegisterClient { .. }
                 | RegistryOp::SetDefaultGroup { .. }
                 | RegistryOp::Reconfigure { partition: _, request: _ } => true,
                 RegistryOp::CreatePartitionGroup(_)
@@ -208,6 +223,7 @@ impl Command {
             | Self::Lock { name: _, op: _ }
             | Self::Queue { id: _, op: _ }
             | Self::ExpireResults
+            | Self::Trim(_)
             | Self::ExpireEntries
             | Self::Schedule { .. }
             | Self::FencedMap { name: _, fence: _, op: _ } => false,

@@ -7,11 +7,14 @@
 //! | [`command`] | the machine's commands, queries, replies and events, and their encoding |
 //! | [`registry`] | the management group's state: members, partition groups and primitives |
 //! | [`routing`] | the partition in which a primitive lives |
+//! | [`tenancy`] | the rules and the quota of a partition group |
 //! | [`placement`] | the members that host a partition's replicas |
 //! | [`primary_backup`] | the replication protocol of in-memory partitions |
 //! | [`recovery`] | the partitions that have lost their quorum |
 //! | [`timeline`] | the range of terms, tokens and revisions of a restored cluster |
 //! | [`capacity`] | the writes that a member rejects when memory or disk space runs short |
+//! | [`quota`] | the writes that a partition group rejects at its memory quota |
+//! | [`certificate`], [`rights`] | whom a certificate identifies, and what each call takes |
 //! | [`config`] | the configuration file, and the builder behind it |
 //! | [`cron`], [`due_times`] | recurring times, and the due times for which a schedule submits a task |
 //! | [`version`] | machine versions |
@@ -19,6 +22,7 @@
 //! | [`code`] | error codes |
 
 pub mod capacity;
+pub mod certificate;
 pub mod chunks;
 pub mod code;
 pub mod command;
@@ -33,9 +37,12 @@ pub mod names;
 pub mod numbers;
 pub mod placement;
 pub mod primary_backup;
+pub mod quota;
 pub mod recovery;
 pub mod registry;
+pub mod rights;
 pub mod routing;
+pub mod tenancy;
 pub mod timeline;
 pub mod validate;
 pub mod version;

@@ -251,6 +251,17 @@ pub const WATCHER_QUEUE_MAX: usize = 1_024;
 /// The size of the events that may wait for one slow watcher. Exceeded: it gets `resync`.
 pub const WATCHER_QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+// ## Quotas
+
+/// The empty groups, and the empty maps, that a partition may keep under the smallest memory quota. Exceeded: the longest
+/// unused ones are deleted.
+pub const QUOTA_UNUSED_NAMES_MIN: usize = 1_000;
+/// The empty groups or maps that are deleted at once. Each time, client sidecars look their names up again.
+pub const NAMES_PER_TRIM: usize = 500;
+/// The read results, and the unread small ones, that a partition may keep under the smallest memory quota. Exceeded: the
+/// oldest are dropped.
+pub const QUOTA_RESULTS_BYTES_MIN: u64 = 256 * 1024;
+
 // ## Cluster
 
 /// The members of one cluster. Below machine version 8, client sidecars count too. Exceeded: `limit_reached`.
@@ -259,6 +270,12 @@ pub const CLUSTER_MEMBERS_MAX: usize = 1_000;
 pub const CLIENT_SIDECARS_MAX: usize = 50_000;
 /// The partition groups of one cluster. Exceeded: `limit_reached`.
 pub const PARTITION_GROUPS_MAX: usize = 64;
+/// The partition groups with rules or a quota, including those that are not created yet. Exceeded: `limit_reached`.
+pub const TENANCIES_MAX: usize = 128;
+/// The namespaces and ServiceAccounts that the rules of one partition group name. Exceeded: `invalid_argument`.
+pub const CLIENT_RULES_MAX: usize = 256;
+/// How long a member follows its rules for client sidecars without news from the management group. Exceeded: `no_quorum`.
+pub const RULES_AGE_MS_MAX: u64 = 30_000;
 /// The partitions of one partition group. Each costs CPU on every replica. Exceeded: `invalid_argument`.
 pub const PARTITIONS_MAX: u32 = 128;
 /// The recorded primitives of one cluster: groups, maps, and in-memory locks that were created explicitly. Every member

@@ -1,4 +1,4 @@
-//! Advice for a string that was given where an integer is expected.
+//! Numbers with units: sizes, and advice for a string that was given where an integer is expected.
 
 const UNITS_MS: [(&[&str], f64); 5] = [
     (&["ms"], 1.0),
@@ -36,6 +36,26 @@ fn duration_ms(mut rest: &str) -> Option<f64> {
         rest = tail;
     }
     total
+}
+
+/// Parses a size such as `32Mi`, `1.5 GiB` or `500MB`. A bare `m` is no unit, because Kubernetes reads it as a thousandth.
+pub(crate) fn size_bytes(text: &str) -> Option<u64> {
+    let text = text.trim();
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+    let unit = Some(unit.trim_start()).filter(|unit| *unit != "m")?.to_ascii_lowercase();
+
+    let factor: u64 = match unit.strip_suffix('b').unwrap_or(&unit) {
+        "" => return number.parse().ok(),
+        "k" => 1_000,
+        "m" => 1_000_000,
+        "g" => 1_000_000_000,
+        "ki" => 1 << 10,
+        "mi" => 1 << 20,
+        "gi" => 1 << 30,
+        _ => return None,
+    };
+    let bytes = number.parse::<f64>().ok()? * factor as f64;
+    (bytes < u64::MAX as f64).then(|| bytes.round() as u64)
 }
 
 #[cfg(test)]

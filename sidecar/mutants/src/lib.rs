@@ -109,6 +109,14 @@ pub enum Mutant {
     SkipOnReconnect,
     /// A client sidecar does not reopen a reverse link that has ended.
     AbandonReverseLink,
+    /// A leader expires a session as soon as it denies its keep-alive.
+    EndWithdrawnSession,
+    /// A leader confirms the keep-alives of a sidecar that has lost its right.
+    ConfirmDeniedKeepAlive,
+    /// A client sidecar that may only read gets the right to write.
+    LetReaderWrite,
+    /// A replica that loads a snapshot drops the rules in it.
+    ForgetRulesInSnapshot,
 }
 
 impl Mutant {
@@ -141,8 +149,12 @@ impl Mutant {
     pub const CLIENTS: [Self; 4] =
         [Self::MissForcedRelease, Self::TrustUnansweredKeepAlive, Self::SkipOnReconnect, Self::AbandonReverseLink];
 
+    /// Those of [`Mutant::ALL`] that need a simulation with rules for client sidecars.
+    pub const TENANTS: [Self; 4] =
+        [Self::EndWithdrawnSession, Self::ConfirmDeniedKeepAlive, Self::LetReaderWrite, Self::ForgetRulesInSnapshot];
+
     /// Bugs that the simulator detects.
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 38] = [
         Self::AcknowledgeBeforeFlush,
         Self::SkipFence,
         Self::SkipCondition,
@@ -177,6 +189,10 @@ impl Mutant {
         Self::TrustUnansweredKeepAlive,
         Self::SkipOnReconnect,
         Self::AbandonReverseLink,
+        Self::EndWithdrawnSession,
+        Self::ConfirmDeniedKeepAlive,
+        Self::LetReaderWrite,
+        Self::ForgetRulesInSnapshot,
     ];
 }
 

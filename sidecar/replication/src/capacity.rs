@@ -222,6 +222,11 @@ impl FootprintMeter {
         reading.footprint
     }
 
+    /// Returns the last measurement.
+    pub(crate) fn last(&self) -> Footprint {
+        self.reading().as_ref().map(|reading| reading.footprint).unwrap_or_default()
+    }
+
     fn record(&self, reading: &mut FootprintReading, footprint: Footprint) {
         let before =
             std::mem::replace(reading, FootprintReading { footprint, ..FootprintReading::default() }).footprint;

@@ -65,7 +65,7 @@ pub use error::{Error, ProposeError};
 pub use event_hub::{EncodedEvent, WatchItem};
 pub use key::{generation_of, storage_key};
 pub use options::{InitialState, MemoryOptions, Options, SNAPSHOT_ENTRIES};
-pub use partition::{Partition, Read, ReadKind};
+pub use partition::{MemoryQuota, Partition, Read, ReadKind};
 #[cfg(feature = "sim")]
 pub use raft::LogEntry;
 pub use raft::copied::{continue_replica, discard_replica, voted_timeline};

@@ -13,6 +13,11 @@
 //!
 //! An entry that is in flight for longer than a lease stops blocking the queue. Its leader has lost the quorum, and
 //! rejects the next entry with that reason.
+//!
+//! The partitions of a process share its log and its links, where each entry delays those behind it. A *paced* partition
+//! keeps its backlog in its own queue instead, and has one entry in flight. A large entry also leaves work behind: the
+//! slower follower's flush, the next log segment, snapshots. So a full queue then pauses for the entry's time in flight,
+//! once for each [`ENTRY_BYTES_TARGET`] of its size.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -39,6 +44,8 @@ const ENTRY_BYTES_TARGET: usize = 256 * 1024;
 pub(crate) const ENTRY_COMMANDS_MAX: u64 = 2 * ENTRY_COMMANDS_TARGET as u64;
 /// The most entries in flight at once. That many full entries keep a slow disk and a slow network busy.
 const ENTRIES_IN_FLIGHT_MAX: usize = 16;
+/// The longest pause of a paced partition. It bounds what pacing costs with distant replicas or a slow disk.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// The outcome of each command of a batch, in order, or the error that applies to all of them.
 pub(crate) type BatchResult = Result<Vec<(Revision, Outcome)>, ProposeError>;
@@ -72,6 +79,10 @@ struct Queue {
     in_flight: usize,
     /// When the newest entry in flight was proposed.
     last_proposed: Option<Instant>,
+    is_paced: bool,
+    /// The pause after the newest entry in flight, as a multiple of its time in flight.
+    pause_factor: u32,
+    paused_until: Option<Instant>,
     closed: bool,
 }
 
@@ -113,7 +124,7 @@ impl InFlightBatch {
 
 impl Drop for InFlightBatch {
     fn drop(&mut self) {
-        self.proposer.lock().in_flight -= 1;
+        self.proposer.lock().finish_entry();
         self.proposer.wake.notify_one();
     }
 }
@@ -160,6 +171,14 @@ impl Queue {
         true
     }
 
+    fn finish_entry(&mut self) {
+        self.in_flight -= 1;
+        if let factor @ 1.. = std::mem::take(&mut self.pause_factor) {
+            let pause = self.last_proposed.map(|proposed| (proposed.elapsed() * factor).min(PAUSE_MAX));
+            self.paused_until = pause.map(|pause| Instant::now() + pause);
+        }
+    }
+
     /// Takes the batches of the next entry if one is due. Otherwise returns the latest time at which it will be due, or
     /// `None` for an empty queue.
     fn take(&mut self, now: Instant, stall_timeout: Duration) -> Result<Vec<PendingBatch>, Option<Instant>> {
@@ -167,13 +186,19 @@ impl Queue {
             return Err(None);
         }
         let is_full = self.commands >= FULL_COMMANDS || self.bytes >= FULL_BYTES;
+        if let Some(until) = self.paused_until.filter(|until| is_full && *until > now) {
+            return Err(Some(until));
+        }
+
+        let may_pipeline = is_full && !self.is_paced && self.in_flight < ENTRIES_IN_FLIGHT_MAX;
         let until =
             self.last_proposed.filter(|_| self.in_flight > 0).map(|last_proposed| last_proposed + stall_timeout);
         if let Some(until) = until.filter(|until| *until > now)
-            && !(is_full && self.in_flight < ENTRIES_IN_FLIGHT_MAX)
+            && !may_pipeline
         {
             return Err(Some(until));
         }
+
         let (mut merged, mut commands, mut bytes) = (Vec::<PendingBatch>::new(), 0, 0);
         while commands < ENTRY_COMMANDS_TARGET
             && bytes < ENTRY_BYTES_TARGET
@@ -199,6 +224,9 @@ impl Queue {
         }
         self.in_flight += 1;
         self.last_proposed = Some(now);
+        if self.is_paced {
+            self.pause_factor = u32::try_from(bytes / ENTRY_BYTES_TARGET).expect("flow control bounds an entry");
+        }
         Ok(merged)
     }
 }
@@ -206,6 +234,11 @@ impl Queue {
 impl Proposer {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().expect("the lock is not poisoned")
+    }
+
+    /// Sets whether the following entries are paced.
+    pub(crate) fn set_paced(&self, is_paced: bool) {
+        self.lock().is_paced = is_paced;
     }
 
     /// Queues a batch. Returns `None` if the proposer is closed.
@@ -338,6 +371,44 @@ mod tests {
         assert_eq!(fixture.take().0, 0);
         in_flight.pop();
         assert_eq!(fixture.take().0, FULL_COMMANDS);
+    }
+
+    #[test]
+    fn a_paced_partition_has_one_entry_in_flight() {
+        let mut fixture = Fixture::new();
+        fixture.proposer.set_paced(true);
+        fixture.queue(2 * ENTRY_COMMANDS_TARGET, 10);
+        let (_, first) = fixture.take();
+        assert_eq!(fixture.take().0, 0);
+        drop(first);
+        assert_eq!(fixture.take().0, ENTRY_COMMANDS_TARGET, "no pause follows small commands");
+    }
+
+    /// Returns a fixture whose entry of three times the target size has just completed after `in_flight`.
+    async fn after_a_large_entry(is_paced: bool, in_flight: Duration) -> Fixture {
+        let mut fixture = Fixture::new();
+        fixture.proposer.set_paced(is_paced);
+        fixture.queue(1, 3 * ENTRY_BYTES_TARGET);
+        let (_, _entry) = fixture.take();
+        tokio::time::advance(in_flight).await;
+        fixture
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_full_queue_of_a_paced_partition_pauses_after_a_large_entry() {
+        let (quick, slow) = (Duration::from_millis(4), Duration::from_secs(3));
+        for (is_paced, in_flight, next_bytes, pause) in [
+            (true, quick, FULL_BYTES, 3 * quick),
+            (true, slow, FULL_BYTES, PAUSE_MAX),
+            (true, quick, FULL_BYTES - 1, Duration::ZERO),
+            (false, quick, FULL_BYTES, Duration::ZERO),
+        ] {
+            let mut fixture = after_a_large_entry(is_paced, in_flight).await;
+            let completed = Instant::now();
+            fixture.queue(1, next_bytes);
+            fixture.proposer.next_batches(STALL_TIMEOUT).await;
+            assert_eq!(completed.elapsed(), pause, "paced: {is_paced}, {in_flight:?}, then {next_bytes} bytes");
+        }
     }
 
     #[test]

@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use coterie_core::command::{Command, LockOp, LockRequestState, LockRequestView, Reply, Share};
 use coterie_core::machine::lock;
+use coterie_core::rights::Action;
 use coterie_core::{ErrorCode, LockName, PartitionId, Rejection, RequestId, Revision, Token};
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
@@ -317,9 +318,7 @@ impl Locks {
         let granted = async {
             if state == LockRequestState::Waiting {
                 let granted = tokio::time::timeout(until.remaining(env), Box::pin(self.wait_for_grant(&guard))).await;
-                if !granted.map_err(|_| lock::held_error(&guard.key.lock))? {
-                    return Err(guard.key.token_unknown());
-                }
+                granted.map_err(|_| lock::held_error(&guard.key.lock))??;
             }
             // The session's deadline may have passed since the grant. Without a keep-alive in time,
             // `TokenState::promise` rejects.
@@ -328,7 +327,7 @@ impl Locks {
                 status.valid_until_ms > env.clock.monotonic_ms() || is_on(Mutant::GrantPastDeadline)
             });
             let _ = tokio::time::timeout(until.remaining(env).max(deadline.remaining(env)), confirmed).await;
-            Ok(())
+            Ok::<_, Rejection>(())
         };
         tokio::select! {
             granted = granted => granted?,
@@ -476,7 +475,7 @@ impl Locks {
 
         let released = self.0.router.write(request, partition, command, deadline).await;
         if released.is_ok() && !is_local {
-            tracing::info!(%partition, %lock, token = token.0, "lock released for another sidecar's client");
+            self.0.router.audit(Action::ReleaseForeignLock, partition, &format!("lock/{lock}"));
         }
         match released.as_ref().map_err(|rejection| rejection.code) {
             Ok(_) | Err(ErrorCode::TokenUnknown) => _ = self.remove_token(&key),

@@ -388,6 +388,12 @@ impl Tasks {
                         return;
                     }
                 }
+                Err(rejection) if rejection.code == ErrorCode::Forbidden => {
+                    // The waiting producers read the status, and so learn of the denial. Consumers last with their session.
+                    if let Some(feed) = self.feeds().get_mut(&address) {
+                        feed.waiting.clear();
+                    }
+                }
                 Err(rejection) => tracing::debug!(queue = %address.queue, %rejection, "queue watch failed"),
             }
             if self.remove_if_idle(&address) {

@@ -49,6 +49,8 @@ pub const TOPOLOGIES_AT_ONCE: usize = 50;
 pub const TOPOLOGY_PAUSE_MS: u64 = 50;
 /// How long a status waits for what only other sidecars know.
 pub const STATUS_CALL_MS_MAX: u64 = 300;
+/// How often a member asks for the usage of the partitions that share a quota with its own, and trims those that it leads.
+pub const QUOTA_INTERVAL_MS: u64 = 1_000;
 /// Absent client sidecars that are unregistered at once.
 pub const UNREGISTER_BATCH_MAX: usize = 256;
 /// A route that has been silent for this long is pinged. It is longer than the interval between hellos.
@@ -143,6 +145,16 @@ pub const FAILED_REPLICA_MS: u64 = 10_000;
 pub const WATCH_RECONNECT_MS: u64 = 500;
 /// The longest backoff before a watch tries another replica, before the wait for its slot.
 pub const WATCH_BACKOFF_MS_MAX: u64 = 1_000;
+/// How often a member checks that it may still rely on its rules, for the watches that it serves.
+pub const RULES_CHECK_MS: u64 = 5_000;
+/// The period in which the audit lines are bounded.
+pub const AUDIT_WINDOW_MS: u64 = 10_000;
+/// The lines of one namespace in that period: so many denials, and so many destructive calls.
+pub const AUDIT_LINES_MAX: usize = 50;
+/// The budgets of audit lines: two for each partition group. Further namespaces share one.
+pub const AUDIT_BUDGETS_MAX: usize = 128;
+/// The length of a field in an audit line. A denied call has not been validated.
+pub const AUDIT_FIELD_BYTES_MAX: usize = 1_024;
 /// Bytes of the watched entries that a sidecar without a replica keeps for later watchers. Beyond that, each downloads
 /// its own snapshot.
 pub const WATCHED_ENTRIES_BYTES_MAX: usize = 16 * 1024 * 1024;

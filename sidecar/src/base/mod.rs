@@ -1,5 +1,6 @@
 //! Small types that every layer uses. They import no other layer.
 
+pub(crate) mod audit;
 pub mod deadline;
 pub mod error;
 pub mod identity;

@@ -1,6 +1,7 @@
 //! The state that a member's cluster duties share. It holds no group memberships, locks, tasks or services.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use coterie_core::config::Config;
@@ -33,6 +34,9 @@ use crate::transport::issued::IssuedCertificate;
 /// The declared partition groups that this process has seen, each with the registry's `unknown_generations` and
 /// timeline at that time. If such a group is missing, it was deleted, unless a recovery or a restore has changed those.
 pub(crate) type SeenGroups = BTreeMap<PartitionGroupName, (u64, Timeline)>;
+
+/// The partition groups whose declared rules this process has tried to record: when, as in [`SeenGroups`], or why it failed.
+pub(crate) type RecordedRules = BTreeMap<PartitionGroupName, Result<(u64, Timeline), String>>;
 
 /// Why the process must exit.
 #[derive(Clone)]
@@ -68,6 +72,9 @@ pub(crate) struct Parts {
     pub(crate) failed: watch::Sender<Option<ExitReason>>,
     pub(crate) seen_groups: Mutex<SeenGroups>,
     pub(crate) sent_views: SentViews,
+    pub(crate) recorded_rules: Mutex<RecordedRules>,
+    /// Until when the view's rules may be followed, by the monotonic clock. 0 until this run has registered.
+    pub(crate) rules_valid_until_ms: AtomicU64,
     pub(crate) staged_replicas: Mutex<StagedReplicas>,
     pub(crate) awaited_copies: Mutex<BTreeMap<PartitionId, String>>,
 }
@@ -244,6 +251,11 @@ impl ClusterContext {
     pub(crate) fn founders(&self) -> Vec<MemberName> {
         let reported = self.0.issued.as_ref().map(|issued| issued.voters()).unwrap_or_default();
         if reported.is_empty() || self.0.config.management.is_none() { self.listed_voters().to_vec() } else { reported }
+    }
+
+    /// Locks the outcomes of recording the file's rules.
+    pub(crate) fn recorded_rules(&self) -> MutexGuard<'_, RecordedRules> {
+        self.0.recorded_rules.lock().expect("no panic while the lock is held")
     }
 
     /// Returns the storage, if this member has a volume.

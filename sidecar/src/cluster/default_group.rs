@@ -29,6 +29,15 @@ fn is_generated(config: &Config) -> bool {
     matches!(config.security, Security::Issued(_))
 }
 
+/// Returns whether `next` gives a tenant's sidecar another default than the one that it has used. The registry holds the
+/// default for registered sidecars, but this one may have been cut off for so long that it was unregistered.
+pub(super) fn is_moved(context: &ClusterContext, known: &ClusterRegistry, next: &ClusterRegistry) -> bool {
+    let file = from_config(context.config());
+    let is_tenant = context.is_client() && (known.has_rules() || next.has_rules());
+    let Some(next) = routing::default_group(next, file.as_ref()).filter(|_| is_tenant) else { return false };
+    routing::resolve(known, file.as_ref(), None).is_ok_and(|used| used != *next)
+}
+
 /// Records the configured default once the cluster accepts it, and warns if the cluster has a different one.
 pub(super) async fn follow(context: ClusterContext) {
     let Some(file) = from_config(context.config()) else { return };
@@ -41,7 +50,9 @@ pub(super) async fn follow(context: ClusterContext) {
         });
         let view = changed.await;
         known.clone_from(&view.registry.default_group);
-        if let Some(recorded) = known.as_ref().filter(|recorded| **recorded != file.name) {
+        // The operator's file names the cluster's default, which that of a namespace replaces.
+        let is_tenant = file.is_generated && context.is_client() && view.registry.has_rules();
+        if let Some(recorded) = known.as_ref().filter(|recorded| **recorded != file.name && !is_tenant) {
             tracing::warn!(
                 file = %file.name,
                 cluster = %recorded,

@@ -5,6 +5,7 @@ use coterie_core::{Revision, command, version};
 use coterie_proto::peer;
 use tonic::Status;
 
+use super::tenancy::{self, Viewer};
 use super::{memory_management, registry_changes};
 use crate::cluster::context::ClusterContext;
 use crate::routing::cluster_view::RegistryView;
@@ -13,29 +14,50 @@ use crate::transport::client::to_wire;
 /// Answers a sidecar that polls for the view. It gets only the changes if it has a view that this member has sent.
 pub(crate) fn serve(
     context: &ClusterContext,
+    viewer: &Viewer,
     request: peer::DirectoryRequest,
 ) -> Result<peer::DirectoryResponse, Status> {
-    let view = context.cluster_view().view().map_err(|rejection| Status::unavailable(rejection.message))?;
+    let rules_valid_ms = tenancy::remaining_ms(context);
+    let view = tenancy::view_for(context, viewer)?;
     if view.is_partial {
         return Err(Status::unavailable("a client sidecar has only a part of the registry"));
     }
 
-    let mut response = without_registry(context, &view);
+    let mut response = peer::DirectoryResponse { rules_valid_ms, ..without_registry(context, &view) };
     // Forks of an in-memory management group count the same revisions.
     let is_known = (view.revision.0.max(1)..).contains(&request.known_revision) && view.leader_epoch.is_none();
     if !is_known && request.known_revision != u64::MAX {
         let takes_changes = request.machine_version >= version::REGISTRY_CHANGES && has_changes(&view);
         let base = takes_changes.then(|| context.0.sent_views.advance(Revision(request.known_revision), &view));
-        (response.directory, response.changes_since) = match base.flatten() {
-            Some(base) => (registry_changes::encode(&base.registry, &view.registry).into(), base.revision.0),
-            None => (encode(&view.registry), 0),
-        };
+        let base = base.flatten().map(|base| RegistryView { registry: shown_to(viewer, &base.registry), ..*base });
+        set_registry(&mut response, base.as_ref(), &shown_to(viewer, &view.registry));
     }
     if request.machine_version < view.machine_version {
         // The caller stops at a version that it lacks. A member that is too old is refused in its hello.
         response.machine_version = version::required_of_client(view.machine_version);
     }
     Ok(response)
+}
+
+pub(super) fn shown_to(viewer: &Viewer, registry: &ClusterRegistry) -> ClusterRegistry {
+    match viewer {
+        Viewer::Member => registry.clone(),
+        Viewer::Client(identity) => registry.shown_to(identity.as_ref()),
+    }
+}
+
+/// Puts a registry into a response: the changes since `base`, or all of it.
+pub(super) fn set_registry(
+    response: &mut peer::DirectoryResponse,
+    base: Option<&RegistryView>,
+    registry: &ClusterRegistry,
+) {
+    (response.directory, response.changes_since) = match base {
+        Some(base) => (registry_changes::encode(&base.registry, registry).into(), base.revision.0),
+        None => (encode(registry), 0),
+    };
+    response.tenants = registry_changes::encode_tenants(base.map(|base| &base.registry), registry).into();
+    response.default_partition_group = registry.default_group.clone().map(|name| name.0);
 }
 
 /// Returns whether a view can be followed by its changes: its revision identifies it on every member.
@@ -57,6 +79,8 @@ pub(super) fn without_registry(context: &ClusterContext, view: &RegistryView) ->
     peer::DirectoryResponse {
         directory: bytes::Bytes::new(),
         changes_since: 0,
+        tenants: bytes::Bytes::new(),
+        rules_valid_ms: 0,
         leading: leading.collect(),
         cluster_id: view.cluster_id.to_be_bytes().to_vec().into(),
         revision: view.revision.0,

@@ -7,14 +7,10 @@ use coterie_core::registry::PartitionGroupRecord;
 use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, PartitionGroupName, Rejection, version};
 
+use super::declared_rules;
 use crate::base::deadline::Deadline;
 use crate::cluster::context::ClusterContext;
 use crate::routing::cluster_view::RegistryView;
-
-/// Returns a value that changes when the registry may have lost partition groups that nobody deleted.
-fn history(view: &RegistryView) -> (u64, Timeline) {
-    (view.registry.unknown_generations, Timeline::of(view.revision))
-}
 
 /// Returns the reason if the cluster must have no partition groups but those of a backup.
 pub(crate) fn awaited_restore(context: &ClusterContext, view: &RegistryView) -> Option<&'static str> {
@@ -33,18 +29,19 @@ pub(crate) fn awaited_restore(context: &ClusterContext, view: &RegistryView) -> 
 pub(crate) fn uncreated<'a>(context: &'a ClusterContext, view: &RegistryView) -> Option<&'a PartitionGroupName> {
     let seen = context.seen_groups();
     let is_uncreated = |name: &&PartitionGroupName| {
-        !view.registry.partition_groups.contains_key(*name) && seen.get(*name) != Some(&history(view))
+        !view.registry.partition_groups.contains_key(*name) && seen.get(*name) != Some(&view.history())
     };
     context.config().partition_groups.keys().find(is_uncreated)
 }
 
-/// Creates each configured partition group once all its members are registered.
+/// Creates each configured partition group once all its members are registered, and its rules are recorded.
 pub(super) async fn declare_partition_groups(context: &ClusterContext) {
+    Box::pin(declared_rules::record_file(context)).await;
     let Ok(view) = context.cluster_view().view() else { return };
     if awaited_restore(context, &view).is_some() {
         return;
     }
-    let history = history(&view);
+    let history = view.history();
     let mut declared: Vec<_> = context.config().partition_groups.iter().collect();
     // The default comes first: until it is recorded, a sidecar without a configured default uses the only existing
     // group.
@@ -58,7 +55,8 @@ pub(super) async fn declare_partition_groups(context: &ClusterContext) {
             }
             continue;
         }
-        if context.seen_groups().get(name) == Some(&history) {
+        if context.seen_groups().get(name) == Some(&history) || declared_rules::pending(context, &view, name).is_some()
+        {
             continue;
         }
         let candidates: Option<Vec<Candidate>> =

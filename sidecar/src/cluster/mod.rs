@@ -15,7 +15,9 @@
 //! | `directory`, `topology`, `subscription` | serve the view to other sidecars; push its changes to client sidecars; receive those |
 //! | `replicas`, `cleanup`, `reconfiguration` | open, close, delete and move the replicas that the registry assigns |
 //! | `duties`, `groups`, `default_group`, `balance`, `versions` | periodic work, mostly of the management group's leader |
+//! | `declared_rules`, `tenancy` | record the rules of tenants; decide whether this member's copy of them is current |
 //! | `names` | keep the registry's records of groups and maps in step with the partitions |
+//! | `quotas`, `replica_reports` | hold partition groups to their memory quotas; ask other members about their replicas |
 //! | `replacement`, `recovery` | replace a lost data directory; continue after the loss of a majority |
 //! | `restore`, `staging` | take over the partitions of a backup |
 //! | `copies` | continue from copied volumes |
@@ -32,6 +34,7 @@ mod cleanup;
 pub(crate) mod clients;
 pub mod context;
 pub(crate) mod copies;
+pub(crate) mod declared_rules;
 pub(crate) mod default_group;
 pub(crate) mod directory;
 mod duties;
@@ -39,6 +42,7 @@ pub(crate) mod groups;
 pub mod memory_management;
 mod names;
 mod quorum;
+mod quotas;
 pub(crate) mod readiness;
 mod reconfiguration;
 pub(crate) mod recovery;
@@ -48,11 +52,13 @@ mod registry_changes;
 mod registry_sync;
 pub(crate) mod remote_status;
 mod replacement;
+mod replica_reports;
 mod replicas;
 pub(crate) mod restore;
 mod staging;
 pub mod status;
 mod subscription;
+pub(crate) mod tenancy;
 pub(crate) mod topology;
 pub(crate) mod versions;
 pub(crate) mod voters;
@@ -78,6 +84,7 @@ pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
     if !registration::register(&context).await {
         return;
     }
+    tenancy::confirm_at_registration(&context);
     context.set_state(SidecarState::Running);
     match context.is_client() {
         true => context.peers().spawn_until_stop("duties", Box::pin(clients::run_duties(context.clone()))),
@@ -88,6 +95,9 @@ pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
     if !context.is_client() {
         context.peers().spawn_until_stop("evict-names", Box::pin(names::evict_unused(context.clone())));
         context.peers().spawn_until_stop("record-names", Box::pin(names::record_used(context.clone())));
+        context.peers().spawn_until_stop("quota-names", Box::pin(names::evict_for_quotas(context.clone())));
+        context.peers().spawn_until_stop("quota-usage", Box::pin(quotas::follow_usage(context.clone())));
+        context.peers().spawn_until_stop("quota-trim", Box::pin(quotas::trim_retained(context.clone())));
     }
     on_running();
     registry_sync::apply_views(context).await;

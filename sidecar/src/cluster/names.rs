@@ -2,12 +2,13 @@
 //!
 //! | who | when | what |
 //! |---|---|---|
-//! | the management group's leader | the registry is nearly full | evicts the oldest records of unused names |
+//! | the management group's leader | the registry, or a quota of names, is nearly full | evicts the oldest records of unused names |
 //! | a partition's leader | the partition or the registry has changed | records the names that are in use without a record |
 //!
 //! Neither touches a partition's state. So a use that races with an eviction loses nothing, and is recorded again.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use coterie_core::command::{NameUsage, RegistryOp};
@@ -67,7 +68,8 @@ async fn evict_beyond(kept: usize, views: &ClusterView, requests: &impl Eviction
     loop {
         let view = views.wait_for(is_crowded).await;
         let is_leading = requests.leads_management_group();
-        let evicted = if is_leading { evict_oldest(requests, &view).await } else { 0 };
+        let live = || view.registry.primitives.iter().filter(|(_, record)| !record.is_deleted).collect();
+        let evicted = if is_leading { evict_oldest(requests, &view, live()).await } else { 0 };
 
         pause = if is_leading && evicted == 0 { PAUSE_MAX.min(2 * pause) } else { PAUSE };
         if evicted > 0 {
@@ -84,11 +86,46 @@ async fn evict_beyond(kept: usize, views: &ClusterView, requests: &impl Eviction
     }
 }
 
-/// Runs one pass, and returns the number of evicted records.
-async fn evict_oldest(requests: &impl EvictionRequests, view: &RegistryView) -> usize {
-    let records = view.registry.primitives.iter();
-    let mut oldest: Vec<_> =
-        records.filter(|(address, record)| !record.is_deleted && record.is_ordinary(address)).collect();
+/// Evicts the records of partition groups above three quarters of their quota of names, which is below the alert.
+pub(super) async fn evict_for_quotas(context: ClusterContext) {
+    let has_quota = |view: &RegistryView| view.registry.tenancies.values().any(|it| it.quota.names.is_some());
+    let (mut pauses, mut aged) = (BTreeMap::new(), Revision(0));
+    loop {
+        context.ticker().next_multiple(PAUSE).await;
+        let view = context.cluster_view().wait_for(has_quota).await;
+        // A name is recorded before its first write, so a new record only seems unused.
+        let aged = std::mem::replace(&mut aged, view.revision);
+        pauses.retain(|_, left: &mut Duration| {
+            *left = left.saturating_sub(PAUSE);
+            !left.is_zero()
+        });
+        if !context.leads_management_group() {
+            continue;
+        }
+
+        for (group, tenancy) in &view.registry.tenancies {
+            let Some(kept) = tenancy.quota.names.map(|quota| quota as usize * 3 / 4) else { continue };
+            let is_crowded = view.registry.primitive_count(group) > kept;
+            let Entry::Vacant(pause) = pauses.entry((group.clone(), is_crowded)) else { continue };
+
+            // Tombstones are not charged, but they take the same memory.
+            let mut records: Vec<_> = view.registry.primitives.of_group(group).collect();
+            let count = records.len();
+            records.retain(|(_, record)| record.since <= aged && (is_crowded || record.is_deleted));
+            if count <= kept || evict_oldest(&context, &view, records).await == 0 {
+                pause.insert(PAUSE_MAX.min(PAUSE * (count / BATCH) as u32));
+            }
+        }
+    }
+}
+
+/// Runs one pass over these records, and returns the number of evicted ones.
+async fn evict_oldest(
+    requests: &impl EvictionRequests,
+    view: &RegistryView,
+    mut oldest: Vec<(&PrimitiveAddress, &PrimitiveRecord)>,
+) -> usize {
+    oldest.retain(|(address, record)| record.is_ordinary(address));
     // Groups go first: their partitions list them, while only its record lists an empty map for certain.
     oldest.sort_by_key(|(address, record)| (address.kind != PrimitiveKind::Group.label(), record.since));
 

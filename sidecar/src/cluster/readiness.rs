@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::{copies, groups, replicas, versions};
+use super::{copies, declared_rules, groups, replicas, versions};
 use crate::base::limits;
 use crate::base::state::SidecarState;
 use crate::cluster::context::ClusterContext;
@@ -53,6 +53,9 @@ impl Probes {
         let view = self.context.cluster_view().view().map_err(|rejection| rejection.message)?;
         if let Some(reason) = groups::awaited_restore(&self.context, &view) {
             return Err(reason.to_owned());
+        }
+        if let Some(reason) = declared_rules::unready_reason(&self.context, &view) {
+            return Err(reason);
         }
         if let Some(missing) = groups::uncreated(&self.context, &view) {
             return Err(format!("partition group {missing} is not formed yet"));

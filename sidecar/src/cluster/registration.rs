@@ -21,6 +21,7 @@ pub(super) async fn register(context: &ClusterContext) -> bool {
         if context.is_refused() {
             return false;
         }
+        let mut pause_ms = limits::BACKOFF_MS_MAX;
         // A process on a copy of a running member's data directory must not take its place. A voter was accepted during
         // bootstrap.
         let is_accepted = context.store().is_none() || is_voter(context) || context.peer_monitor().is_accepted();
@@ -59,13 +60,18 @@ pub(super) async fn register(context: &ClusterContext) -> bool {
                         context.peer_monitor().refuse_self(rejection);
                         return false;
                     }
+                    // Each attempt is a write to the management group, and a quota may stay full for long.
+                    ErrorCode::LimitReached => {
+                        pause_ms = limits::RECONNECT_BACKOFF_MS_MAX;
+                        context.set_state(waiting_state(context, rejection));
+                    }
                     // `set_state` logs only a change.
                     _ => context.set_state(waiting_state(context, rejection)),
                 },
             }
         }
         let awaits_view = context.is_client() && context.cluster_view().view().is_err();
-        let pause = context.peers().spread().slot_after(Duration::from_millis(limits::BACKOFF_MS_MAX));
+        let pause = context.peers().spread().slot_after(Duration::from_millis(pause_ms));
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             _ = context.cluster_view().wait_for(|_| true), if awaits_view => {}

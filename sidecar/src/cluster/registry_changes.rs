@@ -1,14 +1,15 @@
 //! The changes between two registries. A member without a replica of the management group fetches those, so a rollout of
 //! client pods costs it and its peer what has changed, and not the whole registry.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::Hash;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use coterie_core::chunks::ChunkedMap;
 use coterie_core::registry::{ClusterRegistry, MemberRecord, PrimitiveAddress, PrimitiveRecord};
-use coterie_core::{MemberName, Revision, command};
+use coterie_core::tenancy::{ClientIdentity, Tenancy};
+use coterie_core::{MemberName, PartitionGroupName, Revision, command};
 use tokio::time::Instant;
 
 use crate::base::limits;
@@ -17,6 +18,13 @@ use crate::routing::cluster_view::RegistryView;
 /// The registry without its two large tables, and the changed rows of those. A removed row has no value.
 type Changes =
     (ClusterRegistry, Vec<(MemberName, Option<MemberRecord>)>, Vec<(PrimitiveAddress, Option<PrimitiveRecord>)>);
+
+/// What the released encodings leave out: all tenancies, all held defaults, and the changed identities of client sidecars.
+type Tenants = (
+    BTreeMap<PartitionGroupName, Arc<Tenancy>>,
+    BTreeMap<String, PartitionGroupName>,
+    Vec<(MemberName, Option<ClientIdentity>)>,
+);
 
 /// The views that this member has last sent to its peers, oldest first, each with the time of sending. Views share their
 /// unchanged records.
@@ -54,6 +62,9 @@ pub(super) fn without_tables(registry: &ClusterRegistry) -> ClusterRegistry {
         deleted_since_recovery: registry.deleted_since_recovery.clone(),
         default_group: registry.default_group.clone(),
         restoring: registry.restoring,
+        tenancies: registry.tenancies.clone(),
+        held_defaults: registry.held_defaults.clone(),
+        client_identities: Default::default(),
     }
 }
 
@@ -87,7 +98,31 @@ pub(super) fn apply(before: &ClusterRegistry, changes: &[u8]) -> Result<ClusterR
         true => before.primitives.clone(),
         false => with_rows(&before.primitives, primitives).into(),
     };
-    Ok(ClusterRegistry { clients, primitives, ..rest })
+    Ok(ClusterRegistry { clients, primitives, client_identities: before.client_identities.clone(), ..rest })
+}
+
+/// Encodes the tenants of `after`, for a peer that has `before` or gets the whole registry.
+pub(super) fn encode_tenants(before: Option<&ClusterRegistry>, after: &ClusterRegistry) -> Vec<u8> {
+    let none = ChunkedMap::default();
+    let known = before.map_or(&none, |before| &*before.client_identities);
+    let identities = changed_rows(known, &after.client_identities).map(|(name, it)| (name.clone(), it.cloned()));
+
+    let tenants: Tenants = (after.tenancies.clone(), after.held_defaults.clone(), identities.collect());
+    if tenants == Tenants::default() { Vec::new() } else { command::encode(&tenants) }
+}
+
+/// Completes a decoded registry with the output of [`encode_tenants`].
+pub(super) fn apply_tenants(registry: &mut ClusterRegistry, tenants: &[u8]) -> Result<(), String> {
+    let (tenancies, held_defaults, identities) = match tenants {
+        [] => Tenants::default(),
+        _ => command::decode("tenants", tenants).map_err(|error| error.to_string())?,
+    };
+
+    (registry.tenancies, registry.held_defaults) = (tenancies, held_defaults);
+    for (name, identity) in identities {
+        registry.client_identities.set(&name, identity);
+    }
+    Ok(())
 }
 
 fn with_rows<K: Ord + Hash + Clone, V: Clone>(
@@ -147,6 +182,25 @@ mod tests {
         let changes = encode(&before, &after);
         assert!(changes.len() < 200, "{} bytes", changes.len());
         assert!(apply(&before, &changes) == Ok(after));
+    }
+
+    #[test]
+    fn the_rules_and_the_changed_identities_follow_the_changes() {
+        let identified = |numbers| {
+            let mut registry = registry(numbers);
+            for name in registry.clients.keys() {
+                registry.client_identities.set(name, Some(ClientIdentity::new("shop", "web")));
+            }
+            registry
+        };
+        let (before, mut after) = (identified(0..2_000), identified(2..2_001));
+        after.tenancies.insert("data".into(), Arc::new(Tenancy { clients: Some(Vec::new()), ..Tenancy::default() }));
+        after.held_defaults.insert("shop".to_owned(), "data".into());
+
+        let tenants = encode_tenants(Some(&before), &after);
+        let mut rebuilt = apply(&before, &encode(&before, &after)).expect("the changes decode");
+        apply_tenants(&mut rebuilt, &tenants).expect("the tenants decode");
+        assert!(rebuilt == after && tenants.len() < 100, "{} bytes", tenants.len());
     }
 
     #[tokio::test(start_paused = true)]

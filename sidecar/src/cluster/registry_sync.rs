@@ -10,7 +10,7 @@ use super::cleanup::delete_unused_data;
 use super::registration::register;
 use super::replicas::reconcile;
 use super::voters::{is_in_memory, is_voter};
-use super::{directory, memory_management, registry_changes, replacement, versions, voters};
+use super::{default_group, directory, memory_management, registry_changes, replacement, tenancy, versions, voters};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 use crate::membership::identity_check;
@@ -108,6 +108,7 @@ async fn fetch(
     other_fork_since_ms: &mut Option<u64>,
 ) -> Result<u64, String> {
     let mut client = context.peers().client(member).map_err(|rejection| rejection.message)?;
+    let asked_ms = context.env().clock.monotonic_ms();
     let call = client.directory(peer::DirectoryRequest { machine_version: context.versions().machine, known_revision });
     let answer = tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call)
         .await
@@ -115,8 +116,13 @@ async fn fetch(
         .map_err(|status| status.message().to_owned())?
         .into_inner();
 
-    let revision = answer.revision;
-    apply(context, member, answer, false, other_fork_since_ms).await.map(|()| revision)
+    let (revision, rules_valid_ms) = (answer.revision, answer.rules_valid_ms);
+    apply(context, member, answer, false, other_fork_since_ms).await?;
+
+    if context.cluster_view().view().is_ok_and(|view| view.revision.0 >= revision) {
+        tenancy::extend(context, asked_ms.saturating_add(rules_valid_ms));
+    }
+    Ok(revision)
 }
 
 fn has_replica(context: &ClusterContext) -> bool {
@@ -192,6 +198,13 @@ pub(super) async fn apply(
         context.restart("the cluster was re-created");
         return Ok(());
     }
+    let known = context.cluster_view().view().ok().filter(|known| known.revision <= revision);
+    if known.is_some_and(|known| default_group::is_moved(context, &known.registry, &registry)) {
+        // Its applications' memberships and watches would stay in the former partition group.
+        tracing::warn!(partition_group = answer.default_partition_group, "default partition group changed, restarting");
+        context.restart("the default partition group has changed");
+        return Ok(());
+    }
     let machine_version = answer.machine_version;
     let leader_epoch = answer.reign.map(memory_management::epoch_from_wire);
     context.cluster_view().update(RegistryView {
@@ -215,6 +228,7 @@ fn decode(answer: &peer::DirectoryResponse, own: Option<&RegistryView>) -> Resul
         }
     };
     registry.default_group = answer.default_partition_group.clone().map(PartitionGroupName);
+    registry_changes::apply_tenants(&mut registry, &answer.tenants)?;
     if answer.machine_version >= version::REGISTRY_CHANGES {
         registry.separate_clients();
     }

@@ -1,18 +1,20 @@
 //! Completes a status with what only other sidecars know. What does not arrive in time is left out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coterie_core::registry::MemberKind;
+use coterie_core::tenancy::Access;
 use coterie_core::{MemberName, PartitionId};
 use coterie_proto::{peer, v1};
-use futures_util::future::join_all;
+use coterie_replication::Partition;
 use tokio::time::timeout;
 
 use super::status;
+use super::tenancy::{self, Viewer};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
-use crate::transport::client::{from_wire, to_wire};
+use crate::transport::client::to_wire;
 
 const CALL_TIMEOUT: Duration = Duration::from_millis(limits::STATUS_CALL_MS_MAX);
 
@@ -31,15 +33,21 @@ pub(crate) async fn collect(context: &ClusterContext) -> v1::StatusResponse {
     status.members.dedup_by(|a, b| a.name == b.name);
 
     for group in &mut status.partition_groups {
+        let is_hosted = group.partitions.iter().any(|partition| partition.local);
         for partition in group.partitions.iter_mut().filter(|partition| !partition.local) {
             let id = PartitionId { group: group.name.as_str().into(), index: partition.partition };
             if let Some(replica) = replicas.remove(&(partition.leader.as_str().into(), id)) {
                 partition.read_only = replica.read_only;
                 // The registry counts the losses of a partition in memory.
                 partition.data_losses = partition.data_losses.max(replica.data_losses);
+
+                for peer::QuotaUsage { resource, used, limit } in replica.quotas.into_iter().filter(|_| !is_hosted) {
+                    status.quotas.push(v1::QuotaUsage { partition_group: group.name.clone(), resource, used, limit });
+                }
             }
         }
     }
+    status.quotas.sort_by(|a, b| a.partition_group.cmp(&b.partition_group));
     status
 }
 
@@ -51,27 +59,19 @@ async fn ask_for_clients(context: &ClusterContext) -> Option<Vec<peer::ClientSid
 
 async fn ask_leaders(context: &ClusterContext) -> BTreeMap<(MemberName, PartitionId), peer::ReplicaHealth> {
     let remote = context.cluster_view().leaders().into_iter().filter(|(id, _)| context.partitions().get(id).is_none());
-    let leaders: BTreeSet<_> = remote.map(|(_, leader)| leader.member).filter(|it| context.is_up(it)).collect();
-    let ask = |leader: MemberName| async move {
-        let mut member = context.peers().client(&leader).ok()?;
-        let response = timeout(CALL_TIMEOUT, member.list_replicas(peer::ListReplicasRequest {})).await.ok()?.ok()?;
-        Some((leader, response.into_inner().replicas))
-    };
-
-    let mut replicas = BTreeMap::new();
-    for (leader, listed) in join_all(leaders.into_iter().map(ask)).await.into_iter().flatten() {
-        for mut replica in listed {
-            let Ok(id) = from_wire(replica.partition.take()) else { continue };
-            replicas.insert((leader.clone(), id), replica);
-        }
-    }
-    replicas
+    let leaders = remote.map(|(_, leader)| leader.member).collect();
+    super::replica_reports::ask(context, leaders).await
 }
 
 /// Answers `Peer.ListClients`.
-pub(crate) fn clients(context: &ClusterContext) -> Vec<peer::ClientSidecar> {
-    let view = context.cluster_view().view();
-    let records = view.iter().flat_map(|view| view.registry.clients.values());
+pub(crate) fn clients(context: &ClusterContext, viewer: &Viewer) -> Vec<peer::ClientSidecar> {
+    let Ok(view) = tenancy::view_for(context, viewer) else { return Vec::new() };
+    let filter = match viewer {
+        Viewer::Member => None,
+        Viewer::Client(identity) => Some(view.registry.clients_shown_to(identity.as_ref())),
+    };
+
+    let records = view.registry.clients.values().filter(|it| filter.as_ref().is_none_or(|is_shown| is_shown(&it.name)));
     let clients = records.map(|record| peer::ClientSidecar {
         name: record.name.0.clone(),
         zone: record.zone.clone(),
@@ -82,11 +82,26 @@ pub(crate) fn clients(context: &ClusterContext) -> Vec<peer::ClientSidecar> {
 }
 
 /// Answers `Peer.ListReplicas`.
-pub(crate) fn replicas(context: &ClusterContext) -> Vec<peer::ReplicaHealth> {
-    let replicas = context.partitions().all().into_iter().map(|(id, replica)| peer::ReplicaHealth {
+pub(crate) fn replicas(context: &ClusterContext, viewer: &Viewer) -> Vec<peer::ReplicaHealth> {
+    let Ok(view) = tenancy::view_for(context, viewer) else { return Vec::new() };
+    let is_shown = |id: &PartitionId| match viewer {
+        Viewer::Member => true,
+        Viewer::Client(identity) => view.registry.access(&id.group, identity.as_ref()) >= Access::Read,
+    };
+
+    let shown = context.partitions().all().into_iter().filter(|(id, _)| is_shown(id));
+    let replicas = shown.map(|(id, replica)| peer::ReplicaHealth {
         partition: Some(to_wire(&id)),
         read_only: replica.read_only_reason().unwrap_or_default(),
         data_losses: replica.with_machine(|machine| machine.recoveries()),
+        memory_bytes: replica.charged_memory().bytes,
+        coordination_bytes: replica.charged_memory().coordination_bytes,
+        quotas: if id.index == 1 { quotas(context, &replica) } else { Vec::new() },
     });
     replicas.collect()
+}
+
+fn quotas(context: &ClusterContext, replica: &Partition) -> Vec<peer::QuotaUsage> {
+    let usage = super::quotas::usage_of_group(context, replica).into_iter();
+    usage.map(|v1::QuotaUsage { resource, used, limit, .. }| peer::QuotaUsage { resource, used, limit }).collect()
 }

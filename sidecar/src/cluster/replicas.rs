@@ -87,11 +87,21 @@ pub(super) fn has_data(store: &Storage, key: &str) -> bool {
     store.log.partition(key).state().has_log() || store.snapshots.exists(key).unwrap_or(true)
 }
 
+/// Paces the local data partitions if tenants share this member. A partition group on its own members delays no other.
+fn pace_tenants(context: &ClusterContext) {
+    let Ok(view) = context.cluster_view().view() else { return };
+    let replicas: Vec<_> = context.partitions().all().into_iter().filter(|(id, _)| !id.group.is_system()).collect();
+    let is_shared = view.registry.has_rules() && replicas.windows(2).any(|pair| pair[0].0.group != pair[1].0.group);
+    replicas.iter().for_each(|(_, replica)| replica.set_paced(is_shared));
+}
+
 /// Opens and closes replicas to match the cluster view.
 pub(super) async fn reconcile(context: &ClusterContext, store: &Storage) {
     if context.partitions().is_closed() {
         return;
     }
+    super::quotas::apply(context);
+    pace_tenants(context);
     let desired = desired(context);
     context.awaited_copies().retain(|id, _| desired.contains_key(id));
     let is_desired =
@@ -232,6 +242,8 @@ pub(crate) async fn start_serving(
         partition.shutdown().await;
         return None;
     }
+    super::quotas::apply(context);
+    pace_tenants(context);
     context.session_trackers().start(context.env(), context.ticker().clone(), id, &partition, context.stopping());
     context.spawn("version", super::versions::follow(context.clone(), partition.clone()));
     context.spawn("leader", follow_leader(context.clone(), id.clone(), partition.clone()));

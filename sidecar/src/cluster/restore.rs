@@ -1,6 +1,6 @@
 //! A member's part in restoring a backup. The caller of the admin service drives the steps; see docs/design/backups.md.
 
-use coterie_core::command::{RegistryOp, Reply, RestoreOp, RestorePlan};
+use coterie_core::command::{self, RegistryOp, Reply, RestoreOp, RestorePlan};
 use coterie_core::machine::Machine;
 use coterie_core::registry::{ClusterRegistry, PartitionGroupRecord, Protocol};
 use coterie_core::timeline::Timeline;
@@ -9,10 +9,10 @@ use coterie_proto::admin::{BeginRestoreResponse, PlannedPartition, PlannedReplic
 use coterie_replication::{Target, seed_replica, storage_key};
 
 use super::context::ClusterContext;
-use super::{groups, voters};
+use super::{declared_rules, groups, voters};
 use crate::base::deadline::Deadline;
 use crate::base::limits;
-use crate::base::rejections::unexpected_reply;
+use crate::base::rejections::{invalid, unexpected_reply};
 
 /// Places the partition groups that a backup's management group lists. With a timeline, it also begins the restore.
 pub(crate) async fn begin(
@@ -29,6 +29,11 @@ pub(crate) async fn begin(
     }
     let registry = super::registry::read_linearizable(context).await?;
     check_unused(context, &registry).await?;
+    declared_rules::record_file(context).await;
+    if let Some(reason) = backup.partition_groups.keys().find_map(|name| declared_rules::pending(context, &view, name))
+    {
+        return Err(Rejection::new(ErrorCode::Overloaded, reason));
+    }
     let groups = backup.partition_groups.values().map(|group| place(context, &registry, group.clone()));
     let groups = groups.collect::<Result<Vec<_>, _>>()?;
     let partitions: Vec<_> = groups.iter().flat_map(|group| planned_partitions(&registry, group)).collect();
@@ -64,7 +69,11 @@ pub(crate) async fn begin(
         propose(context, RestoreOp::AddPrimitives { generation, primitives: batch.to_vec() }).await?;
     }
     plan.generation = generation;
-    Ok(BeginRestoreResponse { generation, plan: coterie_core::command::encode(&plan).into(), ..response })
+    let plan = match backup.tenancies.is_empty() {
+        true => command::encode(&plan),
+        false => command::encode(&(plan, &backup.tenancies)),
+    };
+    Ok(BeginRestoreResponse { generation, plan: plan.into(), ..response })
 }
 
 /// Warns if requests that name no partition group would not find the backup's data.
@@ -174,10 +183,17 @@ pub(crate) async fn stage(
     })
 }
 
-/// Puts the restored partitions into service.
-pub(crate) async fn finish(context: &ClusterContext, plan: RestorePlan) -> Result<(), Rejection> {
-    let generation = plan.generation;
-    propose(context, RestoreOp::Finish(plan)).await?;
+/// Puts the restored partitions into service, together with their rules. `plan` is from [`begin`].
+pub(crate) async fn finish(context: &ClusterContext, plan: &[u8]) -> Result<(), Rejection> {
+    let (generation, op) = match command::decode::<(RestorePlan, _)>("plan", plan) {
+        Ok((plan, tenancies)) => (plan.generation, RestoreOp::FinishWithTenancies(plan, tenancies)),
+        Err(_) => {
+            let plan: RestorePlan = command::decode("plan", plan).map_err(|error| invalid("plan", error))?;
+            (plan.generation, RestoreOp::Finish(plan))
+        }
+    };
+
+    propose(context, op).await?;
     tracing::info!(generation, "restore finished");
     Ok(())
 }

@@ -56,6 +56,7 @@ pub(crate) fn without_members(context: &ClusterContext) -> v1::StatusResponse {
         start_counter: identity.start_counter,
         // The API adds these: probes and metrics also read this status and should not pay for the scan.
         look_alike_names: Vec::new(),
+        quotas: super::quotas::usage(context),
         default_partition_group: default_group.unwrap_or_default().0,
     }
 }

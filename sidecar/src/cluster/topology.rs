@@ -2,8 +2,8 @@
 //!
 //! | what changes | recipients |
 //! |---|---|
-//! | members, partition groups, leaders, which members are reachable | every subscriber |
-//! | the record of a client sidecar | that sidecar |
+//! | members, partition groups, rules, leaders, which members are reachable | every subscriber |
+//! | the record or the identity of a client sidecar | that sidecar |
 //! | the record of an ordinary primitive | none |
 
 use std::collections::BTreeMap;
@@ -19,6 +19,7 @@ use tokio::sync::{Notify, watch};
 use tonic::Status;
 
 use super::directory;
+use super::tenancy::{self, Viewer};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 use crate::routing::cluster_view::RegistryView;
@@ -33,7 +34,7 @@ struct State {
     subscribers: BTreeMap<MemberName, watch::Sender<()>>,
 }
 
-/// What all subscribers are sent alike.
+/// What subscribers are sent, before it is cut down to what each may see.
 #[derive(PartialEq)]
 struct Topology {
     registry: ClusterRegistry,
@@ -90,8 +91,9 @@ impl TopologyPublisher {
         let State { current, subscribers } = &mut *self.lock();
         let is_changed = current.as_ref().is_none_or(|(_, before)| *before != topology);
         if let Some((before, _)) = current {
+            let identified = view.registry.client_identities.keys_differing_from(&before.registry.client_identities);
             let (before, after) = (&before.registry.clients, &view.registry.clients);
-            let changed = before.keys_differing_from(after).chain(after.keys_differing_from(before));
+            let changed = before.keys_differing_from(after).chain(after.keys_differing_from(before)).chain(identified);
             changed.filter_map(|name| subscribers.get(name)).for_each(|subscriber| subscriber.send_replace(()));
         }
         *current = Some((view, topology));
@@ -99,31 +101,44 @@ impl TopologyPublisher {
     }
 
     /// Returns the topologies for a client sidecar. A slow reader skips to the newest.
-    pub(crate) fn subscribe(&self, name: MemberName) -> Result<impl Stream<Item = peer::Topology> + use<>, Status> {
+    pub(crate) fn subscribe(
+        &self,
+        context: &ClusterContext,
+        viewer: Viewer,
+        name: MemberName,
+    ) -> Result<impl Stream<Item = peer::Topology> + use<>, Status> {
+        let checked = tenancy::view_for(context, &viewer)?;
         let mut state = self.lock();
-        let (view, _) =
-            state.current.as_ref().ok_or_else(|| Status::unavailable("this member has no cluster view yet"))?;
+        let current = state.current.as_ref().filter(|(view, _)| view.registry.tenancies == checked.registry.tenancies);
+        let (view, _) = current.ok_or_else(|| Status::unavailable("this member has no cluster view yet"))?;
         version::require("a subscription", version::CLIENT_FLEETS, view.machine_version)
             .map_err(|rejection| Status::unimplemented(rejection.message))?;
 
         let mut changes = state.subscribers.entry(name.clone()).or_default().subscribe();
         changes.mark_changed();
-        let subscriber = Subscriber { publisher: self.clone(), name, changes: Some(changes) };
+        let subscriber = Subscriber { publisher: self.clone(), viewer, name, changes: Some(changes) };
         Ok(futures_util::stream::unfold(subscriber, |mut subscriber| async {
             subscriber.changes.as_mut()?.changed().await.ok()?;
-            Some((subscriber.publisher.encode(&subscriber.name)?, subscriber))
+            Some((subscriber.publisher.encode(&subscriber.viewer, &subscriber.name)?, subscriber))
         }))
     }
 
-    fn encode(&self, name: &MemberName) -> Option<peer::Topology> {
+    fn encode(&self, viewer: &Viewer, name: &MemberName) -> Option<peer::Topology> {
         let state = self.lock();
         let (view, topology) = state.current.as_ref()?;
-        let mut registry = topology.registry.clone();
-        registry.clients.extend(view.registry.clients.get(name).map(|record| (name.clone(), record.clone())));
+        let mut registry = directory::shown_to(viewer, &topology.registry);
 
-        let (directory, revision) = (directory::encode(&registry), view.revision.0);
+        // A record from before machine version 11 has no identity. A sidecar that misses its record registers again.
+        let lacks_identity = matches!(viewer, Viewer::Client(Some(_)))
+            && view.machine_version >= version::TENANTS
+            && !view.registry.client_identities.contains_key(name);
+        let own = view.registry.clients.get(name).filter(|_| !lacks_identity);
+        registry.clients.extend(own.map(|record| (name.clone(), record.clone())));
+
+        let mut response = peer::DirectoryResponse { revision: view.revision.0, ..topology.view.clone() };
+        directory::set_registry(&mut response, None, &registry);
         Some(peer::Topology {
-            view: Some(peer::DirectoryResponse { directory, revision, ..topology.view.clone() }),
+            view: Some(response),
             reachable: topology.reachable.clone(),
             is_stale: topology.is_stale,
             spread_ms: topology.spread_ms,
@@ -163,6 +178,7 @@ fn next_spread_ms(current_ms: u64, clients: usize) -> u64 {
 
 struct Subscriber {
     publisher: TopologyPublisher,
+    viewer: Viewer,
     name: MemberName,
     changes: Option<watch::Receiver<()>>,
 }

@@ -154,6 +154,8 @@ pub(super) async fn assemble(
         failed: watch::Sender::new(None),
         seen_groups: std::sync::Mutex::default(),
         sent_views: Default::default(),
+        recorded_rules: Default::default(),
+        rules_valid_until_ms: Default::default(),
         awaited_copies: std::sync::Mutex::default(),
         staged_replicas: std::sync::Mutex::default(),
     }));

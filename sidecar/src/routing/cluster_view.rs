@@ -37,6 +37,11 @@ pub struct RegistryView {
 }
 
 impl RegistryView {
+    /// Returns a value that changes when the registry may have lost records that nobody deleted.
+    pub(crate) fn history(&self) -> (u64, Timeline) {
+        (self.registry.unknown_generations, Timeline::of(self.revision))
+    }
+
     /// Returns whether the cluster has no partition group, and was never restored.
     pub(crate) fn is_new(&self) -> bool {
         self.registry.partition_groups.is_empty() && Timeline::of(self.revision) == Timeline::default()

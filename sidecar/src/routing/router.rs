@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_core::command::{Command, Envelope, GroupView, Query, QueryResult, RegistryOp, Reply};
-use coterie_core::machine::Machine;
+use coterie_core::machine::{Machine, Ownership};
 use coterie_core::placement::zone;
 use coterie_core::{
     ErrorCode, EventId, GroupName, MemberName, PartitionGroupName, PartitionId, Rejection, RequestId, Revision, version,
@@ -20,6 +20,7 @@ use coterie_mutants::{Point, rarely};
 use coterie_replication::{Partition, Read, ReadKind};
 use tokio_util::sync::CancellationToken;
 
+use crate::base::audit::AuditLog;
 use crate::base::deadline::Deadline;
 use crate::base::lineage::{self, Lineage};
 use crate::base::partitions::Partitions;
@@ -31,6 +32,7 @@ use crate::routing::watch_sources::remote::RemoteWatches;
 use crate::routing::watch_sources::replica::ReplicaWatches;
 use crate::transport::client::Peers;
 
+mod audit;
 mod ids;
 pub mod listing;
 mod locations;
@@ -61,6 +63,7 @@ pub(super) struct Inner {
     pub(super) replica_watches: ReplicaWatches,
     pub(super) remote_watches: RemoteWatches,
     tracer: Tracer,
+    audit_log: AuditLog,
     records: Mutex<RecordCache>,
 }
 
@@ -90,6 +93,7 @@ impl Router {
         let records = Mutex::default();
         let replica_watches = ReplicaWatches::new(env, peers.fork().clone());
         let remote_watches = RemoteWatches::new(env, own.clone(), peers.clone(), cluster_view.clone());
+        let audit_log = AuditLog::new(env);
         let env = env.clone();
         Self(Arc::new(Inner {
             env,
@@ -102,6 +106,7 @@ impl Router {
             replica_watches,
             remote_watches,
             tracer,
+            audit_log,
             records,
         }))
     }
@@ -211,6 +216,12 @@ impl Router {
         requests: Vec<Envelope>,
         deadline: Deadline,
     ) -> Vec<Result<(Revision, Reply), Rejection>> {
+        // The callers know whose a claim is, and audit the end of another sidecar's.
+        let audits = requests.iter().enumerate().filter_map(|(index, request)| {
+            Some((index, self.begin_audit(partition, &request.command, |_| Ownership::Own)?))
+        });
+        let audits: Vec<_> = audits.collect();
+
         let bodies: Vec<Bytes> = requests.iter().map(|request| request.encode().into()).collect();
         let answers = self
             .route_all(partition, deadline, bodies.len(), |member, budget, pending| {
@@ -218,6 +229,8 @@ impl Router {
                 self.try_writes(partition, member, bodies, budget, deadline.span())
             })
             .await;
+        audits.into_iter().for_each(|(index, audit)| audit.finish(&answers[index]));
+
         if rarely(Point::LateReply) {
             tokio::time::sleep(LATE).await;
         }

@@ -96,6 +96,9 @@ pub struct Watch {
     backoff_ms: u64,
     /// When the view counts as stale, unless a replica has accepted the watch by then.
     stale_at: Option<Instant>,
+    outlasts_denials: bool,
+    /// The denial that has ended the watch.
+    denial: Option<Box<Rejection>>,
 }
 
 /// What a watcher must still be sent after its position became void.
@@ -109,7 +112,7 @@ enum GapReport {
 
 impl Router {
     /// Watches a primitive, once a replica has accepted that. Fails with `group_unknown` if there is no such group and
-    /// `after` is `None`.
+    /// `after` is `None`, and with `forbidden`.
     pub async fn watch(
         &self,
         partition: &PartitionId,
@@ -121,7 +124,9 @@ impl Router {
         let deadline = Deadline::for_request(&self.0.env);
         while !deadline.passed(&self.0.env) {
             match watch.read_source().await {
-                SourceUpdate::Ended(SourceEnd::GroupUnknown(rejection)) => return Err(rejection),
+                SourceUpdate::Ended(SourceEnd::GroupUnknown(rejection) | SourceEnd::Denied(rejection)) => {
+                    return Err(rejection);
+                }
                 SourceUpdate::Ended(_) => watch.disconnect(),
                 _ => return Ok(Watch { stale_at: None, ..watch }),
             }
@@ -150,6 +155,8 @@ impl Router {
             connected_at: Instant::now(),
             backoff_ms: BACKOFF_MS_MIN,
             stale_at: None,
+            outlasts_denials: false,
+            denial: None,
         }
     }
 
@@ -165,6 +172,16 @@ impl Router {
 }
 
 impl Watch {
+    /// Makes the watch keep trying while it is denied. The watch of a claim must last as long as the claim's session.
+    pub fn outlasting_denials(self) -> Self {
+        Self { outlasts_denials: true, ..self }
+    }
+
+    /// Returns the denial that has ended the watch, if one has.
+    pub fn into_denial(self) -> Option<Rejection> {
+        self.denial.map(|denial| *denial)
+    }
+
     /// Returns the watched part of the primitive.
     pub fn scope(&self) -> &WatchScope {
         &self.scope
@@ -175,7 +192,7 @@ impl Watch {
         self.router.0.cluster_view.lineage(&self.partition, self.generation.unwrap_or_default())
     }
 
-    /// Returns the next update, or `None` once the group does not exist. Cancel-safe.
+    /// Returns the next update, or `None` once the group does not exist or the watch is denied. Cancel-safe.
     pub async fn next(&mut self) -> Option<WatchUpdate> {
         loop {
             if self.gap == GapReport::Lineage {
@@ -201,6 +218,13 @@ impl Watch {
                     return Some(WatchUpdate::Connection(state));
                 }
                 SourceUpdate::Ended(SourceEnd::Disconnected) => self.disconnect(),
+                SourceUpdate::Ended(SourceEnd::Denied(rejection)) => {
+                    self.disconnect();
+                    if !self.outlasts_denials {
+                        self.denial = Some(Box::new(rejection));
+                        return None;
+                    }
+                }
                 SourceUpdate::Ended(SourceEnd::LeaderMoved) => {
                     let backoff = self.next_backoff();
                     self.reconnect_after(backoff);

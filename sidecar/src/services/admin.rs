@@ -5,6 +5,7 @@ use std::time::Duration;
 use coterie_core::command::RegistryOp;
 use coterie_core::config::protocol_label;
 use coterie_core::registry::{PartitionGroupRecord, Protocol};
+use coterie_core::rights::Action;
 use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, MemberName, PartitionGroupName, PartitionId, Rejection, placement};
 use coterie_proto::admin;
@@ -22,9 +23,11 @@ use crate::cluster::context::ClusterContext;
 use crate::cluster::recovery;
 use crate::cluster::status;
 use crate::services::api::error::{RpcResult, to_status};
+use crate::services::rights::Rights;
 use crate::transport::connection::caller;
 
 mod leaders;
+mod tenancy;
 
 /// Implements `coterie.admin.v1.Admin`.
 pub struct Service {
@@ -76,6 +79,7 @@ impl Service {
                 in_sync: status.in_sync,
                 data_losses: status.data_losses,
                 leaving: status.leaving,
+                memory_bytes: self.context.partitions().get(&id).map_or(0, |local| local.charged_memory().bytes),
                 coming,
             }
         });
@@ -90,6 +94,7 @@ impl Service {
             r#type,
             state,
             primitives: primitives as u64,
+            client_sidecars: registry.map_or(0, |registry| registry.client_count(&group) as u64),
             min_in_sync: record.map_or(0, |record| record.min_in_sync),
             asynchronous: record.is_some_and(|record| record.is_asynchronous),
             sets: record.map_or(1, |record| record.sets().count() as u32),
@@ -215,10 +220,14 @@ fn check_voters(present: Option<&PartitionGroupRecord>, replicas: u32) -> Result
 }
 
 /// Returns the message of a request, if the caller has the operator's certificate.
-pub(super) fn from_operator<T>(request: Request<T>) -> Result<T, Status> {
-    if !caller(&request).roles.operator {
-        return Err(Status::permission_denied("administration takes the operator's certificate"));
-    }
+pub(super) fn from_operator<T>(context: &ClusterContext, request: Request<T>) -> Result<T, Status> {
+    Rights::new(context, &caller(&request)).authorize(Action::Operate, String::new).map_err(to_status)?;
+    Ok(request.into_inner())
+}
+
+/// Like [`from_operator`], with the audit line of a call that may discard data of any partition group.
+pub(super) fn audited_from_operator<T>(context: &ClusterContext, request: Request<T>) -> Result<T, Status> {
+    Rights::new(context, &caller(&request)).authorize(Action::DiscardData, String::new).map_err(to_status)?;
     Ok(request.into_inner())
 }
 
@@ -227,13 +236,13 @@ impl Admin for Service {
     type WatchLeaderStream = BoxStream<'static, Result<admin::Leader, Status>>;
 
     async fn watch_leader(&self, request: Request<admin::WatchLeaderRequest>) -> RpcResult<Self::WatchLeaderStream> {
-        let admin::WatchLeaderRequest { group, partition_group } = from_operator(request)?;
+        let admin::WatchLeaderRequest { group, partition_group } = from_operator(&self.context, request)?;
         let leaders = leaders::watch(self.context.clone(), &group, &partition_group);
         Ok(Response::new(leaders.map_err(to_status)?.map(Ok).boxed()))
     }
 
     async fn status(&self, request: Request<admin::StatusRequest>) -> RpcResult<admin::StatusResponse> {
-        let admin::StatusRequest { without_clients } = from_operator(request)?;
+        let admin::StatusRequest { without_clients } = from_operator(&self.context, request)?;
         let status = match without_clients {
             true => status::collect_without_clients(&self.context),
             false => status::collect(&self.context),
@@ -270,18 +279,20 @@ impl Admin for Service {
             awaits_restore: records
                 .as_ref()
                 .map(|view| cluster::groups::awaited_restore(&self.context, view).is_some()),
+            tenancies: records.as_ref().map(|view| tenancy::states(&view.registry)).unwrap_or_default(),
+            held_defaults: records.as_ref().map(|view| tenancy::held_defaults(&view.registry)).unwrap_or_default(),
             now_ms: self.context.env().clock.wall_ms(),
             leading_applications: u32::try_from(self.presences.leader_count()).unwrap_or(u32::MAX),
         }))
     }
 
     async fn survey(&self, request: Request<admin::SurveyRequest>) -> RpcResult<admin::SurveyResponse> {
-        from_operator(request)?;
+        from_operator(&self.context, request)?;
         recovery::survey(&self.context).map(Response::new).map_err(to_status)
     }
 
     async fn recover(&self, request: Request<admin::RecoverRequest>) -> RpcResult<admin::RecoverResponse> {
-        recovery::recover(&self.context, from_operator(request)?).map_err(to_status)?;
+        recovery::recover(&self.context, audited_from_operator(&self.context, request)?).map_err(to_status)?;
         Ok(Response::new(admin::RecoverResponse {}))
     }
 
@@ -289,15 +300,19 @@ impl Admin for Service {
         &self,
         request: Request<admin::PartitionGroupSpec>,
     ) -> RpcResult<admin::PartitionGroupState> {
-        self.apply(from_operator(request)?).await.map(Response::new).map_err(to_status)
+        self.apply(from_operator(&self.context, request)?).await.map(Response::new).map_err(to_status)
     }
 
     async fn delete_partition_group(
         &self,
         request: Request<admin::DeletePartitionGroupRequest>,
     ) -> RpcResult<admin::DeletePartitionGroupResponse> {
-        let admin::DeletePartitionGroupRequest { name, force } = from_operator(request)?;
+        let caller = caller(&request);
+        let admin::DeletePartitionGroupRequest { name, force } = request.into_inner();
         let name = PartitionGroupName(name);
+        let rights = Rights::new(&self.context, &caller).in_group(&name);
+        rights.authorize(Action::DiscardData, String::new).map_err(to_status)?;
+
         let existed =
             self.context.cluster_view().view().is_ok_and(|view| view.registry.partition_groups.contains_key(&name));
         let deadline = self.deadline();
@@ -309,16 +324,23 @@ impl Admin for Service {
         &self,
         request: Request<admin::SetDefaultPartitionGroupRequest>,
     ) -> RpcResult<admin::SetDefaultPartitionGroupResponse> {
-        let admin::SetDefaultPartitionGroupRequest { name, force } = from_operator(request)?;
+        let admin::SetDefaultPartitionGroupRequest { name, force } = from_operator(&self.context, request)?;
         let set = cluster::default_group::set(&self.context, &PartitionGroupName(name), force, self.deadline()).await;
         set.map(|()| Response::new(admin::SetDefaultPartitionGroupResponse {})).map_err(to_status)
+    }
+
+    async fn set_tenancy(&self, request: Request<admin::SetTenancyRequest>) -> RpcResult<admin::SetTenancyResponse> {
+        let admin::SetTenancyRequest { partition_group, tenancy } = from_operator(&self.context, request)?;
+        let (name, tenancy) = (PartitionGroupName(partition_group), tenancy::from_wire(tenancy).map_err(to_status)?);
+        cluster::declared_rules::set(&self.context, &name, tenancy).await.map_err(to_status)?;
+        Ok(Response::new(admin::SetTenancyResponse {}))
     }
 
     async fn retire_member(
         &self,
         request: Request<admin::RetireMemberRequest>,
     ) -> RpcResult<admin::RetireMemberResponse> {
-        let admin::RetireMemberRequest { member, retired } = from_operator(request)?;
+        let admin::RetireMemberRequest { member, retired } = from_operator(&self.context, request)?;
         let op = RegistryOp::Retire { member: MemberName(member), is_retired: retired };
         self.context.router().write_registry(op, self.deadline()).await.map_err(to_status)?;
         Ok(Response::new(admin::RetireMemberResponse {}))
@@ -328,7 +350,7 @@ impl Admin for Service {
         &self,
         request: Request<admin::LocateMemberRequest>,
     ) -> RpcResult<admin::LocateMemberResponse> {
-        let admin::LocateMemberRequest { member, zone } = from_operator(request)?;
+        let admin::LocateMemberRequest { member, zone } = from_operator(&self.context, request)?;
         let op = RegistryOp::SetZone { member: MemberName(member), zone };
         self.context.router().write_registry(op, self.deadline()).await.map_err(to_status)?;
         Ok(Response::new(admin::LocateMemberResponse {}))
@@ -338,7 +360,8 @@ impl Admin for Service {
         &self,
         request: Request<admin::TransferPartitionRequest>,
     ) -> RpcResult<admin::TransferPartitionResponse> {
-        let admin::TransferPartitionRequest { partition_group, partition: index, to } = from_operator(request)?;
+        let admin::TransferPartitionRequest { partition_group, partition: index, to } =
+            from_operator(&self.context, request)?;
         let id = PartitionId { group: PartitionGroupName(partition_group), index };
         let to = Some(to).filter(|to| !to.is_empty()).map(MemberName);
         let leader = self.transfer(&id, to).await.map_err(to_status)?.0;

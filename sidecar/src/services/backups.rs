@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::admin::from_operator;
+use super::admin::{audited_from_operator, from_operator};
 use super::api::error::{RpcResult, to_status};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
@@ -115,7 +115,8 @@ impl Backups for Service {
     type ExportPartitionStream = Export;
 
     async fn export_partition(&self, request: Request<admin::ExportPartitionRequest>) -> RpcResult<Export> {
-        let admin::ExportPartitionRequest { partition_group, partition: index } = from_operator(request)?;
+        let admin::ExportPartitionRequest { partition_group, partition: index } =
+            from_operator(&self.context, request)?;
         let (id, own) = (PartitionId { group: partition_group.as_str().into(), index }, self.context.name());
         let permit = self.exports.clone().try_acquire_owned();
         let permit =
@@ -143,7 +144,7 @@ impl Backups for Service {
         &self,
         request: Request<Streaming<admin::BeginRestoreRequest>>,
     ) -> RpcResult<admin::BeginRestoreResponse> {
-        let mut messages = from_operator(request)?;
+        let mut messages = from_operator(&self.context, request)?;
         let admin::BeginRestoreRequest { timeline, dry_run, chunk: _ } = next(&mut messages).await?.unwrap_or_default();
         let backup = self.decode(messages.map_ok(|message| message.chunk), |machine| Ok(Box::new(machine))).await?;
         let timeline = (!dry_run).then_some(Timeline(timeline));
@@ -154,7 +155,7 @@ impl Backups for Service {
         &self,
         request: Request<Streaming<admin::ImportPartitionRequest>>,
     ) -> RpcResult<admin::ImportPartitionResponse> {
-        let mut messages = from_operator(request)?;
+        let mut messages = from_operator(&self.context, request)?;
         let admin::ImportPartitionRequest { partition, generation, memory_bytes, now_ms, drop_overdue, chunk: _ } =
             next(&mut messages).await?.unwrap_or_default();
         let planned = partition.ok_or_else(|| Status::invalid_argument("partition: the first message must name it"))?;
@@ -172,9 +173,9 @@ impl Backups for Service {
         &self,
         request: Request<admin::FinishRestoreRequest>,
     ) -> RpcResult<admin::FinishRestoreResponse> {
-        let plan = command::decode("plan", &from_operator(request)?.plan);
-        let plan = plan.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        restore::finish(&self.context, plan).await.map_err(to_status)?;
+        restore::finish(&self.context, &audited_from_operator(&self.context, request)?.plan)
+            .await
+            .map_err(to_status)?;
         Ok(Response::new(admin::FinishRestoreResponse {}))
     }
 }

@@ -5,3 +5,4 @@ pub mod api;
 mod backups;
 pub(crate) mod health;
 pub(crate) mod peer;
+mod rights;

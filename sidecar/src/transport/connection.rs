@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use coterie_core::certificate::CertificateSubject;
+use coterie_core::tenancy::ClientIdentity;
 use coterie_env::{Env, Listener};
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -28,11 +30,47 @@ pub struct Caller {
     pub open: Arc<AtomicBool>,
     /// Its IP address.
     pub from: Option<IpAddr>,
-    certificate: Option<CertificateDer<'static>>,
+    certificate: Option<Arc<PeerCertificate>>,
     takes_turns: Arc<AtomicBool>,
 }
 
+/// A verified certificate. It is parsed once, because every lock request and ack needs its name.
+#[derive(Debug, PartialEq, Eq)]
+struct PeerCertificate {
+    der: CertificateDer<'static>,
+    is_bound: bool,
+    subject: CertificateSubject,
+}
+
+impl PeerCertificate {
+    fn parse(der: CertificateDer<'static>) -> Arc<Self> {
+        Arc::new(Self { is_bound: tls::is_bound(&der), subject: tls::subject(&der), der })
+    }
+
+    fn may_be(&self, member: &str) -> bool {
+        match &self.subject.sidecar {
+            Some(sidecar) => sidecar.eq_ignore_ascii_case(member),
+            None => !self.is_bound || tls::may_be(&self.der, member),
+        }
+    }
+}
+
 impl Caller {
+    /// Returns the other end of a reverse link. This process has dialled it, and so has verified it as a member.
+    pub(crate) fn dialled_member() -> Self {
+        Self { roles: Roles { member: true, client: true, operator: false }, ..Self::default() }
+    }
+
+    /// Returns the one sidecar to which the caller's certificate is bound.
+    pub(crate) fn sidecar(&self) -> Option<&str> {
+        self.certificate.as_ref()?.subject.sidecar.as_deref()
+    }
+
+    /// Returns the namespace and the ServiceAccount in the caller's certificate.
+    pub fn identity(&self) -> Option<&ClientIdentity> {
+        self.certificate.as_ref()?.subject.identity.as_ref()
+    }
+
     /// Makes the connection take turns with those of client sidecars, whatever its certificate.
     pub(crate) fn treat_as_client(&self) {
         self.takes_turns.store(true, Ordering::Relaxed);
@@ -45,7 +83,7 @@ impl Caller {
 
     /// Returns whether the caller's certificate allows it to act as this member.
     pub fn may_be(&self, member: &str) -> bool {
-        self.certificate.as_ref().is_none_or(|certificate| tls::may_be(certificate, member))
+        self.certificate.as_ref().is_none_or(|certificate| certificate.may_be(member))
     }
 }
 
@@ -173,5 +211,5 @@ async fn handshake(
     let certificate = stream.get_ref().1.peer_certificates().unwrap_or_default().first().cloned();
     let certificate = certificate.map(CertificateDer::into_owned);
     let roles = certificate.as_ref().map(tls::roles).unwrap_or_default();
-    Ok(Connection { stream: Box::new(stream), caller: caller(roles, certificate) })
+    Ok(Connection { stream: Box::new(stream), caller: caller(roles, certificate.map(PeerCertificate::parse)) })
 }

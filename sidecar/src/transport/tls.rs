@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use coterie_core::certificate::{CertificateSubject, OWN_NAME};
 use coterie_core::config::Security;
 use coterie_env::Env;
 use rustls::pki_types::pem::PemObject as _;
@@ -19,9 +20,6 @@ pub const MEMBER_NAME: &str = "member.coterie.internal";
 pub const CLIENT_NAME: &str = "client.coterie.internal";
 /// The name in certificates of the operator.
 pub const OPERATOR_NAME: &str = "operator.coterie.internal";
-
-/// Marks a certificate that is bound to one member, whose name is a subdomain of this one.
-pub const OWN_NAME: &str = "own.coterie.internal";
 
 /// How long the files are cached before they are read again.
 const REREAD_MS: u64 = 5_000;
@@ -183,6 +181,7 @@ fn configs(bytes: &[Vec<u8>; 4]) -> io::Result<TlsConfigs> {
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| other("parse the certificate", &error))?;
     let expires_s = chain.first().and_then(expires_s);
+    chain.iter().take(1).for_each(warn_of_incomplete_identity);
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| other("parse the key", &error))?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut client = rustls::ClientConfig::builder_with_provider(provider.clone())
@@ -231,9 +230,36 @@ pub fn roles(certificate: &CertificateDer<'_>) -> Roles {
     Roles { member, client: member || client, operator: has_name(certificate, OPERATOR_NAME) }
 }
 
+/// Returns whom a verified certificate identifies.
+pub(super) fn subject(certificate: &CertificateDer<'_>) -> CertificateSubject {
+    let parsed = webpki::EndEntityCert::try_from(certificate);
+    parsed.map(|parsed| CertificateSubject::from_names(parsed.valid_dns_names())).unwrap_or_default()
+}
+
+/// Warns of a certificate that names a namespace or a ServiceAccount, and yet matches no rule.
+fn warn_of_incomplete_identity(certificate: &CertificateDer<'_>) {
+    const DOMAINS: [&str; 2] = [".namespace.coterie.internal", ".service-account.coterie.internal"];
+    let Ok(parsed) = webpki::EndEntityCert::try_from(certificate) else { return };
+    let names = parsed.valid_dns_names().collect::<Vec<_>>().join(", ").to_ascii_lowercase();
+
+    if DOMAINS.iter().any(|domain| names.contains(domain)) && subject(certificate).identity.is_none() {
+        let needed = format!("{OWN_NAME}, SIDECAR.{OWN_NAME}, NAMESPACE{}, ACCOUNT{}", DOMAINS[0], DOMAINS[1]);
+        tracing::warn!(
+            names,
+            needed,
+            "certificate has an incomplete identity and matches no rule; issue it with each needed name once"
+        );
+    }
+}
+
+/// Returns whether a certificate is valid only for the sidecars that it names.
+pub(super) fn is_bound(certificate: &CertificateDer<'_>) -> bool {
+    has_name(certificate, OWN_NAME)
+}
+
 /// Returns whether a certificate may act as this member. One that is bound to a member may act as no other.
 pub fn may_be(certificate: &CertificateDer<'_>, member: &str) -> bool {
-    !has_name(certificate, OWN_NAME) || has_name(certificate, &format!("{member}.{OWN_NAME}"))
+    !is_bound(certificate) || has_name(certificate, &format!("{member}.{OWN_NAME}"))
 }
 
 fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::code::{ErrorCode, Rejection};
+use crate::ids::PartitionGroupName;
 
 /// Why the state machine has rejected a command for good.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,11 +17,25 @@ pub enum Refusal {
         /// The entry's key; `None` if the whole map would be dropped.
         key: Option<String>,
     },
+    /// Rules would give a namespace a second default partition group.
+    SecondDefault {
+        /// The namespace.
+        namespace: String,
+        /// The default that it has.
+        partition_group: PartitionGroupName,
+    },
 }
 
 impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
         match refusal {
+            Refusal::SecondDefault { namespace, partition_group } => {
+                let message = format!(
+                    "clients: the namespace `{namespace}` has the default partition group `{partition_group}` already; \
+                     remove `default` from its rule there first"
+                );
+                Self::new(ErrorCode::ExistsDifferently, message)
+            }
             Refusal::DeletionWithTaskFence { key } => {
                 let what = key.map_or("a map".to_owned(), |key| format!("`{key}`"));
                 let message = format!(

@@ -6,6 +6,7 @@ use super::restore::RestoreOp;
 use crate::ids::{MemberName, NodeId, PartitionGroupName, PartitionId, Revision, Run};
 use crate::primary_backup::ChangeRequest;
 use crate::registry::{MemberRecord, PartitionGroupRecord, PartitionRecord, PrimitiveAddress, ReplicationOptions};
+use crate::tenancy::{ClientIdentity, Tenancy};
 use crate::version;
 
 /// A change of the registry: the cluster's members, partition groups and primitives.
@@ -126,12 +127,30 @@ pub enum RegistryOp {
         /// The registry's revision before the partitions were asked. Later records stay.
         as_of: Revision,
     },
+    /// Replaces the rules and the quota of a partition group, which need not exist yet. Idempotent; `exists_differently`
+    /// if a namespace would have two defaults.
+    SetTenancy {
+        /// The partition group.
+        partition_group: PartitionGroupName,
+        /// The rules and the quota. The proposer has [validated](Tenancy::validate) them.
+        tenancy: Tenancy,
+    },
+    /// [`RegistryOp::RegisterMember`] of a client sidecar, as the member that has seen its certificate proposes it.
+    RegisterClient {
+        /// The record that the sidecar presents.
+        record: Box<MemberRecord>,
+        /// The identity in its certificate.
+        identity: ClientIdentity,
+    },
 }
 
 impl RegistryOp {
     /// Returns the machine version that introduced this operation.
     pub(super) fn version(&self) -> u32 {
         match self {
+            Self::SetTenancy { .. }
+            | Self::RegisterClient { .. }
+            | Self::Restore(RestoreOp::FinishWithTenancies(..)) => version::TENANTS,
             Self::EvictPrimitives { .. } => version::UNUSED_NAMES,
             Self::Restore(RestoreOp::Begin(_) | RestoreOp::AddPrimitives { .. } | RestoreOp::Finish(_)) => {
                 version::TIMELINES

@@ -1,11 +1,13 @@
 //! The steps of a restore in the management group; docs/design/backups.md has the whole sequence.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{MemberName, PartitionGroupName, Run};
 use crate::registry::{PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
+use crate::tenancy::Tenancy;
 use crate::timeline::Timeline;
 
 /// A step of a restore.
@@ -23,6 +25,8 @@ pub enum RestoreOp {
     },
     /// Creates the partition groups. Each of their replicas must have received its state.
     Finish(RestorePlan),
+    /// [`RestoreOp::Finish`] for a backup with rules or quotas. Those that the cluster has already stay.
+    FinishWithTenancies(RestorePlan, BTreeMap<PartitionGroupName, Arc<Tenancy>>),
 }
 
 /// Where the partitions of a backup go.

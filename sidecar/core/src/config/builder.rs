@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use crate::registry::{MemberKind, Protocol};
+use crate::tenancy::{ClientRule, Quota, Tenancy};
 
 /// The unvalidated configuration of a sidecar. Nothing is rejected before [`Builder::build`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -104,6 +105,24 @@ pub struct Group {
     pub(super) backups: Option<u32>,
     pub(super) min_in_sync: Option<u32>,
     pub(super) is_asynchronous: Option<bool>,
+    pub(super) tenancy: DeclaredTenancy,
+}
+
+/// What a file says about a [`Tenancy`]. A key that it lacks changes nothing, so an older file never opens a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeclaredTenancy {
+    /// The value for [`Tenancy::clients`].
+    pub clients: Option<Option<Vec<ClientRule>>>,
+    /// The value for [`Tenancy::quota`].
+    pub quota: Option<Quota>,
+}
+
+impl DeclaredTenancy {
+    /// Returns `recorded` with the declared values.
+    pub fn applied_to(&self, recorded: &Tenancy) -> Tenancy {
+        let clients = self.clients.as_ref().unwrap_or(&recorded.clients).clone();
+        Tenancy { clients, quota: self.quota.unwrap_or(recorded.quota) }
+    }
 }
 
 impl Group {
@@ -117,6 +136,7 @@ impl Group {
             backups: None,
             min_in_sync: None,
             is_asynchronous: None,
+            tenancy: DeclaredTenancy::default(),
         }
     }
 
@@ -151,6 +171,23 @@ impl Group {
     /// Default: [`super::PARTITIONS_DEFAULT`].
     pub fn partitions(self, partitions: u32) -> Self {
         Self { partitions: Some(partitions), ..self }
+    }
+
+    /// Admits only the client sidecars that these rules name.
+    pub fn clients(mut self, rules: impl IntoIterator<Item = ClientRule>) -> Self {
+        self.tenancy.clients = Some(Some(rules.into_iter().collect()));
+        self
+    }
+
+    /// Sets the most that the group may take.
+    pub fn quota(mut self, quota: Quota) -> Self {
+        self.tenancy.quota = Some(quota);
+        self
+    }
+
+    /// Sets both the rules and the quota. A tenancy without rules opens the group.
+    pub fn tenancy(self, Tenancy { clients, quota }: Tenancy) -> Self {
+        Self { tenancy: DeclaredTenancy { clients: Some(clients), quota: Some(quota) }, ..self }
     }
 }
 

@@ -6,7 +6,7 @@ use super::builder::{Application, Builder, Group, Issuer, Member, Probe, Profile
 use super::error::{Error, Problem};
 use super::reader::{Field, KeyLocations, Reader, Table};
 use super::write::{kind_label, mode_label, protocol_label};
-use super::{defaults, keys, tree};
+use super::{defaults, keys, tenancy, tree};
 use crate::ids::PartitionGroupName;
 use crate::limits;
 use crate::registry::{MemberKind, Protocol};
@@ -208,6 +208,7 @@ fn group(reader: &mut Reader, table: &Table<'_>) -> Group {
         backups,
         min_in_sync,
         is_asynchronous,
+        tenancy: tenancy::read(reader, table),
     }
 }
 

@@ -26,7 +26,12 @@ pub const TABLES: &[(&str, &[&str])] = &[
     ("cluster.local-member", &["name", "zone"]),
     ("cluster.members.<name>", &["type", "address", "zone", "initial", "dedicated"]),
     ("management-group", &["type", "name", "partitions", "members"]),
-    ("partition-groups.<name>", &["type", "partitions", "members", "backups", "min-in-sync", "replication"]),
+    (
+        "partition-groups.<name>",
+        &["type", "partitions", "members", "backups", "min-in-sync", "replication", "clients", "quota"],
+    ),
+    ("partition-groups.<name>.clients[]", &["namespace", "service-accounts", "access", "default"]),
+    ("partition-groups.<name>.quota", &["memory", "names", "client-sidecars"]),
     ("api", &["port", "socket", "address", "allowed-hosts", "allowed-origins"]),
     ("health", &["address", "port"]),
     ("peer", &["bind"]),

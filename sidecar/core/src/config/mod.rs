@@ -3,7 +3,7 @@
 //! | stage | module | reports |
 //! |---|---|---|
 //! | text to a tree with line numbers | `tree` | syntax errors |
-//! | tree to [`Builder`], key by key | `file`, `keys` | unknown and duplicate keys, wrong types |
+//! | tree to [`Builder`], key by key | `file`, `tenancy`, `keys` | unknown and duplicate keys, wrong types |
 //! | [`Builder`] to [`Config`] | `rules` | every broken rule, all at once |
 //! | [`Builder`] to text | `write` | the equivalent file (S114) |
 //!
@@ -23,6 +23,7 @@ mod keys;
 mod reader;
 mod resolved;
 mod rules;
+mod tenancy;
 #[cfg(test)]
 mod tests;
 mod tree;

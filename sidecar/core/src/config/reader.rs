@@ -95,7 +95,7 @@ impl Reader {
         self.unreadable.push(field.path.clone());
     }
 
-    fn wrong_type(&mut self, field: &Field<'_>, fix: impl Into<String>) {
+    pub(super) fn wrong_type(&mut self, field: &Field<'_>, fix: impl Into<String>) {
         self.reject(field, format!("has {}", field.node.value.describe()), fix);
     }
 
@@ -159,6 +159,11 @@ impl Reader {
 
     /// Reads a list of strings; null is an empty list. An item that is not a string is reported and returned as `None`.
     pub(super) fn list<'a>(&mut self, field: &Field<'a>, of_what: &str) -> Vec<(Option<String>, Field<'a>)> {
+        self.items(field, of_what).into_iter().map(|item| (self.text(&item), item)).collect()
+    }
+
+    /// Reads a list of any values; null is an empty list.
+    pub(super) fn items<'a>(&mut self, field: &Field<'a>, of_what: &str) -> Vec<Field<'a>> {
         let nodes = match &field.node.value {
             Value::List(nodes) => nodes,
             Value::Null => return Vec::new(),
@@ -171,7 +176,7 @@ impl Reader {
         for (i, node) in nodes.iter().enumerate() {
             let item = Field { path: format!("{}[{i}]", field.path), node };
             self.locations.lines.insert(item.path.clone(), node.line);
-            out.push((self.text(&item), item));
+            out.push(item);
         }
         out
     }

@@ -135,6 +135,8 @@ pub struct PartitionGroup {
     pub min_in_sync: u32,
     /// Whether a primary acknowledges writes before its backups have them. Never true for Raft.
     pub is_asynchronous: bool,
+    /// Its rules and its quota.
+    pub tenancy: builder::DeclaredTenancy,
 }
 
 impl PartitionGroup {

@@ -17,6 +17,7 @@ use crate::{limits, names, validate};
 
 mod browsers;
 mod replicas;
+mod tenants;
 
 /// Checks all rules and resolves the defaults.
 pub(super) fn resolve(builder: &Builder) -> Result<Config, Vec<Problem>> {
@@ -28,6 +29,7 @@ pub(super) fn resolve(builder: &Builder) -> Result<Config, Vec<Problem>> {
     let declared = rules.declared_groups(&members);
     let management = rules.management(&declared, &members, &local);
     let partition_groups = rules.partition_groups(&declared, &members);
+    rules.client_rules();
     let default_partition_group = rules.default_partition_group(&partition_groups);
     let (api, health, peer) = rules.listeners(&members, &local);
     let application = builder.application.as_ref().and_then(|it| rules.application(it, &partition_groups));
@@ -324,6 +326,7 @@ impl Rules<'_> {
                 replicas,
                 min_in_sync,
                 is_asynchronous,
+                tenancy: it.group.tenancy.clone(),
             };
             groups.insert(name, group);
         }

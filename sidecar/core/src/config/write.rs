@@ -4,6 +4,7 @@ use super::builder::{Application, Builder, Group, Issuer, Member, Probe, Securit
 use super::tree::{Entry, Node, Value};
 use crate::ids::PartitionGroupName;
 use crate::registry::{MemberKind, Protocol};
+use crate::tenancy::{ClientRule, Quota};
 
 pub(super) fn to_yaml(builder: &Builder) -> String {
     let Builder {
@@ -76,7 +77,7 @@ fn member(member: &Member) -> Value {
 }
 
 fn group(group: &Group, name: Option<&str>) -> Value {
-    let Group { protocol, partitions, members, backups, min_in_sync, is_asynchronous } = group;
+    let Group { protocol, partitions, members, backups, min_in_sync, is_asynchronous, tenancy } = group;
     Table::new()
         .put("type", text(protocol_label(*protocol)))
         .text("name", name)
@@ -85,6 +86,28 @@ fn group(group: &Group, name: Option<&str>) -> Value {
         .number("backups", backups.map(u64::from))
         .number("min-in-sync", min_in_sync.map(u64::from))
         .text("replication", is_asynchronous.map(mode_label))
+        .value("clients", tenancy.clients.as_ref().map(|rules| clients(rules.as_deref())))
+        .value("quota", tenancy.quota.map(quota))
+        .into_value()
+}
+
+fn clients(rules: Option<&[ClientRule]>) -> Value {
+    let rule = |ClientRule { namespace, service_accounts, access, is_default }: &ClientRule| {
+        Table::new()
+            .put("namespace", text(namespace))
+            .texts("service-accounts", service_accounts)
+            .put("access", text(access.label()))
+            .value("default", is_default.then_some(Value::Flag(true)))
+            .into_value()
+    };
+    rules.map_or_else(|| text(super::tenancy::OPEN), |rules| list(rules.iter().map(rule).collect()))
+}
+
+fn quota(Quota { memory_bytes, names, client_sidecars }: Quota) -> Value {
+    Table::new()
+        .number("memory", memory_bytes)
+        .number("names", names.map(u64::from))
+        .number("client-sidecars", client_sidecars.map(u64::from))
         .into_value()
 }
 

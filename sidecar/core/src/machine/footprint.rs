@@ -3,6 +3,8 @@
 
 mod estimate;
 
+pub use estimate::Breakdown;
+
 /// The size of one record without its names and values. In memory that is its slot in a half-filled chunk, its indexes
 /// and its allocations; in a snapshot, its numbers and lengths.
 #[derive(Clone, Copy)]
@@ -29,6 +31,10 @@ impl Overhead {
 pub struct Footprint {
     /// The size in memory.
     pub memory_bytes: u64,
+    /// The part of it that the machine may drop: empty groups and maps, past terms, and results that are not protected.
+    pub retained_bytes: u64,
+    /// The part of it that locks, schedules and groups in use take.
+    pub coordination_bytes: u64,
     /// The size as a snapshot.
     pub snapshot_bytes: u64,
     /// How many steps the estimate took, so that a caller can amortize it.
@@ -41,5 +47,11 @@ impl Footprint {
         self.memory_bytes += (records * overhead.memory_bytes + bytes) as u64;
         self.snapshot_bytes += (records * overhead.snapshot_bytes + bytes) as u64;
         self.steps += 1;
+    }
+
+    /// Adds records that the machine may drop.
+    pub(super) fn add_retained(&mut self, overhead: Overhead, records: usize, bytes: usize) {
+        self.add(overhead, records, bytes);
+        self.retained_bytes += (records * overhead.memory_bytes + bytes) as u64;
     }
 }

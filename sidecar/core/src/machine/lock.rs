@@ -64,7 +64,7 @@ impl Lock {
         self.queue.len() - self.holders
     }
 
-    fn position(&self, token: Token) -> Option<usize> {
+    pub(super) fn position(&self, token: Token) -> Option<usize> {
         self.queue.binary_search_by_key(&token, |request| request.token).ok()
     }
 
@@ -145,7 +145,7 @@ fn granted(request: &LockRequest) -> LockEvent {
 }
 
 /// Returns the token of a request at this revision.
-fn token(term_floor: Term, revision: Revision) -> Token {
+pub(super) fn token(term_floor: Term, revision: Revision) -> Token {
     let generation = term_floor.0 >> TERM_BITS;
     assert!(Timeline::of(revision) <= Timeline::of_generation(generation), "a timeline has fewer commands than terms");
     Token((generation << TERM_BITS) | (revision.0 % (1 << TERM_BITS)))

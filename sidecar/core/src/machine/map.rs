@@ -31,6 +31,8 @@ use lifetimes::LifetimeIndex;
 
 /// A partition drops its unused maps whenever it has grown to a multiple of this, which amortizes the scan.
 const MAPS_PER_SWEEP: usize = 10_000;
+/// The entries from which the size of one map is estimated.
+const SAMPLED_ENTRIES: usize = 1_000;
 
 const _: () = assert!(MAPS_MAX.is_multiple_of(MAPS_PER_SWEEP));
 
@@ -75,7 +77,13 @@ impl Maps {
         total.add(Overhead::ENTRY, self.entries, self.bytes);
         total.add(Overhead::RECORD, self.fences, 0);
         total.add(Overhead::LIFETIME, self.lifetimes.len(), 0);
-        self.by_name.keys().for_each(|name| total.add(Overhead::COLLECTION, 1, 2 * name.as_str().len()));
+        self.by_name.values().for_each(|map| map.measure_name(total));
+    }
+
+    pub(super) fn drop_if_unused(&mut self, name: &MapName) {
+        if self.by_name.get(name).is_some_and(Map::is_unused) {
+            self.by_name.remove(name);
+        }
     }
 
     pub(super) fn all(&self) -> &ChunkedMap<MapName, Map> {
@@ -262,6 +270,21 @@ impl Map {
 
     pub(super) fn is_unused(&self) -> bool {
         self.entries.is_empty() && self.fences.is_empty()
+    }
+
+    /// Estimates the size of this map from a sample. Only the total of all maps is kept exactly.
+    pub(super) fn measure(&self, total: &mut Footprint) {
+        let step = self.entries.len() / SAMPLED_ENTRIES + 1;
+        let sampled_bytes: usize = self.entries.iter().step_by(step).map(|(key, entry)| entry.bytes(key)).sum();
+        total.add(Overhead::ENTRY, self.entries.len(), sampled_bytes * step);
+        total.add(Overhead::RECORD, self.fences.len(), 0);
+        total.add(Overhead::LIFETIME, self.lifetimes.len(), 0);
+        self.measure_name(total);
+    }
+
+    fn measure_name(&self, total: &mut Footprint) {
+        let add = if self.is_unused() { Footprint::add_retained } else { Footprint::add };
+        add(total, Overhead::COLLECTION, 1, 2 * self.primitive.name.len());
     }
 
     pub(super) fn entries(&self) -> &Entries {

@@ -65,6 +65,7 @@ mod group;
 pub mod group_leadership;
 pub mod lock;
 mod map;
+mod ownership;
 mod query;
 mod queue;
 mod recovery;
@@ -82,8 +83,9 @@ mod upgrade;
 #[cfg(test)]
 mod tests;
 
-pub use footprint::Footprint;
+pub use footprint::{Breakdown, Footprint};
 pub use group::PendingRelease;
+pub use ownership::{ClaimRef, Ownership};
 pub use schedules::ScheduleId;
 pub use sessions::SessionView;
 pub use timeline::is_attempt_before;
@@ -343,6 +345,7 @@ impl Machine {
                 self.dedup.expire(context.proposed_ms);
                 Ok(Reply::Done)
             }
+            Command::Trim(trim) => self.trim(context, trim),
             Command::ExpireEntries => {
                 self.maps.expire(context);
                 Ok(Reply::Done)
@@ -436,6 +439,7 @@ impl Machine {
             | Command::ExpireSessions(_)
             | Command::ExpireEntries
             | Command::ExpireResults
+            | Command::Trim(_)
             | Command::Registry(_)
             | Command::RaiseVersion(_)
             | Command::Recover(_) => false,

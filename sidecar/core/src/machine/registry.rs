@@ -15,15 +15,23 @@ mod default_group;
 mod locks;
 mod members;
 mod primitives;
+mod quotas;
 mod restore;
 mod stems;
+mod tenancy;
 
 impl Machine {
     pub(super) fn change_registry(&mut self, context: &mut ApplyContext, op: &RegistryOp) -> Outcome {
         self.check_is_management()?;
         let registry = &mut self.registry;
         match op {
-            RegistryOp::RegisterMember(record) => registry.register_member(record, self.version),
+            RegistryOp::RegisterMember(record) => registry
+                .register_member(record, self.version)
+                .inspect(|_| registry.set_client_identity(&record.name, None)),
+            RegistryOp::RegisterClient { record, identity } => {
+                registry.register_identified_client(record, identity, self.version)
+            }
+            RegistryOp::SetTenancy { partition_group, tenancy } => registry.set_tenancy(partition_group, tenancy),
             RegistryOp::DiscardFork { run, led_partitions } => {
                 registry.discard_fork(*run, led_partitions);
                 Ok(Reply::Done)
@@ -260,11 +268,13 @@ impl ClusterRegistry {
     fn delete_partition_group(&mut self, name: &PartitionGroupName, force: bool) -> Outcome {
         check_not_reserved("name", name)?;
         if !self.partition_groups.contains_key(name) {
+            self.replace_tenancy(name, None);
             return Ok(Reply::Done);
         }
         if !force {
             self.check_empty(name)?;
         }
+        self.replace_tenancy(name, None);
         self.default_group.take_if(|default| default == name);
         self.primitives.retain(|address, _| address.partition_group != *name);
         if let Some(group) = self.partition_groups.remove(name)

@@ -110,6 +110,10 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
         Command::Recover(recovery) => hash.word(11).word(*recovery),
         Command::ExpireEntries => hash.word(12),
         Command::ExpireResults => hash.word(14),
+        Command::Trim(trim) => {
+            let hash = hash.word(15).word(trim.result_bytes);
+            trim.names.iter().fold(hash, |hash, primitive| hash.text(primitive.kind.label()).text(&primitive.name))
+        }
         Command::Schedule { queue, name, op } => {
             schedule(hash.word(13).text(queue.group.as_str()).text(queue.queue.as_str()).text(name), op)
         }
@@ -251,6 +255,11 @@ fn queue(hash: Fingerprint, op: &QueueOp) -> Fingerprint {
 fn registry(hash: Fingerprint, op: &RegistryOp) -> Fingerprint {
     match op {
         RegistryOp::RegisterMember(record) => hash.word(1).text(record.name.as_str()),
+        // Members of two versions may serve the attempts of one registration.
+        RegistryOp::RegisterClient { record, identity: _ } => hash.word(1).text(record.name.as_str()),
+        RegistryOp::SetTenancy { partition_group, tenancy } => {
+            hash.word(21).text(partition_group.as_str()).bytes(&crate::command::encode(tenancy))
+        }
         RegistryOp::ForgetMember(name) => hash.word(2).text(name.as_str()),
         RegistryOp::CreatePartitionGroup(record) => hash.word(3).text(record.name.as_str()),
         RegistryOp::DeletePartitionGroup { name, force } => hash.word(4).text(name.as_str()).word((*force).into()),
@@ -296,6 +305,8 @@ fn registry(hash: Fingerprint, op: &RegistryOp) -> Fingerprint {
         RegistryOp::Restore(RestoreOp::AddPrimitives { generation, primitives }) => {
             primitives.iter().map(|(address, _)| address).fold(hash.word(17).word(*generation), Fingerprint::address)
         }
-        RegistryOp::Restore(RestoreOp::Finish(plan)) => hash.word(18).word(plan.generation),
+        RegistryOp::Restore(RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, _)) => {
+            hash.word(18).word(plan.generation)
+        }
     }
 }

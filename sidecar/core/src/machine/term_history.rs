@@ -44,7 +44,7 @@ impl TermHistories {
     pub(super) fn measure(&self, total: &mut Footprint) {
         for (group, TermHistory { elected_at: _, terms }) in self.by_group.iter() {
             let texts: usize = terms.iter().map(|term| term.sidecar.as_str().len() + term.reason.len()).sum();
-            total.add(Overhead::ENTRY, 1 + terms.len(), 2 * group.as_str().len() + texts);
+            total.add_retained(Overhead::ENTRY, 1 + terms.len(), 2 * group.as_str().len() + texts);
         }
     }
 

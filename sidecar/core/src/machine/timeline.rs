@@ -62,6 +62,8 @@ impl Machine {
         if self.role == Role::Management {
             self.registry.members.retain(|_, member| member.kind == MemberKind::Persistent);
             self.registry.clients = Default::default();
+            self.registry.client_identities = Default::default();
+            self.registry.release_defaults();
             for member in self.registry.members.values_mut() {
                 member.address.clear();
                 // A member that does run an older release is refused when it registers.

@@ -2,10 +2,13 @@
 //!
 //! This module has the data and its queries. `machine/registry.rs` applies the commands that change it.
 
+mod identities;
 mod primitives;
 mod records;
 mod state;
+mod tenancies;
 
+pub use identities::ClientIdentities;
 pub use primitives::PrimitiveRegistry;
 pub use records::{
     MemberKind, MemberRecord, PartitionGroupRecord, PartitionRecord, PartitionSet, PrimitiveAddress, PrimitiveRecord,

@@ -110,6 +110,15 @@ impl PrimitiveRegistry {
         self.tombstones.keys()
     }
 
+    /// Iterates over the live and deleted primitives of a partition group.
+    pub fn of_group<'a>(
+        &'a self,
+        group: &'a PartitionGroupName,
+    ) -> impl Iterator<Item = (&'a PrimitiveAddress, &'a PrimitiveRecord)> {
+        let records = self.records.iter_from(&PrimitiveAddress::watermark(group));
+        records.take_while(move |(address, _)| address.partition_group == *group).filter(|(it, _)| !it.is_marker())
+    }
+
     pub(crate) fn live_in(&self, group: &PartitionGroupName) -> usize {
         self.live.get(group).copied().unwrap_or_default()
     }

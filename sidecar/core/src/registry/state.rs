@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::identities::ClientIdentities;
 use super::primitives::PrimitiveRegistry;
 use super::records::{MemberKind, MemberRecord, PartitionGroupRecord, PartitionRecord};
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
 use crate::ids::{MemberName, PartitionGroupName, PartitionId};
+use crate::tenancy::Tenancy;
 
 /// The state of the management group: the cluster's members, partition groups and primitives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +43,16 @@ pub struct ClusterRegistry {
     /// The generation that an unfinished restore has reserved. Only the management group's replicas know it.
     #[serde(skip)]
     pub restoring: Option<u64>,
+    /// The rules and quotas by partition group. They may precede their group, which is then never open. This field and
+    /// the next two travel like `default_group`.
+    #[serde(skip)]
+    pub tenancies: BTreeMap<PartitionGroupName, Arc<Tenancy>>,
+    /// The default partition groups that namespaces keep, whatever the rules say, until their last client sidecar is gone.
+    #[serde(skip)]
+    pub held_defaults: BTreeMap<String, PartitionGroupName>,
+    /// The identities of the client sidecars whose certificates have one.
+    #[serde(skip)]
+    pub client_identities: ClientIdentities,
 }
 
 impl ClusterRegistry {

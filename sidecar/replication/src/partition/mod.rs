@@ -1,6 +1,6 @@
 //! One replica of one partition, as the rest of the sidecar uses it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use coterie_core::command::WatchScope;
@@ -40,9 +40,11 @@ macro_rules! with_engine {
 
 mod memory_only;
 mod propose;
+mod quota;
 mod raft_only;
 mod read;
 
+pub use quota::MemoryQuota;
 pub use read::{Read, ReadKind};
 
 /// One replica of a partition. Clones are handles to the same replica.
@@ -59,6 +61,7 @@ struct Inner {
     replica: Arc<Replica>,
     engine: AnyEngine,
     flow_control: Arc<FlowControl>,
+    quota: Mutex<Option<Arc<MemoryQuota>>>,
     proposer: Arc<Proposer>,
     leadership: watch::Receiver<Leadership>,
     closing: watch::Sender<bool>,
@@ -114,9 +117,20 @@ impl Partition {
         let Settings { id, member, generation, timing } = settings;
         let (replica, leadership) = (engine.replica().clone(), engine.leadership());
         let proposer = propose::start_proposer(engine.clone(), timing.lease(), closing.subscribe());
-        let (engine, flow_control) = (wrap(engine), Arc::default());
-        let inner =
-            Inner { id, member, generation, timing, replica, engine, flow_control, proposer, leadership, closing };
+        let (engine, flow_control, quota) = (wrap(engine), Arc::default(), Mutex::default());
+        let inner = Inner {
+            id,
+            member,
+            generation,
+            timing,
+            replica,
+            engine,
+            flow_control,
+            quota,
+            proposer,
+            leadership,
+            closing,
+        };
         Self { inner: Arc::new(inner) }
     }
 

@@ -52,6 +52,12 @@ pub(super) fn start_proposer(
 }
 
 impl Partition {
+    /// Sets whether this replica paces its log entries, so that a flood of writes does not delay the other partitions of
+    /// its process. That lowers its own rate of large writes.
+    pub fn set_paced(&self, is_paced: bool) {
+        self.inner.proposer.set_paced(is_paced);
+    }
+
     /// Proposes a command, which is an encoded [`coterie_core::command::Envelope`], and waits until it is applied.
     /// Returns the revision of *this* proposal and the outcome. A duplicate request gets the outcome of its first
     /// application (D11).
@@ -201,6 +207,7 @@ impl Partition {
             ProposeError::rejected(ErrorCode::Overloaded, message)
         })?;
         if demand == Demand::Growth {
+            self.check_quota(bodies)?;
             self.check_capacity(bodies, bytes)?;
         }
         with_engine!(self, |engine| engine.check_log_reserve(bytes))?;

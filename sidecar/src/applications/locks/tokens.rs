@@ -5,7 +5,7 @@
 
 use coterie_core::command::{EventKind, LockEvent, LockRequestState, PrimitiveView, WatchScope};
 use coterie_core::machine::Machine;
-use coterie_core::{EventId, LockName, PartitionId, Revision, Token};
+use coterie_core::{EventId, LockName, PartitionId, Rejection, Revision, Token};
 use coterie_mutants::{Mutant, is_on};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -25,18 +25,18 @@ impl Locks {
         held.or_else(|| self.0.router.with_local_machine(partition, |machine| machine.is_lock_share(lock, token)))
     }
 
-    /// Waits until a waiter is granted the lock (`true`) or leaves the queue (`false`).
-    pub(super) async fn wait_for_grant(&self, guard: &LockGuard) -> bool {
+    /// Waits until a waiter is granted the lock. Fails if it leaves the queue, or may not watch it.
+    pub(super) async fn wait_for_grant(&self, guard: &LockGuard) -> Result<(), Rejection> {
         // The waiter is in the queue at this position, so its outcome comes later.
         let mut watch = self.watch_token(&guard.key, Some(EventId { revision: guard.revision, ordinal: u32::MAX }));
         while let Some(item) = watch.next().await {
             match request_state_after(&item, &guard.key, guard.revision) {
-                LockRequestState::Granted => return true,
+                LockRequestState::Granted => return Ok(()),
                 LockRequestState::Ended => break,
                 LockRequestState::Waiting => {}
             }
         }
-        false
+        Err(watch.into_denial().unwrap_or_else(|| guard.key.token_unknown()))
     }
 
     /// Removes a token that was released through another sidecar. If another member must be asked first, returns a

@@ -137,7 +137,8 @@ impl ReflectedGroup {
         while self.group_state.borrow().exists {
             let after = self.group_state.borrow().members_at;
             let scope = WatchScope::Sidecar(self.router.sidecar().clone());
-            let mut watch = self.router.lazy_watch(&self.partition, &(&self.group).into(), scope, Some(after));
+            let mut watch =
+                self.router.lazy_watch(&self.partition, &(&self.group).into(), scope, Some(after)).outlasting_denials();
             while let Some(item) = watch.next().await.and_then(WatchUpdate::group)
                 && self.apply(item).await
             {

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use coterie_core::command::Reply;
 use coterie_core::hash::fnv1a_128;
-use coterie_core::{ErrorCode, PartitionId, Rejection, RequestId, Revision};
+use coterie_core::{ErrorCode, PartitionId, Rejection, RequestId, Revision, version};
 
 use super::client::{Session, Sessions};
 use crate::base::deadline::Deadline;
@@ -144,10 +144,15 @@ impl Sessions {
 
     /// Resends an attempt until its outcome is known. Stops when the session is lost, because that ends the claim too.
     async fn resolve_claim<C: Claim>(self, claim: C, attempt: ClaimAttempt) {
+        // A denial says nothing about the first proposal. Either the access returns, or the session expires.
+        let is_withdrawn =
+            |code| code == ErrorCode::Forbidden && self.parts.router.machine_version() >= version::TENANTS;
         let mut backoff = Backoff::new();
         while !attempt.session.is_lost() && !self.parts.stopping.is_cancelled() {
             match claim.propose(&attempt, Deadline::for_request(&self.parts.env)).await {
-                Err(rejection) if is_transient(rejection.code) => backoff.wait(&self.parts.stopping).await,
+                Err(rejection) if is_transient(rejection.code) || is_withdrawn(rejection.code) => {
+                    backoff.wait(&self.parts.stopping).await
+                }
                 outcome => return claim.abandon(attempt, outcome),
             }
         }

@@ -21,11 +21,14 @@ pub(crate) enum LossCause {
     Reset,
     /// Another client has removed the claim.
     Removed,
+    /// The partition group's rules do not allow this sidecar a session.
+    Forbidden,
 }
 
 impl LossCause {
-    pub(crate) const OF_SUSPENSIONS: [Self; 3] = [Self::Paused, Self::Unreachable, Self::NoQuorum];
-    pub(crate) const OF_LOSSES: [Self; 4] = [Self::Paused, Self::Unreachable, Self::Reset, Self::Removed];
+    pub(crate) const OF_SUSPENSIONS: [Self; 4] = [Self::Paused, Self::Unreachable, Self::NoQuorum, Self::Forbidden];
+    pub(crate) const OF_LOSSES: [Self; 5] =
+        [Self::Paused, Self::Unreachable, Self::Reset, Self::Removed, Self::Forbidden];
 
     pub(crate) fn label(self) -> &'static str {
         match self {
@@ -34,6 +37,7 @@ impl LossCause {
             Self::NoQuorum => "no_quorum",
             Self::Reset => "reset",
             Self::Removed => "removed",
+            Self::Forbidden => "forbidden",
         }
     }
 }
@@ -69,6 +73,8 @@ pub(super) struct Symptoms {
     pub(super) has_failed: bool,
     /// Whether the last replica that answered knew no leader with a quorum.
     pub(super) lacks_quorum: bool,
+    /// Whether a member has denied a keep-alive.
+    pub(super) is_denied: bool,
 }
 
 impl Symptoms {
@@ -76,6 +82,7 @@ impl Symptoms {
     pub(super) fn cause(&self, ttl_ms: u64) -> LossCause {
         // A pause makes the keep-alive in flight fail too. One of a whole interval is the cause of that.
         match self {
+            Self { is_denied: true, .. } => LossCause::Forbidden,
             Self { paused_ms, .. } if *paused_ms >= ttl_ms / 3 => LossCause::Paused,
             Self { lacks_quorum: true, .. } => LossCause::NoQuorum,
             Self { has_failed: true, .. } => LossCause::Unreachable,

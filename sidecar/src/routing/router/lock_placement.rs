@@ -112,6 +112,7 @@ impl Router {
             return Ok(location);
         }
         view.registry.primitives.check_capacity()?;
+        view.registry.check_names_quota(&location.address())?;
         let moves = group.default_lock_set().is_some_and(|set| Some(set) != wanted_set(group, &location, wanted));
         let reserved_in = if moves { self.prepare_move(&location, wanted, deadline).await? } else { None };
         self.record_lock(&location, wanted, reserved_in, deadline).await

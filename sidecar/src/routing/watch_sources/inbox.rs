@@ -31,6 +31,8 @@ pub(crate) enum SourceEnd {
     Overflowed,
     /// The replica has no view to start with.
     GroupUnknown(Rejection),
+    /// This sidecar may not watch the partition.
+    Denied(Rejection),
 }
 
 #[derive(Default)]

@@ -235,6 +235,9 @@ impl UpstreamReader {
             Ok(Err(status)) if status.code() == tonic::Code::NotFound => {
                 Err(SourceEnd::GroupUnknown(Rejection::new(ErrorCode::GroupUnknown, status.message())))
             }
+            Ok(Err(status)) if status.code() == tonic::Code::PermissionDenied => {
+                Err(SourceEnd::Denied(Rejection::new(ErrorCode::Forbidden, status.message())))
+            }
             Ok(Err(_)) | Err(_) => Err(SourceEnd::Disconnected),
         }
     }

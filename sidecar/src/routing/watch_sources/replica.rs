@@ -9,6 +9,7 @@ use coterie_core::{ErrorCode, EventId, PartitionId, Primitive, Rejection, Revisi
 use coterie_env::Env;
 use coterie_replication::{Partition, WatchItem, Watcher};
 use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::base::limits::{STALE_MS, STALE_REPLICA_SWITCH_MS, STALENESS_TICK_MS};
 use crate::transport::fork::Fork;
@@ -30,6 +31,8 @@ pub(crate) struct ReplicaWatches {
     env: Env,
     fork: Fork,
     monitors: Arc<Mutex<Monitors>>,
+    /// All monitors count their ticks from here, so that an idle process wakes once for all its replicas.
+    started: Instant,
 }
 
 /// A watch of a local replica.
@@ -55,7 +58,7 @@ pub(crate) fn check_exists(local: &Partition, primitive: &Primitive) -> Result<(
 
 impl ReplicaWatches {
     pub(crate) fn new(env: &Env, fork: Fork) -> Self {
-        Self { env: env.clone(), fork, monitors: Arc::default() }
+        Self { env: env.clone(), fork, monitors: Arc::default(), started: Instant::now() }
     }
 
     pub(crate) fn open(
@@ -85,9 +88,16 @@ impl ReplicaWatches {
 
     /// Runs until the replica has no watcher.
     async fn monitor(self, local: Partition, health: watch::Sender<ReplicaHealth>) {
+        let mut ticks = interval_at(self.started, Duration::from_millis(STALENESS_TICK_MS));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        // The first tick lies in the past.
+        ticks.tick().await;
+
         loop {
-            if tokio::time::timeout(Duration::from_millis(STALENESS_TICK_MS), health.closed()).await.is_err() {
-                local.advance_watches(STALENESS_TICK_MS);
+            tokio::select! {
+                biased;
+                () = health.closed() => {}
+                _ = ticks.tick() => local.advance_watches(STALENESS_TICK_MS),
             }
 
             let mut monitors = self.monitors();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::{EventKind, GroupEvent, GroupView, LeaveReason, WatchScope};
-use coterie_core::{EventId, GroupName, MemberId, PartitionId};
+use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId};
 use coterie_proto::v1;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -108,6 +108,8 @@ pub struct GroupFeed {
     suspended: bool,
     /// Whether views list only the leader.
     is_brief: bool,
+    /// Whether the feed is part of a join stream, which a denial must not end.
+    has_member: bool,
     is_finished: bool,
 }
 
@@ -131,8 +133,20 @@ impl GroupFeed {
         fan_out: &FanOut,
     ) -> Self {
         let (lineage, is_brief) = (watch.lineage(), *watch.scope() == WatchScope::Election);
+        let has_member = member.is_some();
         let items = fan_out.pace(group_updates(watch, member, order.at), changes_members);
-        Self { backend, partition, group, items, lineage, order, suspended: false, is_brief, is_finished: false }
+        Self {
+            backend,
+            partition,
+            group,
+            items,
+            lineage,
+            order,
+            suspended: false,
+            is_brief,
+            has_member,
+            is_finished: false,
+        }
     }
 
     /// Returns the message that carries a view of the group.
@@ -214,6 +228,10 @@ impl GroupFeed {
                     return Some(self.send_view(&view, Freshness::Linearizable, v1::group_event::Kind::Resync));
                 }
                 Ok(None) => return Some(self.send_gone()),
+                Err(rejection) if rejection.code == ErrorCode::Forbidden && !self.has_member => {
+                    self.is_finished = true;
+                    return None;
+                }
                 Err(rejection) => tracing::debug!(group = %self.group, %rejection, "reading a watched group failed"),
             }
             tokio::select! {

@@ -100,6 +100,10 @@ metrics! {
         "The estimated memory of the data of all local replicas.";
     MEMORY_BUDGET = gauge "coterie_memory_budget_bytes" []
         "The memory of data above which growth is rejected. Absent without a memory limit.";
+    QUOTA_USED = gauge "coterie_quota_used" ["partition_group", "resource"]
+        "The usage of a quota: `memory` in bytes, `names` or `client_sidecars`. The leader of the group's first partition reports it.";
+    QUOTA_LIMIT = gauge "coterie_quota_limit" ["partition_group", "resource"]
+        "The usage from which on the partition group is refused more. Absent without a quota.";
     VOLUME_FREE = gauge "coterie_volume_free_bytes" []
         "The free space of the volume. Absent without a volume.";
     VOLUME_RESERVED = gauge "coterie_volume_reserved_bytes" []

@@ -81,6 +81,7 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
     text.single(&catalog::MEMORY_RESIDENT, Some(scrape.memory.resident_bytes));
     text.single(&catalog::MEMORY_DATA, Some(scrape.memory.state_bytes));
     text.single(&catalog::MEMORY_BUDGET, scrape.memory.budget_bytes());
+    text.quotas(status);
     text.single(&catalog::VOLUME_FREE, scrape.volume.map(|volume| volume.free_bytes));
     text.single(&catalog::VOLUME_RESERVED, scrape.volume.map(|volume| volume.required_free_bytes()));
     text.groups(&scrape.led.groups);
@@ -161,6 +162,17 @@ impl Text {
         self.family(metric, samples);
     }
 
+    /// Writes the quotas of the partition groups whose first partition this member leads, so that each has one series.
+    fn quotas(&mut self, status: &StatusResponse) {
+        let is_led = |name: &str| {
+            let group = status.partition_groups.iter().find(|group| group.name == name);
+            group.and_then(|group| group.partitions.first()).is_some_and(|first| first.leader == status.member)
+        };
+        let led = status.quotas.iter().filter(|quota| is_led(&quota.partition_group));
+        self.family(&catalog::QUOTA_USED, led.clone().map(|it| ([&it.partition_group, &it.resource], it.used)));
+        self.family(&catalog::QUOTA_LIMIT, led.map(|it| ([&it.partition_group, &it.resource], it.limit)));
+    }
+
     fn groups(&mut self, groups: &[(PartitionGroupName, GroupLeadership)]) {
         let labelled = groups.iter().map(|(partition_group, it)| ([partition_group.as_str(), it.group.as_str()], it));
         self.family(&catalog::GROUP_MEMBERS, labelled.clone().map(|(labels, it)| (labels, count(it.members))));
@@ -217,7 +229,7 @@ mod tests {
     use std::time::Duration;
 
     use coterie_core::{PartitionId, Term};
-    use coterie_proto::v1::PartitionGroupStatus;
+    use coterie_proto::v1::{PartitionGroupStatus, QuotaUsage};
 
     use super::*;
 
@@ -237,14 +249,18 @@ mod tests {
             partitions: vec![partition],
             ..PartitionGroupStatus::default()
         };
+        let quota =
+            |name: &str| QuotaUsage { partition_group: name.into(), resource: "names".into(), used: 7, limit: 9 };
         let status = StatusResponse {
             member: "member-1".to_owned(),
             state: "running".to_owned(),
             partition_groups: vec![
                 group("system", partition("member-1", true)),
                 group("a\"b", partition("member-2", true)),
+                group("shop", partition("member-1", true)),
                 group("elsewhere", partition("member-2", false)),
             ],
+            quotas: vec![quota("shop"), quota("elsewhere")],
             ..StatusResponse::default()
         };
         let queue = QueueStatus { ready: 4, delayed: 1, consumers: 2, oldest_ms: 17_999, ..QueueStatus::default() };
@@ -296,6 +312,8 @@ mod tests {
             "coterie_sessions 2",
             "coterie_memory_data_bytes 70",
             "coterie_memory_budget_bytes 100",
+            "coterie_quota_used{partition_group=\"shop\",resource=\"names\"} 7",
+            "coterie_quota_limit{partition_group=\"shop\",resource=\"names\"} 9",
             "coterie_volume_reserved_bytes 80",
             "coterie_certificate_expiry_timestamp_seconds 1800000000",
             "coterie_memberships{presence=\"stream\"} 5",

@@ -73,8 +73,8 @@ async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberN
 async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName) -> Result<(), String> {
     let context = &service.context;
     let mut client = context.peers().client(member).map_err(|rejection| rejection.message)?;
-    // Members send only application messages over this link, and those need no role.
-    let (link, answers) = LinkServer::new(service.clone(), Caller::default());
+    // Members send only application messages over this link, and have checked their senders.
+    let (link, answers) = LinkServer::new(service.clone(), Caller::dialled_member());
     let own = Reached { member: context.config().local.name.to_string() };
     let first = Frame { id: 0, body: Some(Body::Reached(own)) };
     let first = Frames {

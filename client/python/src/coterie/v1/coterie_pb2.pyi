@@ -586,7 +586,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("member", "cluster", "cluster_id", "state", "reason", "version", "members", "partition_groups", "start_counter", "look_alike_names", "default_partition_group")
+    __slots__ = ("member", "cluster", "cluster_id", "state", "reason", "version", "members", "partition_groups", "start_counter", "look_alike_names", "default_partition_group", "quotas")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -598,6 +598,7 @@ class StatusResponse(_message.Message):
     START_COUNTER_FIELD_NUMBER: _ClassVar[int]
     LOOK_ALIKE_NAMES_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUOTAS_FIELD_NUMBER: _ClassVar[int]
     member: str
     cluster: str
     cluster_id: str
@@ -609,7 +610,20 @@ class StatusResponse(_message.Message):
     start_counter: int
     look_alike_names: _containers.RepeatedCompositeFieldContainer[LookAlikeNames]
     default_partition_group: str
-    def __init__(self, member: _Optional[str] = ..., cluster: _Optional[str] = ..., cluster_id: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., version: _Optional[str] = ..., members: _Optional[_Iterable[_Union[ClusterMember, _Mapping]]] = ..., partition_groups: _Optional[_Iterable[_Union[PartitionGroupStatus, _Mapping]]] = ..., start_counter: _Optional[int] = ..., look_alike_names: _Optional[_Iterable[_Union[LookAlikeNames, _Mapping]]] = ..., default_partition_group: _Optional[str] = ...) -> None: ...
+    quotas: _containers.RepeatedCompositeFieldContainer[QuotaUsage]
+    def __init__(self, member: _Optional[str] = ..., cluster: _Optional[str] = ..., cluster_id: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., version: _Optional[str] = ..., members: _Optional[_Iterable[_Union[ClusterMember, _Mapping]]] = ..., partition_groups: _Optional[_Iterable[_Union[PartitionGroupStatus, _Mapping]]] = ..., start_counter: _Optional[int] = ..., look_alike_names: _Optional[_Iterable[_Union[LookAlikeNames, _Mapping]]] = ..., default_partition_group: _Optional[str] = ..., quotas: _Optional[_Iterable[_Union[QuotaUsage, _Mapping]]] = ...) -> None: ...
+
+class QuotaUsage(_message.Message):
+    __slots__ = ("partition_group", "resource", "used", "limit")
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    RESOURCE_FIELD_NUMBER: _ClassVar[int]
+    USED_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    partition_group: str
+    resource: str
+    used: int
+    limit: int
+    def __init__(self, partition_group: _Optional[str] = ..., resource: _Optional[str] = ..., used: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class LookAlikeNames(_message.Message):
     __slots__ = ("kind", "partition_group", "group", "names", "escaped")

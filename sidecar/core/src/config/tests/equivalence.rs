@@ -6,6 +6,7 @@ use proptest::{collection, option};
 use super::super::builder::{Application, Builder, Group, Issuer, Member, Probe, Profile, Security, Timing};
 use super::super::{Config, Error, Overrides, Problem, file};
 use super::{MANAGEMENT, MEMBERS, accepted};
+use crate::tenancy::{Access, ClientRule, Quota, Tenancy};
 
 /// Generates strings, including those that YAML misreads without quotes.
 fn text() -> impl Strategy<Value = String> {
@@ -235,6 +236,9 @@ fn s98_the_last_management_group_counts() {
 
 #[test]
 fn s114_every_part_of_a_builder_is_in_its_file() {
+    let rule =
+        ClientRule { service_accounts: vec!["web".into()], is_default: true, ..ClientRule::new("7", Access::None) };
+    let quota = Quota { memory_bytes: Some(32 << 20), names: Some(100), client_sidecars: Some(10) };
     let builder = Builder::new()
         .cluster("shop")
         .local_member("a")
@@ -243,7 +247,9 @@ fn s114_every_part_of_a_builder_is_in_its_file() {
         .member(Member::ephemeral("b").address("localhost:5002").non_initial())
         .member(Member::persistent("c", "localhost:5003").dedicated())
         .profile(Profile::Consensus)
-        .partition_group("data", Group::raft(["a"]).partitions(7))
+        .partition_group("data", Group::raft(["a"]).partitions(7).clients([rule]).quota(quota))
+        .partition_group("open", Group::raft(["a"]).tenancy(Tenancy::default()))
+        .partition_group("closed", Group::raft(["a"]).clients([]))
         .partition_group("cache", Group::primary_backup().backups(0).min_in_sync(1).asynchronous(true))
         .default_partition_group("data")
         .data_directory("/data")
@@ -274,7 +280,7 @@ fn s114_every_part_of_a_builder_is_in_its_file() {
             let other_probe = *table == "application.probe" && *key != "tcp";
             let other_security = ["plaintext", "issuer"].contains(key) || *table == "security.issuer";
             let by_profile = *table == "management-group" || *key == "management-group";
-            let found = yaml.lines().any(|line| line.trim_start().starts_with(&format!("{key}:")));
+            let found = yaml.lines().any(|line| line.trim_start_matches([' ', '-']).starts_with(&format!("{key}:")));
             assert!(found || other_probe || other_security || by_profile, "{table}.{key} is not in\n{yaml}");
         }
     }

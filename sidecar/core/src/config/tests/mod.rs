@@ -9,6 +9,7 @@ mod keys;
 mod members;
 mod profiles;
 mod sidecar;
+mod tenancy;
 
 use super::{Config, Overrides};
 use crate::code::ErrorCode;

@@ -13,7 +13,7 @@
 
 use super::deliveries::{OpenDelivery, Progress};
 use super::{ConsumerLosses, Queue, Task, TaskState, after};
-use crate::ids::{ConsumerId, QueueId, Revision, TaskId};
+use crate::ids::{ConsumerId, QueueId, Revision, SessionId, TaskId};
 use crate::limits::{
     CRASHES_UNTIL_SUSPECT, DOUBTFUL_ATTEMPTS_MAX, ISOLATION_LAST_MS, ISOLATION_MS, PARKED_MS, PARKINGS_MAX,
     REQUEUE_BACKOFF_MS_FIRST, REQUEUE_BACKOFF_MS_MAX,
@@ -87,6 +87,17 @@ impl Task {
 }
 
 impl Queue {
+    /// Returns the session of the consumer that holds an attempt.
+    pub(in crate::machine) fn session_of(&self, task: TaskId, attempt: u32) -> Option<SessionId> {
+        let (_, holder) = self.held(task, attempt).ok()?;
+        Some(self.consumers.get(&holder)?.session)
+    }
+
+    /// Returns whether a later delivery of a task may have this attempt.
+    pub(in crate::machine) fn may_deliver(&self, task: TaskId, attempt: u32) -> bool {
+        self.tasks.get(&task).is_some_and(|task| attempt > task.attempts)
+    }
+
     /// Stops deliveries to a consumer that has stopped, and counts the attempts of the tasks that it holds. Its sidecar
     /// passed on the deliveries up to `received`; `None` if the session is lost.
     pub(super) fn end_consumer(&mut self, context: &ApplyContext, id: ConsumerId, received: Option<Revision>) {

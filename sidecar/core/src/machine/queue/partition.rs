@@ -25,6 +25,16 @@ pub(in crate::machine) struct Queues {
     pub(super) usage: QueueUsage,
 }
 
+impl Queue {
+    pub(in crate::machine) fn measure(&self, total: &mut Footprint) {
+        let QueueUsage { tasks, bytes, key_bytes, result_sizes: [read, unread_small, protected] } = self.usage();
+        total.add(Overhead::RECORD, tasks + self.consumers.len(), bytes + key_bytes + protected);
+        total.add(Overhead::COLLECTION, 1, 0);
+        total.add(Overhead::ENTRY, self.due_times.len() + self.last_errors.len(), 0);
+        total.add_retained(Overhead::RECORD, 0, read + unread_small);
+    }
+}
+
 impl Queues {
     /// Restores the next complete queue of a snapshot. Returns `None` if it is out of order.
     pub(in crate::machine) fn restore(&mut self, id: QueueId, queue: Queue) -> Option<()> {
@@ -76,13 +86,7 @@ impl Queues {
     }
 
     pub(in crate::machine) fn measure(&self, total: &mut Footprint) {
-        let QueueUsage { tasks, bytes, key_bytes, result_sizes } = self.usage;
-        total.add(Overhead::RECORD, tasks, bytes + key_bytes + result_sizes.iter().sum::<usize>());
-        total.add(Overhead::COLLECTION, self.by_id.len(), 0);
-        for queue in self.by_id.values() {
-            total.add(Overhead::RECORD, queue.consumers.len(), 0);
-            total.add(Overhead::ENTRY, queue.due_times.len() + queue.last_errors.len(), 0);
-        }
+        self.by_id.values().for_each(|queue| queue.measure(total));
     }
 
     pub(in crate::machine) fn all(&self) -> &ChunkedMap<QueueId, Arc<Queue>> {

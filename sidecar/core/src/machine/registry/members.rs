@@ -175,6 +175,7 @@ impl ClusterRegistry {
         }
         self.members.remove(name);
         self.clients.remove(name);
+        self.set_client_identity(name, None);
         Ok(Reply::Done)
     }
 }

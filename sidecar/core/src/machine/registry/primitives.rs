@@ -44,6 +44,7 @@ impl ClusterRegistry {
             if !recorded.is_deleted {
                 return Ok(Reply::Primitive(recorded));
             }
+            self.check_names_quota(address)?;
             // The record keeps its set, so it must not become ordinary.
             let keeps_options = context.version >= version::UNUSED_NAMES && options == ReplicationOptions::default();
             let options = if keeps_options { recorded.options } else { options };
@@ -53,6 +54,7 @@ impl ClusterRegistry {
         }
         let partition_set = self.pin_if_record_was_lost(address, group, partition_set)?;
         let existing_set = group.find_set(partition_set);
+        self.check_names_quota(address)?;
         self.evict_tombstones_if_full(context)?;
         let set = match existing_set {
             Some(set) => set,

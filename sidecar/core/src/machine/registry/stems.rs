@@ -41,7 +41,7 @@ fn markers(address: &PrimitiveAddress) -> [PrimitiveAddress; 2] {
 }
 
 /// Returns a name up to its first decimal or hexadecimal number. The result is replicated state.
-fn stem(name: &str) -> &str {
+pub(super) fn stem(name: &str) -> &str {
     match name.split_once(|letter: char| letter.is_ascii_digit()) {
         Some((start, _)) => start.trim_end_matches(|letter: char| letter.is_ascii_hexdigit()),
         None => name,

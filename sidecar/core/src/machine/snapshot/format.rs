@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{DueTime, Entry, Lifetime, Schedule, Share, TaskResult};
 use crate::ids::{
-    ConsumerId, GroupName, LockName, MapName, PartitionGroupName, QueueId, Revision, SessionId, TaskId, Term,
+    ConsumerId, GroupName, LockName, MapName, MemberName, PartitionGroupName, QueueId, Revision, SessionId, TaskId,
+    Term,
 };
 use crate::machine::Role;
 use crate::machine::dedup::{Client, StoredOutcome};
@@ -20,6 +21,7 @@ use crate::machine::schedules::ScheduleId;
 use crate::machine::sessions::Session;
 use crate::machine::term_history::TermHistory;
 use crate::registry::{MemberRecord, PartitionGroupRecord, PrimitiveAddress, PrimitiveRecord};
+use crate::tenancy::{ClientIdentity, Tenancy};
 
 /// The snapshot format's version. The bytes of a part never change: a later machine version adds variants at the end of
 /// [`Part`], and writes them only once it is active. An older binary rejects such a snapshot by the machine version in
@@ -78,6 +80,11 @@ pub(super) enum Part<'a> {
     LastError(TaskId, Cow<'a, str>),
     /// Machine version 10.
     TermHistory(Cow<'a, GroupName>, Cow<'a, TermHistory>),
+    /// This part and the next two are of machine version 11.
+    Tenancy(Cow<'a, PartitionGroupName>, Cow<'a, Tenancy>),
+    /// With the namespace.
+    HeldDefault(Cow<'a, str>, Cow<'a, PartitionGroupName>),
+    ClientIdentity(Cow<'a, MemberName>, Cow<'a, ClientIdentity>),
 }
 
 /// The scalar state of the machine.

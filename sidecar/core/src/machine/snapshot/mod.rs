@@ -17,6 +17,7 @@
 //! | groups | members |
 //! | clients | results |
 //! | the registry's members, partition groups, primitives, default partition group and unfinished restore | |
+//! | its tenancies, held defaults and identities of client sidecars | |
 //! | maps | entries |
 //! | locks | requests |
 //! | lock reservations | |
@@ -155,6 +156,9 @@ impl MachineImage {
             deleted_since_recovery: _,
             default_group,
             restoring,
+            tenancies,
+            held_defaults,
+            client_identities,
         } = &self.registry;
         let head = std::iter::once(Part::Head(self.head.clone()));
         let sessions = self.sessions.iter().map(|(id, session)| Part::Session(*id, Ref(session)));
@@ -172,6 +176,12 @@ impl MachineImage {
         let registry = registry.chain(primitives.iter().map(|(address, at)| Part::Primitive(Ref(address), *at)));
         let registry = registry.chain(default_group.iter().map(|name| Part::DefaultGroup(Ref(name))));
         let registry = registry.chain(restoring.map(Part::Restoring));
+        let tenancies = tenancies.iter().map(|(group, tenancy)| Part::Tenancy(Ref(group), Ref(tenancy)));
+        let held_defaults =
+            held_defaults.iter().map(|(namespace, group)| Part::HeldDefault(Ref(namespace), Ref(group)));
+        let identities =
+            client_identities.iter().map(|(name, identity)| Part::ClientIdentity(Ref(name), Ref(identity)));
+        let registry = registry.chain(tenancies).chain(held_defaults).chain(identities);
         let maps = self.maps.iter().flat_map(|(name, map)| {
             let cut = usize::from(is_on(Mutant::CutSnapshotShort));
             let entries = map.entries().iter().take(map.entries().len().saturating_sub(cut));

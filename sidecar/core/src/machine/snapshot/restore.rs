@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use coterie_mutants::{Mutant, is_on};
+
 use super::format::{Head, Part, SNAPSHOT_VERSION, WHAT};
 use crate::command::{Error, Share};
 use crate::ids::{LockName, MapName, QueueId, Revision};
@@ -187,6 +189,17 @@ impl Restorer {
             Part::Primitive(address, record) => registry.primitives.push(address.into_owned(), record).then_some(())?,
             Part::DefaultGroup(name) => registry.default_group.replace(name.into_owned()).is_none().then_some(())?,
             Part::Restoring(generation) => registry.restoring.replace(generation).is_none().then_some(())?,
+            Part::Tenancy(..) if is_on(Mutant::ForgetRulesInSnapshot) => {}
+            Part::Tenancy(group, tenancy) => {
+                registry.tenancies.insert(group.into_owned(), Arc::new(tenancy.into_owned())).is_none().then_some(())?;
+            }
+            Part::HeldDefault(namespace, group) => {
+                registry.held_defaults.insert(namespace.into_owned(), group.into_owned()).is_none().then_some(())?;
+            }
+            Part::ClientIdentity(name, identity) => {
+                registry.clients.contains_key(&*name).then_some(())?;
+                registry.client_identities.set(&name, Some(identity.into_owned())).is_none().then_some(())?;
+            }
             Part::Map(name, map) => self.open = OpenRecord::Map(name.into_owned(), map.into_owned()),
             Part::ReservedLock(name) => reserved_locks.push(name.into_owned(), ()).then_some(())?,
             Part::Lock(name) => self.open = OpenRecord::Lock(name.into_owned(), Lock::default()),

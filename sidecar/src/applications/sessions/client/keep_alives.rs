@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coterie_core::machine::PendingRelease;
-use coterie_core::{GroupName, MemberName, PartitionId, SessionId, Term};
+use coterie_core::{ErrorCode, GroupName, MemberName, PartitionId, SessionId, Term};
 use coterie_mutants::{Mutant, Point, is_on, rarely};
 use coterie_proto::peer;
 use coterie_proto::peer::frame::Body;
@@ -163,6 +163,11 @@ impl Sessions {
         let answers = answers.filter(|answers| answers.len() == sessions.len())?;
         let result = |(mut alive, (partition, id)): (peer::SessionAlive, &(PartitionId, SessionId))| {
             let session = self.current(partition).filter(|session| session.id == *id);
+            if let (Some(session), Some(peer::session_alive::Result::Failure(failure))) = (&session, &alive.result)
+                && failure.code == ErrorCode::Forbidden.label()
+            {
+                session.report.note_denial(&failure.message);
+            }
             if let Some((session, claims)) = session.zip(alive.claims.take()) {
                 session.claims.update(claims);
             }
@@ -209,12 +214,15 @@ impl Sessions {
             {
                 session.report.note_failure(is_answered.then_some(named.is_none()));
             }
+            let is_denied = || is_answered && self.current(&partition).is_some_and(|it| it.report.is_denied());
             match &result {
                 KeepAliveResult::NotLeader(Some(named)) if parts.cluster_view.is_just_deposed(&partition, named) => {
                     result = KeepAliveResult::NotLeader(None);
                 }
                 KeepAliveResult::NotLeader(_) if parts.partitions.knows_leader(&partition) => {}
                 KeepAliveResult::NotLeader(Some(leader)) => parts.cluster_view.record_leader_hint(&partition, leader),
+                // A denial is no sign that the partition has lost its leader.
+                KeepAliveResult::NotLeader(None) if is_denied() => {}
                 KeepAliveResult::NotLeader(None) => parts.cluster_view.forget_leader(&partition, &member),
                 KeepAliveResult::Alive(_) if parts.cluster_view.leader(&partition).is_none() => {
                     parts.cluster_view.record_leader_hint(&partition, &member);

@@ -68,6 +68,18 @@ impl SessionReport {
         symptoms.lacks_quorum = lacks_quorum.unwrap_or(symptoms.lacks_quorum);
     }
 
+    /// Records a denied keep-alive, and logs the first since the last confirmation.
+    pub(super) fn note_denial(&self, reason: &str) {
+        if !std::mem::replace(&mut self.lock().symptoms.is_denied, true) {
+            tracing::warn!(partition = %self.partition, session = self.id.0, reason, "keep-alive denied");
+        }
+    }
+
+    /// Returns whether a keep-alive was denied since the last confirmation.
+    pub(super) fn is_denied(&self) -> bool {
+        self.lock().symptoms.is_denied
+    }
+
     /// Reports a suspension, once until the next confirmation.
     pub(super) fn suspended(&self) {
         let mut state = self.lock();

@@ -2,6 +2,7 @@
 
 use coterie_core::command::{Command, GroupConfig, GroupOp, GroupView, Query, QueryResult, Reply, WatchScope};
 use coterie_core::limits::SESSION_TTL_MS_DEFAULT;
+use coterie_core::machine::Ownership;
 use coterie_core::{ErrorCode, EventId, MemberId, PrimitiveKind, Rejection, Revision, Term, validate, version};
 use coterie_proto::v1;
 use coterie_proto::v1::group_event::Kind as Change;
@@ -147,6 +148,8 @@ impl Ops {
             let events = (!is_brief).then(|| {
                 let (partition, after) = (membership.partition(), Some(position_of(&view)));
                 let watch = self.backend().router.lazy_watch(partition, &(&view.name).into(), WatchScope::Whole, after);
+                // The end of the stream would leave the group, while a leadership may still be promised.
+                let watch = watch.outlasting_denials();
                 let (group, order) = (view.name.clone(), EventOrder::after(after, view.leader));
                 let (backend, member) = (self.backend().clone(), Some(membership.state()));
                 GroupFeed::new(backend, partition.clone(), group, watch, order, member, &self.inner.fan_out)
@@ -402,8 +405,16 @@ impl Ops {
     async fn change(&self, caller: &Caller, location: &PrimitiveLocation, op: GroupOp) -> Result<v1::Group> {
         let command = Command::Group { name: location.group_name(), op };
         let router = &self.backend().router;
-        let (_, reply) = router.write(caller.request, &location.partition, command, caller.deadline).await?;
-        group_of(reply, location)
+        let audit = router.begin_audit(&location.partition, &command, |claim| {
+            let is_local = self.backend().presences.holds(&location.group_address(), claim);
+            if is_local { Ownership::Own } else { Ownership::Foreign }
+        });
+
+        let written = router.write(caller.request, &location.partition, command, caller.deadline).await;
+        if let Some(audit) = audit {
+            audit.finish(&written);
+        }
+        group_of(written?.1, location)
     }
 
     pub(super) async fn read(

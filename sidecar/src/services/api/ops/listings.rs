@@ -103,7 +103,11 @@ impl Ops {
                 if name != first {
                     query.after = Default::default();
                 }
-                let page = self.backend().router.list(&name, partitions, &query, caller.deadline).await?;
+                let page = match self.backend().router.list(&name, partitions, &query, caller.deadline).await {
+                    // A listing of all partition groups shows those that this sidecar may read.
+                    Err(rejection) if rejection.code == ErrorCode::Forbidden && partition_group.is_empty() => continue,
+                    page => page?,
+                };
                 items.extend(page.items.into_iter().map(|item| (name.0.clone(), item)));
                 if limit != ALL_GROUPS {
                     (items, more) = listing::page(items.into_iter(), limit, |(_, item)| item.bytes());

@@ -14,6 +14,9 @@ use crate::machine::context::ApplyContext;
 use crate::machine::queue::partition::Queues;
 use crate::version;
 
+/// The classes that may be dropped at any age.
+const RETAINED: [ResultClass; 2] = [ResultClass::Read, ResultClass::UnreadSmall];
+
 impl Queues {
     /// Drops read results and small ones beyond the limits of the partition.
     pub(in crate::machine::queue) fn trim_results(&mut self, context: &ApplyContext) {
@@ -24,6 +27,18 @@ impl Queues {
         };
         self.trim(ResultClass::Read, read_max, |_| true);
         self.trim(ResultClass::UnreadSmall, UNREAD_SMALL_BYTES_MAX, |_| true);
+    }
+
+    /// Returns whether [`Queues::trim_results_to`] would drop anything.
+    pub(in crate::machine) fn retains_results_beyond(&self, bytes: u64) -> bool {
+        RETAINED.iter().any(|class| self.usage.result_sizes[*class as usize] as u64 > bytes)
+    }
+
+    /// Drops read results, and small ones, down to this size each.
+    pub(in crate::machine) fn trim_results_to(&mut self, bytes: u64) {
+        for class in RETAINED {
+            self.trim(class, usize::try_from(bytes).unwrap_or(usize::MAX), |_| true);
+        }
     }
 
     /// Checks that the result that a command asks for or carries will fit. Evicts abandoned results first.

@@ -1,0 +1,93 @@
+//! Tells which sidecar holds a claim.
+//!
+//! An ID never passes to another sidecar and is never reused. So the answer still holds when a command that was checked
+//! with it is applied, unless it is [`Ownership::Unissued`].
+
+use super::{Machine, lock};
+use crate::code::ErrorCode;
+use crate::ids::{ConsumerId, GroupName, LockName, MemberId, MemberName, QueueId, SessionId, TaskId, Term, Token};
+
+/// Something that belongs to one sidecar, as a command names it.
+#[derive(Clone, Copy, Debug)]
+pub enum ClaimRef<'a> {
+    /// A sidecar's name.
+    Name(&'a MemberName),
+    /// A session.
+    Session(SessionId),
+    /// A holder or a waiter of a lock.
+    Lock(&'a LockName, Token),
+    /// A member of a group.
+    Member(&'a GroupName, MemberId),
+    /// The leadership of a term, or of the current one.
+    Leadership(&'a GroupName, Option<Term>),
+    /// A consumer of a queue.
+    Consumer(&'a QueueId, ConsumerId),
+    /// An attempt of a task.
+    Attempt(&'a QueueId, TaskId, u32),
+}
+
+/// Whose a claim is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ownership {
+    /// The caller's.
+    Own,
+    /// Another sidecar's.
+    Foreign,
+    /// Nobody's, for good.
+    Ended,
+    /// A later command may issue it. Until then a command that names it fails with this code.
+    Unissued(ErrorCode),
+}
+
+impl Machine {
+    /// Returns whose a claim is. `is_caller` tells whether a sidecar is the one that asks.
+    pub fn ownership(&self, claim: ClaimRef<'_>, is_caller: impl Fn(&MemberName) -> bool) -> Ownership {
+        match self.holder(claim) {
+            Some(sidecar) if is_caller(sidecar) => Ownership::Own,
+            Some(_) => Ownership::Foreign,
+            None => self.code_if_unissued(claim).map_or(Ownership::Ended, Ownership::Unissued),
+        }
+    }
+
+    fn holder<'a>(&'a self, claim: ClaimRef<'a>) -> Option<&'a MemberName> {
+        let session = match claim {
+            ClaimRef::Name(name) => return Some(name),
+            ClaimRef::Session(session) => session,
+            ClaimRef::Lock(name, token) => {
+                let lock = self.locks.get(name)?;
+                lock.queue[lock.position(token)?].session
+            }
+            ClaimRef::Member(group, member) => self.groups.get(group)?.members.get(&member)?.view.session,
+            ClaimRef::Leadership(group, term) => {
+                let group = self.groups.get(group).filter(|group| term.is_none_or(|term| term == group.term))?;
+                group.members.get(&group.leader?)?.view.session
+            }
+            ClaimRef::Consumer(queue, consumer) => self.queues.all().get(queue)?.consumers.get(&consumer)?.session,
+            ClaimRef::Attempt(queue, task, attempt) => self.queues.all().get(queue)?.session_of(task, attempt)?,
+        };
+        Some(&self.sessions.live().get(&session)?.member)
+    }
+
+    fn code_if_unissued(&self, claim: ClaimRef<'_>) -> Option<ErrorCode> {
+        let in_group =
+            |group: &GroupName, code| if self.groups.contains_key(group) { code } else { ErrorCode::GroupUnknown };
+        let (is_unissued, code) = match claim {
+            ClaimRef::Name(_) | ClaimRef::Leadership(_, None) => return None,
+            ClaimRef::Session(session) => (session.0 > self.revision.0, ErrorCode::SessionUnknown),
+            ClaimRef::Lock(_, token) => (token > lock::token(self.term_floor, self.revision), ErrorCode::TokenUnknown),
+            ClaimRef::Member(group, member) => (member.0 > self.revision.0, in_group(group, ErrorCode::MemberUnknown)),
+            ClaimRef::Leadership(group, Some(term)) => {
+                let last = self.groups.get(group).map_or(self.term_floor, |group| group.term);
+                (term > last, in_group(group, ErrorCode::StaleTerm))
+            }
+            ClaimRef::Consumer(queue, consumer) => {
+                (consumer.0 > self.revision.0, in_group(&queue.group, ErrorCode::ConsumerUnknown))
+            }
+            ClaimRef::Attempt(queue, task, attempt) => {
+                let is_later = self.queues.all().get(queue).is_some_and(|queue| queue.may_deliver(task, attempt));
+                (is_later || task.revision() > self.revision, in_group(&queue.group, ErrorCode::TaskUnknown))
+            }
+        };
+        is_unissued.then_some(code)
+    }
+}

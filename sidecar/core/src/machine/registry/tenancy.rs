@@ -1,0 +1,157 @@
+//! Records rules, quotas and the identities of client sidecars, from machine version 11 on. No command is checked
+//! against the rules here: the member that serves a call does that.
+//!
+//! Sidecars of one namespace with different defaults would elect a leader each. Rejecting the change would block a
+//! withdrawal, so the rules change at once and the default follows later:
+//!
+//! | the namespace's registered sidecars | its default |
+//! |---|---|
+//! | there are none, or none could use the former default | changes at once |
+//! | any could use it, and it is replaced or withdrawn | is *held* |
+//! | the last has unregistered, or the change is undone | follows the rules again |
+//!
+//! A withdrawn default stays until a rule names another. Otherwise the namespace's next pod would share the cluster's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::check_not_reserved;
+use crate::code::limit_reached;
+use crate::command::{Outcome, Refusal, Reply};
+use crate::ids::{MemberName, PartitionGroupName};
+use crate::limits::{CLIENT_RULES_MAX, TENANCIES_MAX};
+use crate::registry::{ClusterRegistry, MemberRecord};
+use crate::tenancy::{Access, ClientIdentity, Quota, Tenancy};
+
+/// As many withdrawn defaults are remembered as all rules together can name.
+const WITHDRAWN_DEFAULTS_MAX: usize = TENANCIES_MAX * CLIENT_RULES_MAX;
+
+impl ClusterRegistry {
+    pub(super) fn set_tenancy(&mut self, name: &PartitionGroupName, tenancy: &Tenancy) -> Outcome {
+        check_not_reserved("partition_group", name)?;
+        for namespace in tenancy.default_namespaces() {
+            if let Some(other) = self.default_by_rule(namespace).filter(|other| *other != name) {
+                let (namespace, partition_group) = (namespace.to_owned(), other.clone());
+                return Ok(Reply::Refused(Refusal::SecondDefault { namespace, partition_group }));
+            }
+        }
+
+        let tenancy = Some(tenancy).filter(|tenancy| **tenancy != Tenancy::default());
+        if tenancy.is_some() && !self.tenancies.contains_key(name) && self.tenancies.len() >= TENANCIES_MAX {
+            return Err(limit_reached(format!(
+                "{TENANCIES_MAX} partition groups have rules or a quota, which is the limit; delete one that was never created"
+            )));
+        }
+
+        self.replace_tenancy(name, tenancy);
+        Ok(Reply::Done)
+    }
+
+    /// Changes a tenancy by the table at the top of this file.
+    pub(super) fn replace_tenancy(&mut self, name: &PartitionGroupName, tenancy: Option<&Tenancy>) {
+        if self.tenancies.get(name).map(Arc::as_ref) == tenancy {
+            return;
+        }
+        let mut held = self.usable_defaults();
+        held.append(&mut self.held_defaults);
+
+        let before: BTreeSet<&str> =
+            self.tenancies.get(name).into_iter().flat_map(|it| it.default_namespaces()).collect();
+        let after: BTreeSet<&str> = tenancy.into_iter().flat_map(Tenancy::default_namespaces).collect();
+        for &withdrawn in before.difference(&after).take(WITHDRAWN_DEFAULTS_MAX.saturating_sub(held.len())) {
+            held.entry(withdrawn.to_owned()).or_insert_with(|| name.clone());
+        }
+        for &added in after.difference(&before).filter(|added| self.may_have_unidentified_client(added)) {
+            if let Some(former) =
+                self.next_default(added).filter(|it| *it != name && self.access(it, None) >= Access::Use)
+            {
+                held.entry(added.to_owned()).or_insert_with(|| former.clone());
+            }
+        }
+
+        match tenancy {
+            Some(tenancy) => self.tenancies.insert(name.clone(), Arc::new(tenancy.clone())),
+            None => self.tenancies.remove(name),
+        };
+
+        let usable = self.usable_defaults();
+        held.retain(|namespace, group| {
+            // Nobody leads in a deleted group. It is held only to keep its sidecars out of the cluster's default.
+            let is_replaced = !self.partition_groups.contains_key(group) && self.default_by_rule(namespace).is_some();
+            usable.get(namespace) != Some(group) && !is_replaced
+        });
+        self.held_defaults = held;
+        self.release_defaults();
+    }
+
+    /// Ends the holds that have no reason left.
+    pub(in crate::machine) fn release_defaults(&mut self) {
+        let mut held = std::mem::take(&mut self.held_defaults);
+        held.retain(|namespace, group| self.must_hold(namespace, group));
+        self.held_defaults = held;
+    }
+
+    fn must_hold(&self, namespace: &str, group: &PartitionGroupName) -> bool {
+        self.client_identities.count_in(namespace) > 0
+            || self.is_withdrawn_default(namespace, group)
+            || self.access(group, None) >= Access::Use && self.may_have_unidentified_client(namespace)
+    }
+
+    /// A sidecar with a certificate of an earlier release has no identity. Outside its Cluster's namespace it is named
+    /// `POD.NAMESPACE`, and any other may belong to every namespace.
+    fn may_have_unidentified_client(&self, namespace: &str) -> bool {
+        let identified: usize = self.client_identities.counts().map(|(_, count)| count).sum();
+        let may_belong = |name: &MemberName| name.as_str().split_once('.').is_none_or(|(_, own)| own == namespace);
+        identified < self.clients.len()
+            && self.clients.values().any(|it| may_belong(&it.name) && self.client_identities.get(&it.name).is_none())
+    }
+
+    /// Returns the defaults by the current rules, for the namespaces in which a registered sidecar can use its default.
+    fn usable_defaults(&self) -> BTreeMap<String, PartitionGroupName> {
+        let usable = self.client_identities.counts().filter_map(|(identity, _)| {
+            let group = self.next_default(&identity.namespace)?;
+            let can_use =
+                self.partition_groups.contains_key(group) && self.access(group, Some(identity)) >= Access::Use;
+            can_use.then(|| (identity.namespace.clone(), group.clone()))
+        });
+        usable.collect()
+    }
+
+    /// Adds the tenancies of a backup. What this cluster has been told is newer, and wins.
+    pub(super) fn restore_tenancies(&mut self, restored: &BTreeMap<PartitionGroupName, Arc<Tenancy>>) {
+        for (name, restored) in restored {
+            let mut restored = Tenancy::clone(restored);
+            for rule in restored.clients.iter_mut().flatten() {
+                rule.is_default &= self.default_by_rule(&rule.namespace).is_none();
+            }
+
+            let own = Arc::make_mut(self.tenancies.entry(name.clone()).or_default());
+            if own.clients.is_none() {
+                own.clients = restored.clients;
+            }
+            if own.quota == Quota::default() {
+                own.quota = restored.quota;
+            }
+        }
+    }
+
+    pub(super) fn register_identified_client(
+        &mut self,
+        record: &MemberRecord,
+        identity: &ClientIdentity,
+        version: u32,
+    ) -> Outcome {
+        self.check_client_quotas(&record.name, identity)?;
+        let reply = self.register_member(record, version)?;
+        let is_client = self.clients.contains_key(&record.name);
+        self.set_client_identity(&record.name, is_client.then(|| identity.clone()));
+        Ok(reply)
+    }
+
+    pub(super) fn set_client_identity(&mut self, name: &MemberName, identity: Option<ClientIdentity>) {
+        let Some(former) = self.client_identities.set(name, identity) else { return self.release_defaults() };
+        if self.held_defaults.get(&former.namespace).is_some_and(|group| !self.must_hold(&former.namespace, group)) {
+            self.held_defaults.remove(&former.namespace);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! What the registry says about tenants: their access, their default partition groups, and what they may see of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::identities::ClientIdentities;
+use super::state::ClusterRegistry;
+use crate::ids::{MemberName, PartitionGroupName};
+use crate::tenancy::{Access, ClientIdentity, ClientRule, Quota, Tenancy};
+
+impl ClusterRegistry {
+    /// Returns what a client sidecar may do in a partition group.
+    pub fn access(&self, group: &PartitionGroupName, identity: Option<&ClientIdentity>) -> Access {
+        self.tenancies.get(group).map_or(Access::Administer, |tenancy| tenancy.access(identity))
+    }
+
+    /// Returns the quota of a partition group.
+    pub fn quota(&self, group: &PartitionGroupName) -> Quota {
+        self.tenancies.get(group).map(|tenancy| tenancy.quota).unwrap_or_default()
+    }
+
+    /// Returns whether any partition group restricts its clients.
+    pub fn has_rules(&self) -> bool {
+        self.tenancies.values().any(|tenancy| tenancy.clients.is_some())
+    }
+
+    /// Returns the default partition group of a namespace's client sidecars. `None` leaves it to the cluster's.
+    pub fn namespace_default(&self, namespace: &str) -> Option<&PartitionGroupName> {
+        self.held_defaults.get(namespace).or_else(|| self.default_by_rule(namespace))
+    }
+
+    /// Returns the partition group whose rules make it the default of a namespace.
+    pub fn default_by_rule(&self, namespace: &str) -> Option<&PartitionGroupName> {
+        let is_default = |tenancy: &Tenancy| tenancy.default_namespaces().any(|named| named == namespace);
+        self.tenancies.iter().find(|(_, tenancy)| is_default(tenancy)).map(|(group, _)| group)
+    }
+
+    /// Returns the default that a namespace has once none is [held](ClusterRegistry::held_defaults) for it.
+    pub fn next_default(&self, namespace: &str) -> Option<&PartitionGroupName> {
+        let only = self.partition_groups.keys().next().filter(|_| self.partition_groups.len() == 1);
+        self.default_by_rule(namespace).or(self.default_group.as_ref()).or(only)
+    }
+
+    /// Returns whether a namespace keeps this held default because no rule gives it another.
+    pub fn is_withdrawn_default(&self, namespace: &str, held: &PartitionGroupName) -> bool {
+        let has_rules = self.tenancies.get(held).is_some_and(|tenancy| tenancy.clients.is_some());
+        has_rules && self.default_group.as_ref() != Some(held) && self.default_by_rule(namespace).is_none()
+    }
+
+    /// Returns a filter for the client sidecars that one of them may know of. With rules, those are its namespace's.
+    pub fn clients_shown_to<'a>(&'a self, viewer: Option<&'a ClientIdentity>) -> impl Fn(&MemberName) -> bool + 'a {
+        let (has_rules, namespace) = (self.has_rules(), viewer.map(|viewer| &viewer.namespace));
+        move |name| !has_rules || self.client_identities.get(name).map(|identity| &identity.namespace) == namespace
+    }
+
+    /// Returns the registry as a client sidecar may see it: with its namespace's default, and without the names, rules
+    /// and client sidecars of others.
+    ///
+    /// Every partition group stays. The sidecar would take a missing one for deleted, and its calls would not reach the
+    /// member that denies and audits them.
+    #[must_use]
+    pub fn shown_to(&self, viewer: Option<&ClientIdentity>) -> Self {
+        let own_default = viewer.and_then(|viewer| self.namespace_default(&viewer.namespace));
+        let own_part = |(group, tenancy): (&PartitionGroupName, &Arc<Tenancy>)| {
+            Some((group.clone(), Arc::new(part_shown_to(tenancy, viewer)?)))
+        };
+        let mut shown = Self {
+            default_group: own_default.or(self.default_group.as_ref()).cloned(),
+            tenancies: self.tenancies.iter().filter_map(own_part).collect(),
+            held_defaults: BTreeMap::new(),
+            client_identities: ClientIdentities::default(),
+            ..self.clone()
+        };
+        if !self.has_rules() {
+            return shown;
+        }
+
+        let hidden: BTreeSet<_> = self.tenancies.keys().filter(|it| self.access(it, viewer) < Access::Read).collect();
+        shown.primitives.retain(|address, _| !hidden.contains(&address.partition_group));
+
+        let is_shown = self.clients_shown_to(viewer);
+        shown.clients.retain(|name, _| is_shown(name));
+        shown
+    }
+}
+
+/// Returns the rules of the viewer's namespace with the quota, or `None` if the rules leave that namespace out.
+fn part_shown_to(tenancy: &Tenancy, viewer: Option<&ClientIdentity>) -> Option<Tenancy> {
+    let Some(rules) = &tenancy.clients else { return Some(tenancy.clone()) };
+    let namespace = &viewer?.namespace;
+
+    let own: Vec<ClientRule> = rules.iter().filter(|rule| rule.namespace == *namespace).cloned().collect();
+    let quota = if tenancy.access(viewer) >= Access::Read { tenancy.quota } else { Quota::default() };
+    (!own.is_empty()).then_some(Tenancy { clients: Some(own), quota })
+}

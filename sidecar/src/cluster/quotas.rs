@@ -1,0 +1,149 @@
+//! A member's part in the quotas of the partition groups that it hosts: it sets the memory quota on their replicas, learns
+//! the usage of their other partitions, trims what they retain, and reports their usage.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use coterie_core::command::{Command, Envelope, RegistryOp};
+use coterie_core::quota::{ChargedMemory, Retention};
+use coterie_core::{MemberName, PartitionGroupName, PartitionId};
+use coterie_proto::v1;
+use coterie_replication::{MemoryQuota, Partition};
+
+use super::replica_reports;
+use crate::base::limits;
+use crate::cluster::context::ClusterContext;
+use crate::routing::cluster_view::RegistryView;
+use crate::routing::location::address;
+
+const INTERVAL: Duration = Duration::from_millis(limits::QUOTA_INTERVAL_MS);
+/// The commands that trim one partition in an interval. They drop more names than it can create in that time.
+const TRIMS_MAX: usize = 64;
+
+/// Gives the local replicas the memory quotas of the cluster view, where those differ.
+pub(super) fn apply(context: &ClusterContext) {
+    let Ok(view) = context.cluster_view().view() else { return };
+    for (group, replicas) in hosted_groups(context) {
+        let bytes = view.registry.quota(&group).memory_bytes;
+        if replicas.iter().any(|replica| replica.memory_quota().map(|quota| quota.bytes) != bytes) {
+            let remote = replicas.iter().find_map(Partition::memory_quota).map(|quota| quota.remote);
+            MemoryQuota::set(&replicas, bytes, remote.unwrap_or_default());
+        }
+    }
+}
+
+/// Keeps the usage of remote partitions current. One whose leader does not respond counts as it last did.
+pub(super) async fn follow_usage(context: ClusterContext) {
+    let mut remote = BTreeMap::<PartitionId, ChargedMemory>::new();
+    loop {
+        let wanted = remote_partitions(&context, &*wait_for_memory_quota(&context).await);
+        let leader = |id| context.cluster_view().leader(id).map(|leader| leader.member);
+        let leaders: BTreeSet<MemberName> = wanted.iter().filter_map(leader).collect();
+        for ((member, id), report) in replica_reports::ask(&context, leaders).await {
+            if context.cluster_view().leader(&id).is_some_and(|leader| leader.member == member) {
+                let used = ChargedMemory { bytes: report.memory_bytes, coordination_bytes: report.coordination_bytes };
+                remote.insert(id, used);
+            }
+        }
+        remote.retain(|id, _| wanted.contains(id) && context.partitions().get(id).is_none());
+
+        if let Ok(view) = context.cluster_view().view() {
+            for (group, replicas) in hosted_groups(&context) {
+                let others = remote.iter().filter(|(id, _)| id.group == group).map(|(_, used)| *used).sum();
+                MemoryQuota::set(&replicas, view.registry.quota(&group).memory_bytes, others);
+            }
+        }
+        context.ticker().next_multiple(INTERVAL).await;
+    }
+}
+
+/// Returns the partitions that share a memory quota with a local replica, and have none here.
+fn remote_partitions(context: &ClusterContext, view: &RegistryView) -> BTreeSet<PartitionId> {
+    let mut hosted = hosted_groups(context);
+    hosted.retain(|group, _| view.registry.quota(group).memory_bytes.is_some());
+    let all = view.registry.partitions().map(|(id, ..)| id);
+    all.filter(|id| hosted.contains_key(&id.group) && context.partitions().get(id).is_none()).collect()
+}
+
+/// Holds the partitions that this member leads to their [`Retention`].
+pub(super) async fn trim_retained(context: ClusterContext) {
+    let mut checked = BTreeMap::new();
+    loop {
+        context.ticker().next_multiple(INTERVAL).await;
+        let view = wait_for_memory_quota(&context).await;
+
+        let before = std::mem::take(&mut checked);
+        for (id, partition) in context.partitions().all().into_iter().filter(|(_, it)| it.is_leading()) {
+            let partitions = view.registry.group(&id.group).map_or(1, |group| group.partitions.len());
+            let Some(retention) = Retention::under(&view.registry.quota(&id.group), partitions) else { continue };
+
+            let state = (retention, partition.with_machine(|machine| machine.revision()));
+            if before.get(&id) == Some(&state) || trim(&context, &partition, retention).await {
+                checked.insert(id, state);
+            }
+        }
+    }
+}
+
+/// Returns whether nothing is left to trim.
+async fn trim(context: &ClusterContext, partition: &Partition, retention: Retention) -> bool {
+    for _ in 0..TRIMS_MAX {
+        let Ok(as_of) = context.cluster_view().view().map(|view| view.revision) else { break };
+        let due = partition.with_machine(|machine| machine.trim_due(retention.unused_names, retention.result_bytes));
+        let Some(trim) = due else { return true };
+
+        // The records go first. One without its group could not be deleted, and a name in use is recorded again.
+        let addresses: Vec<_> = trim.names.iter().map(|name| address(&partition.id().group, name)).collect();
+        if !addresses.is_empty() {
+            let op = RegistryOp::EvictPrimitives { addresses, as_of };
+            if let Err(rejection) = context.router().write_registry(op, context.attempt_deadline()).await {
+                tracing::debug!(partition = %partition.id(), %rejection, "evicting records before a trim failed");
+                break;
+            }
+        }
+
+        let body = Envelope { request: None, command: Command::Trim(trim) }.encode().into();
+        if let Err(error) = partition.propose_from_reserve(body, Duration::from_millis(limits::ATTEMPT_MS_MAX)).await {
+            tracing::debug!(partition = %partition.id(), ?error, "trimming failed, retrying");
+            break;
+        }
+    }
+    false
+}
+
+/// Reports the quotas of the partition groups with a local replica.
+pub(super) fn usage(context: &ClusterContext) -> Vec<v1::QuotaUsage> {
+    hosted_groups(context).values().flat_map(|replicas| usage_of_group(context, &replicas[0])).collect()
+}
+
+/// Reports the quotas of a replica's partition group.
+pub(super) fn usage_of_group(context: &ClusterContext, replica: &Partition) -> Vec<v1::QuotaUsage> {
+    let Ok(view) = context.cluster_view().view() else { return Vec::new() };
+    let (registry, group) = (&view.registry, &replica.id().group);
+    let quota = registry.quota(group);
+    let usage = |resource: &str, used, limit| v1::QuotaUsage {
+        partition_group: group.0.clone(),
+        resource: resource.to_owned(),
+        used,
+        limit,
+    };
+
+    let memory = replica.memory_quota().map(|quota| usage("memory", quota.used().bytes, quota.bytes));
+    let names = quota.names.map(|limit| usage("names", registry.primitive_count(group) as u64, limit.into()));
+    let clients =
+        quota.client_sidecars.map(|limit| usage("client_sidecars", registry.client_count(group) as u64, limit.into()));
+    [memory, names, clients].into_iter().flatten().collect()
+}
+
+async fn wait_for_memory_quota(context: &ClusterContext) -> std::sync::Arc<RegistryView> {
+    let has_one = |view: &RegistryView| view.registry.tenancies.values().any(|it| it.quota.memory_bytes.is_some());
+    context.cluster_view().wait_for(has_one).await
+}
+
+fn hosted_groups(context: &ClusterContext) -> BTreeMap<PartitionGroupName, Vec<Partition>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (id, partition) in context.partitions().all() {
+        groups.entry(id.group).or_default().push(partition);
+    }
+    groups
+}

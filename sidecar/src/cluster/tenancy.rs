@@ -1,0 +1,108 @@
+//! Decides whether this member knows the rules well enough to serve a client sidecar, and records who those are.
+//!
+//! | this member | serves client sidecars |
+//! |---|---|
+//! | has not registered since its start | no: its view may be of any age |
+//! | knows no rules | yes |
+//! | knows rules that the management group's leader has confirmed within [`RULES_AGE_MS_MAX`] | yes |
+//! | knows older rules | no: a right may have been withdrawn |
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use coterie_core::command::{self, Command, Envelope, RegistryOp};
+use coterie_core::limits::RULES_AGE_MS_MAX;
+use coterie_core::tenancy::ClientIdentity;
+use coterie_core::{ErrorCode, PartitionGroupName, Rejection, version};
+use coterie_proto::peer;
+use tonic::Status;
+
+use super::context::ClusterContext;
+use super::declared_rules;
+use crate::routing::cluster_view::RegistryView;
+
+/// Who is shown the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Viewer {
+    /// A sidecar with a member's certificate. It sees everything.
+    Member,
+    /// A client sidecar, with the identity in its certificate.
+    Client(Option<ClientIdentity>),
+}
+
+/// Returns the view by whose rules a call of a client sidecar is checked, or a retryable rejection.
+pub(crate) fn current_view(context: &ClusterContext) -> Result<Arc<RegistryView>, Rejection> {
+    let unsure = |why: &str| {
+        let message = format!("member `{}` cannot check rights: {why}; nothing was applied", context.name());
+        Rejection::new(ErrorCode::NoQuorum, message)
+    };
+    let until_ms = context.0.rules_valid_until_ms.load(Ordering::Acquire);
+    if until_ms == 0 {
+        return Err(unsure("it has not reached the management group since its start"));
+    }
+
+    let view = context.cluster_view().view()?;
+    let is_valid = || context.env().clock.monotonic_ms() < until_ms || remaining_ms(context) > 0;
+    // A sidecar without a volume has no data to guard, and its subscription leaves a stale member.
+    if view.registry.has_rules() && !context.is_client() && !is_valid() {
+        return Err(unsure("it has lost contact with the management group's leader"));
+    }
+    Ok(view)
+}
+
+/// Returns the view from which a sidecar learns the cluster. A client sidecar gets none that may lack its default.
+pub(super) fn view_for(context: &ClusterContext, viewer: &Viewer) -> Result<Arc<RegistryView>, Status> {
+    let unavailable = |rejection: Rejection| Status::unavailable(rejection.message);
+    let Viewer::Client(identity) = viewer else { return context.cluster_view().view().map_err(unavailable) };
+
+    let view = current_view(context).map_err(unavailable)?;
+    match identity.as_ref().and_then(|it| declared_rules::awaited_default(context, &view, &it.namespace)) {
+        Some(group) => Err(Status::unavailable(format!("the rules of partition group {group} are not recorded yet"))),
+        None => Ok(view),
+    }
+}
+
+/// Notes that the view has this run's registration, and so every rule from before its start.
+pub(super) fn confirm_at_registration(context: &ClusterContext) {
+    context.0.rules_valid_until_ms.store(context.env().clock.monotonic_ms() + RULES_AGE_MS_MAX, Ordering::Release);
+}
+
+/// Lets a registered member follow its rules until this time of the monotonic clock.
+pub(super) fn extend(context: &ClusterContext, until_ms: u64) {
+    let valid_until_ms = &context.0.rules_valid_until_ms;
+    if valid_until_ms.load(Ordering::Acquire) != 0 {
+        valid_until_ms.fetch_max(until_ms, Ordering::AcqRel);
+    }
+}
+
+/// Returns how much longer this member may follow its rules without news.
+pub(super) fn remaining_ms(context: &ClusterContext) -> u64 {
+    let now_ms = context.env().clock.monotonic_ms();
+    if let Some(replica) = context.management_replica() {
+        extend(context, (now_ms + RULES_AGE_MS_MAX).saturating_sub(replica.stale_ms()));
+    }
+    context.0.rules_valid_until_ms.load(Ordering::Acquire).saturating_sub(now_ms)
+}
+
+/// Adds the identity in a client sidecar's certificate to its registrations. The sidecar itself could claim any, and
+/// one of an earlier release knows none.
+pub(crate) fn identify_registrations(
+    context: &ClusterContext,
+    identity: Option<&ClientIdentity>,
+    request: &mut peer::ProposeRequest,
+) -> Result<(), Rejection> {
+    let is_for_registry = request.partition.as_ref().is_some_and(|it| it.group == PartitionGroupName::SYSTEM);
+    let Some(identity) = identity.filter(|_| is_for_registry) else { return Ok(()) };
+    if current_view(context)?.machine_version < version::TENANTS {
+        return Ok(());
+    }
+
+    for body in &mut request.bodies {
+        let Ok(Envelope { request, command }) = command::decode("command", body) else { continue };
+        if let Command::Registry(RegistryOp::RegisterMember(record)) = command {
+            let op = RegistryOp::RegisterClient { record: Box::new(record), identity: identity.clone() };
+            *body = Envelope { request, command: Command::Registry(op) }.encode().into();
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Serves the queries of other sidecars. Each query of a batch has its own verdict.
+
+use std::time::Duration;
+
+use coterie_core::command::{self, Query, QueryResult};
+use coterie_core::rights::{Intent, query_target};
+use coterie_core::{ErrorCode, Rejection};
+use coterie_proto::peer;
+use coterie_replication::{ProposeError, Read, ReadKind};
+
+use super::{Service, not_leader, with_refused};
+use crate::cluster;
+use crate::services::rights::Rights;
+use crate::transport::connection::Caller;
+use crate::transport::link::failures::failure;
+
+impl Service {
+    pub(super) async fn query_here(&self, by: &Caller, request: peer::QueryRequest) -> peer::QueryResponse {
+        use peer::query_response::Result as Answer;
+        let (result, revision, stale_ms) = match self.read_queries(by, request).await {
+            Ok(read) => {
+                let answers = read.answer.iter().map(queried).collect();
+                (Answer::Answers(peer::Answers { answers }), read.revision.0, read.stale_ms)
+            }
+            Err(ProposeError::NotLeader(leader)) => (Answer::NotLeader(not_leader(leader)), 0, 0),
+            Err(ProposeError::Rejected(rejection)) => (Answer::Failure(failure(&rejection)), 0, 0),
+        };
+        peer::QueryResponse { result: Some(result), revision, stale_ms }
+    }
+
+    async fn read_queries(
+        &self,
+        by: &Caller,
+        request: peer::QueryRequest,
+    ) -> Result<Read<Vec<Result<QueryResult, Rejection>>>, ProposeError> {
+        let invalid = |message: String| Rejection::new(ErrorCode::InvalidArgument, message);
+        let queries = request.queries.iter().map(|query| command::decode::<Query>("query", query));
+        let mut queries = queries.collect::<Result<Vec<_>, _>>().map_err(|error| invalid(error.to_string()))?;
+        let kind = match request.kind() {
+            peer::ReadKind::Linearizable => ReadKind::Linearizable,
+            peer::ReadKind::Leased => ReadKind::Leased,
+            peer::ReadKind::Stale => ReadKind::Stale,
+            peer::ReadKind::Unspecified => return Err(invalid("kind: is not known to this version".to_owned()).into()),
+        };
+        let (id, local) = self.local(request.partition)?;
+        if kind == ReadKind::Stale && !local.has_caught_up() {
+            return Err(ProposeError::NotLeader(local.leadership().borrow().leader.clone()));
+        }
+
+        let refused = take_refused_queries(&self.rights(by).in_group(&id.group), &mut queries);
+        let span = self.context.router().tracer().forwarded("read", &request.span_contexts, &id, queries.len());
+        let read = local.read_all(&queries, kind, Duration::from_millis(request.timeout_ms)).await;
+        span.finish(&read);
+
+        let mut read = read?;
+        for answer in read.answer.iter_mut().filter(|_| !by.roles.member) {
+            if let Ok(QueryResult::Registry(registry)) = answer {
+                // The answer is cut down by its own rules, which must be recent.
+                cluster::tenancy::current_view(&self.context)?;
+                registry.separate_clients();
+                **registry = registry.shown_to(by.identity()).with_clients_as_members();
+            }
+        }
+        Ok(Read { answer: with_refused(read.answer, refused), ..read })
+    }
+}
+
+/// Removes the queries that the caller may not send. Returns their results with their positions, in order.
+fn take_refused_queries(rights: &Rights<'_>, queries: &mut Vec<Query>) -> Vec<(usize, Result<QueryResult, Rejection>)> {
+    let (mut refused, mut position) = (Vec::new(), 0);
+    queries.retain(|query| {
+        let Intent { action, partition_group, if_issued: _ } = Intent::of_query(query);
+        let elsewhere = partition_group.map(|group| rights.in_group(group));
+        let rights = elsewhere.as_ref().unwrap_or(rights);
+        // An ordinary listing asks every partition group, so its denials would crowd out those that matter.
+        let is_listing = matches!(query, Query::List(_) | Query::Groups);
+        let checked = if is_listing { rights.check(action) } else { rights.authorize(action, || query_target(query)) };
+
+        let is_allowed = checked.map_err(|rejection| refused.push((position, Err(rejection)))).is_ok();
+        position += 1;
+        is_allowed
+    });
+    refused
+}
+
+fn queried(answer: &Result<QueryResult, Rejection>) -> peer::Queried {
+    let result = match answer {
+        Ok(answer) => peer::queried::Result::Answer(command::encode(answer).into()),
+        Err(rejection) => peer::queried::Result::Failure(failure(rejection)),
+    };
+    peer::Queried { result: Some(result) }
+}

@@ -1,0 +1,61 @@
+//! Ends the watches and waits of a client sidecar that loses the right to them.
+//!
+//! The registry changes with every name and every pod. One task filters that, so the watches of a fleet wake only when a
+//! rule changes.
+
+use std::time::Duration;
+
+use coterie_core::rights::Action;
+use coterie_core::{PartitionGroupName, Rejection};
+use tokio::sync::watch;
+
+use crate::base::limits::RULES_CHECK_MS;
+use crate::cluster;
+use crate::cluster::context::ClusterContext;
+use crate::services::rights::Rights;
+use crate::transport::connection::Caller;
+
+/// Notifies long calls when the rules change. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct Withdrawals(watch::Sender<()>);
+
+impl Withdrawals {
+    /// Follows the rules, and whether this member may rely on them.
+    pub(super) async fn run(self, context: ClusterContext) {
+        let (mut views, mut known) = (context.cluster_view().subscribe(), None);
+        loop {
+            let has_rules = views.borrow_and_update().as_ref().is_some_and(|view| view.registry.has_rules());
+            let rules = cluster::tenancy::current_view(&context).ok().map(|view| view.registry.tenancies.clone());
+            if rules != known {
+                known = rules;
+                self.0.send_replace(());
+            }
+
+            tokio::select! {
+                biased;
+                _ = views.changed() => {}
+                () = tokio::time::sleep(Duration::from_millis(RULES_CHECK_MS)), if has_rules => {}
+            }
+        }
+    }
+
+    /// Completes, with the reason, once the caller may not go on with an action.
+    pub(super) fn wait(
+        &self,
+        context: &ClusterContext,
+        caller: Caller,
+        action: Action,
+        group: PartitionGroupName,
+    ) -> impl Future<Output = Rejection> + Send + use<> {
+        let (sender, context) = (self.0.clone(), context.clone());
+        async move {
+            let mut changes = sender.subscribe();
+            loop {
+                if let Err(rejection) = Rights::new(&context, &caller).in_group(&group).authorize(action, String::new) {
+                    return rejection;
+                }
+                changes.changed().await.expect("this future holds a sender");
+            }
+        }
+    }
+}
