@@ -50,7 +50,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -99,6 +99,10 @@ bench-backup: needs-cargo ## how a backup delays other requests, and its memory:
 	$(CARGO) build --release --package coterie-sidecar --package coterie-cli
 	$(CARGO) run --release --quiet --package coterie-bench --example backup -- $(BACKUP)
 
+bench-tenants: needs-cargo ## what rules, idle tenants and a busy neighbour cost: make bench-tenants TENANTS=idle
+	$(CARGO) build --release --package coterie-sidecar
+	$(CARGO) run --release --quiet --package coterie-bench --example tenants -- $(TENANTS)
+
 test: needs-lint needs-curl ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace $(QUICK_LINT_TARGETS) -- -D warnings
@@ -120,10 +124,11 @@ test-programs: needs-sdks ## all wires on two threads, failures of real processe
 	$(TEST) --doc
 	target/debug/coterie demo
 
-test-suites: needs-cargo ## the conformance suite in memory, and through client sidecars
+test-suites: needs-cargo ## the conformance suite in memory, through client sidecars, and for two tenants at once
 	$(BUILD)
 	$(foreach suite,$(SUITES),COTERIE_TEST_PROTOCOL=$(subst /, COTERIE_TEST_SIDECARS=,$(suite)) \
 		$(TEST) --test wires $(if $(filter $(suite),$(ALL_WIRES)),,-- --skip ::also_);)
+	COTERIE_TEST_SIDECARS=tenants $(TEST) --test wires -- --skip ::also_
 
 test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
 	cd tests/sim && $(CARGO) test --release

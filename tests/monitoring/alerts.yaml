@@ -154,6 +154,32 @@ tests:
               runbook_url: pages/CoterieMemoryFillingUp.md
       - {eval_time: 6m, alertname: CoterieMemoryFillingUp, exp_alerts: []}
 
+  - name: a quota above 80% fires across a change of leader, and another of its group does not
+    interval: 10s
+    input_series:
+      - series: coterie_quota_used{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="carts", resource="memory"}
+        values: 81+0x14 stale
+      - series: coterie_quota_limit{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="carts", resource="memory"}
+        values: 100+0x14 stale
+      - series: coterie_quota_used{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="carts", resource="memory"}
+        values: _x15 81+0x20 80
+      - series: coterie_quota_limit{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="carts", resource="memory"}
+        values: _x15 100+0x21
+      - series: coterie_quota_used{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="carts", resource="names"}
+        values: 8+0x36
+      - series: coterie_quota_limit{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="carts", resource="names"}
+        values: 10+0x36
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieQuotaFillingUp, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieQuotaFillingUp
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders, partition_group: carts, resource: memory}
+            exp_annotations:
+              summary: carts of shop/orders uses 81% of its memory quota.
+              runbook_url: pages/CoterieQuotaFillingUp.md
+      - {eval_time: 6m, alertname: CoterieQuotaFillingUp, exp_alerts: []}
+
   - name: free space close to the reserve fires
     interval: 10s
     input_series:

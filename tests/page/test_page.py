@@ -2,10 +2,13 @@
 
 import os
 import signal
+from collections.abc import Callable
 from urllib.parse import quote
 
 import pytest
-from playwright.sync_api import Error, expect
+from playwright.sync_api import Error, Page, expect
+
+from conftest import Sidecar
 
 
 def cells(page, section, name):
@@ -114,3 +117,22 @@ def test_the_page_is_served_on_any_forwarded_port_but_not_to_another_site(start,
         response = page.request.get(sidecar.url, headers=headers | {"accept": "text/html"})
         assert (response.status, "<title>" in response.text()) == (status, status == 200)
     assert page.request.post(sidecar.url).json()["code"] == "not_found"
+
+
+def test_quotas_show_only_where_there_are_some(start: Callable[[int], list[Sidecar]], page: Page) -> None:
+    [sidecar] = start(1)
+    page.goto(sidecar.url)
+    expect(page.locator("#partitions")).to_be_visible()
+    expect(page.locator("#quotas")).to_be_hidden()
+
+    # `coterie up` sets no quota.
+    status = page.evaluate("get('status')")
+    status["quotas"] = [
+        {"partition_group": "shop", "resource": "memory", "used": str(3 << 19), "limit": str(2 << 20)},
+        {"partition_group": "mail", "resource": "client_sidecars", "used": "10", "limit": "9"},
+    ]
+    page.route("**/v1/status", lambda route: route.fulfill(json=status))
+    expect(page.locator("#quotas td")).to_have_text(
+        ["mail", "client sidecars", "reached", "10", "9", "shop", "memory", "75%", "1.5 MiB", "2.0 MiB"]
+    )
+    expect(page.locator("#quotas")).to_be_visible()

@@ -9,10 +9,13 @@ use coterie_cli::local::{LocalCluster, LocalMember, PARTITION_GROUP, Plan, shard
 use coterie_core::config::builder::{Builder, Group, Member, Profile};
 use coterie_core::routing::partition_of;
 use coterie_proto::admin::PartitionGroupSpec;
+use futures_util::FutureExt as _;
 use tokio::sync::OnceCell;
 
 use crate::wait::eventually;
 use crate::wire::{Grpc, Wire};
+
+mod shared_tenants;
 
 /// The timeout of a whole test.
 const TEST_TIMEOUT: Duration = Duration::from_secs(180);
@@ -21,20 +24,24 @@ static SHARED: OnceCell<LocalCluster> = OnceCell::const_new();
 
 /// Returns the three-member cluster that all tests of this binary share. It starts on first use and stops with the
 /// process. Its partition group uses Raft, or the protocol that [`PROTOCOL`] names. If [`SIDECARS`] asks for
-/// client sidecars, three of them follow the members.
+/// client sidecars, they follow the members.
 ///
 /// # Panics
 /// If the cluster does not start.
 pub async fn shared_cluster() -> &'static LocalCluster {
     let ready = || async {
-        let cluster = match std::env::var(PROTOCOL).as_deref() {
-            Err(_) | Ok("raft") => prepare_cluster(|_, builder| sharded_groups(&member_names(), builder)),
-            Ok("primary-backup") => prepare_cluster(|_, builder| primary_backup_groups(builder)),
-            Ok(other) => panic!("{PROTOCOL} is `{other}`; use `raft` or `primary-backup`"),
-        };
+        let cluster = prepare_cluster(|_, builder| match (std::env::var(PROTOCOL).as_deref(), has_tenants()) {
+            (Err(_) | Ok("raft"), false) => sharded_groups(&member_names(), builder),
+            (Err(_) | Ok("raft"), true) => shared_tenants::declare(builder, &Group::raft(member_names())),
+            (Ok("primary-backup"), false) => primary_backup_groups(builder),
+            (Ok("primary-backup"), true) => shared_tenants::declare(builder, &Group::primary_backup().backups(2)),
+            (Ok(other), _) => panic!("{PROTOCOL} is `{other}`; use `raft` or `primary-backup`"),
+        });
         start(&cluster, [0, 1, 2]).await;
 
-        if uses_client_sidecars() {
+        if has_tenants() {
+            shared_tenants::start_clients(&cluster).await;
+        } else if uses_client_sidecars() {
             let add =
                 |name| cluster.add(name, name, |_, builder| builder.profile(Profile::Client)).expect("add a client");
             start(&cluster, ["client-1", "client-2", "client-3"].map(add)).await;
@@ -47,7 +54,8 @@ pub async fn shared_cluster() -> &'static LocalCluster {
 /// The environment variable that selects the replication protocol of the shared cluster's partition group.
 pub const PROTOCOL: &str = "COTERIE_TEST_PROTOCOL";
 
-/// The environment variable that selects the sidecars of the shared cluster that tests call: `members` or `clients`.
+/// The environment variable that selects the sidecars of the shared cluster that tests call: `members`, `clients` or
+/// `tenants`.
 pub const SIDECARS: &str = "COTERIE_TEST_SIDECARS";
 
 /// Returns whether tests call the shared cluster through client sidecars, which have no replica.
@@ -57,15 +65,32 @@ pub const SIDECARS: &str = "COTERIE_TEST_SIDECARS";
 pub fn uses_client_sidecars() -> bool {
     match std::env::var(SIDECARS).as_deref() {
         Err(_) | Ok("members") => false,
-        Ok("clients") => true,
-        Ok(other) => panic!("{SIDECARS} is `{other}`; use `members` or `clients`"),
+        Ok("clients" | "tenants") => true,
+        Ok(other) => panic!("{SIDECARS} is `{other}`; use `members`, `clients` or `tenants`"),
     }
+}
+
+fn has_tenants() -> bool {
+    std::env::var(SIDECARS).is_ok_and(|sidecars| sidecars == "tenants")
+}
+
+/// Returns the default partition group of the [`shared_sidecars`].
+pub fn default_partition_group() -> &'static str {
+    if has_tenants() { shared_tenants::current().name } else { PARTITION_GROUP }
+}
+
+/// Returns the partition groups of the shared cluster and their numbers of partitions, ordered by name.
+pub fn shared_partition_groups() -> Vec<(&'static str, usize)> {
+    if !has_tenants() {
+        return vec![(PARTITION_GROUP, 3)];
+    }
+    [(shared_tenants::FULL, 1)].into_iter().chain(shared_tenants::TENANTS.map(|tenant| (tenant.name, 3))).collect()
 }
 
 /// Returns the three sidecars of the shared cluster that tests call.
 pub async fn shared_sidecars() -> [Arc<LocalMember>; 3] {
     let cluster = shared_cluster().await;
-    let indexes = if uses_client_sidecars() { [3, 4, 5] } else { [0, 1, 2] };
+    let indexes = if uses_client_sidecars() { shared_tenants::current().sidecars } else { [0, 1, 2] };
     indexes.map(|index| cluster.member(index))
 }
 
@@ -195,10 +220,15 @@ pub async fn clients<W: Wire>() -> [W; 3] {
     shared_sidecars().await.map(|sidecar| W::connect(&sidecar.endpoint()))
 }
 
-/// Returns a name that no other test uses.
+/// Returns a name that no other test uses. Tenants that run the same test get the same names.
 pub fn unique_name(prefix: &str) -> String {
+    let suffix = shared_tenants::next_name_suffix().unwrap_or_else(|| unique_number().to_string());
+    format!("{prefix}-{}-{suffix}", std::process::id())
+}
+
+fn unique_number() -> u32 {
     static NEXT: AtomicU32 = AtomicU32::new(1);
-    format!("{prefix}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 /// Ordinary tests share this lock, and a test that needs the machine to itself takes it exclusively.
@@ -222,6 +252,14 @@ pub fn run_alone(test: impl Future<Output = ()>) {
 pub fn run(test: impl Future<Output = ()>) {
     let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
     block_on(test);
+}
+
+/// Like [`run`], for a test of the shared cluster. If that has tenants, two of them run the test at once.
+pub fn run_shared<F: Future<Output = ()> + 'static>(test: fn() -> F) {
+    let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
+    // Boxed, so that the code that runs it is compiled once for all tests.
+    let test = || test().boxed_local();
+    if has_tenants() { shared_tenants::run_as_both(&test) } else { block_on(test()) }
 }
 
 fn block_on(test: impl Future<Output = ()>) {

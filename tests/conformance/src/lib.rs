@@ -13,11 +13,12 @@
 pub mod harness;
 #[cfg(test)]
 mod table;
+pub mod tenants;
 pub mod traces;
 pub mod wait;
 pub mod wire;
 
-pub use harness::{run, shared_cluster, shared_sidecars, unique_name};
+pub use harness::{run, run_shared, shared_cluster, shared_sidecars, unique_name};
 pub use wait::eventually;
 pub use wire::{Events, Failure, Grpc, Http, Messaging, Primitives, Queues, Wire};
 
@@ -40,17 +41,17 @@ macro_rules! all_wires {
         mod $test {
             #[test]
             fn $grpc() {
-                $crate::run(super::$test::<$crate::Grpc>());
+                $crate::run_shared(super::$test::<$crate::Grpc>);
             }
 
             #[test]
             fn $stream() {
-                $crate::run(super::$test::<$crate::Grpc<true>>());
+                $crate::run_shared(super::$test::<$crate::Grpc<true>>);
             }
 
             #[test]
             fn $http() {
-                $crate::run(super::$test::<$crate::Http>());
+                $crate::run_shared(super::$test::<$crate::Http>);
             }
         }
 

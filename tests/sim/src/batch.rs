@@ -41,11 +41,16 @@ const REGRESSION_SEEDS: [u64; 18] = [
 const IN_MEMORY: &str = "--in-memory";
 /// The regression seeds for `--in-memory`. Seed 2 adds a torn crash, so that these alone have every kind of fault.
 const REGRESSION_SEEDS_IN_MEMORY: [u64; 7] = [2, 1011, 1014, 1122, 61037, 306534, 20261250];
-/// The flag that adds client sidecars. All fresh seeds of a batch have it.
+/// The flag that adds client sidecars. A fresh seed of a batch has it, or [`TENANTS`].
 const CLIENTS: &str = "--clients";
 /// The regression seeds for `--clients`. Each list alone has every kind of fault of client sidecars.
 const CLIENT_REGRESSION_SEEDS: &[u64] = &[1, 2, 4, 2452867537];
 const CLIENT_REGRESSION_SEEDS_IN_MEMORY: &[u64] = &[1, 2, 4];
+/// The flag that adds client sidecars whose rights change. One fresh seed in so many has it.
+const TENANTS: &str = "--tenants";
+const TENANTS_ONE_OF: u64 = 3;
+/// The seeds for `--tenants` that every batch runs.
+const TENANT_REGRESSION_SEEDS: [u64; 1] = [2];
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The interval between checks whether a child process has exited.
@@ -87,15 +92,21 @@ pub fn run(batch: Batch) -> Result<()> {
         }
     };
     println!(
-        "regression seeds {of_members:?}; with clients, {with_clients:?} and {} to {}",
+        "regression seeds {of_members:?}; with clients, {with_clients:?}; with tenants, {TENANT_REGRESSION_SEEDS:?}; \
+         fresh seeds {} to {}",
         batch.from,
         end.saturating_sub(1)
     );
 
     let of_members = of_members.iter().map(|seed| format!("{seed} {storage}"));
-    let with_clients =
-        with_clients.iter().copied().chain(batch.from..end).map(|seed| format!("{seed} {CLIENTS} {storage}"));
-    let seeds: Vec<String> = of_members.chain(with_clients).map(|words| words.trim_end().to_owned()).collect();
+    let with_clients = with_clients.iter().map(|seed| format!("{seed} {CLIENTS} {storage}"));
+    let with_tenants = TENANT_REGRESSION_SEEDS.map(|seed| format!("{seed} {TENANTS} {storage}"));
+    let fresh = (batch.from..end).map(|seed| {
+        let sidecars = if seed.is_multiple_of(TENANTS_ONE_OF) { TENANTS } else { CLIENTS };
+        format!("{seed} {sidecars} {storage}")
+    });
+    let all = of_members.chain(with_clients).chain(with_tenants).chain(fresh);
+    let seeds: Vec<String> = all.map(|words| words.trim_end().to_owned()).collect();
     let ran = in_parallel(batch.jobs, &seeds, |seed| {
         let ran = run_process(Command::new(&binary).args(seed.split(' ')));
         if let Err(error) = &ran {
@@ -156,9 +167,10 @@ pub fn mutants(batch: Batch, mutants: &[Mutant]) -> Result<()> {
 /// the failure is not the expected one, or if the seed also fails without the bug.
 fn try_detect(mutant: Mutant, seed: u64) -> Option<Result<String, String>> {
     let clients = Mutant::CLIENTS.contains(&mutant).then_some(CLIENTS);
+    let sidecars = clients.or(Mutant::TENANTS.contains(&mutant).then_some(TENANTS));
     let run = |extra_args: &[&str]| {
         let binary = std::env::current_exe().context("find the simulator binary")?;
-        run_process(Command::new(binary).arg(seed.to_string()).args(clients).args(extra_args))
+        run_process(Command::new(binary).arg(seed.to_string()).args(sidecars).args(extra_args))
     };
     let first_line =
         |stderr: &str| stderr.lines().next().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect::<String>();

@@ -13,16 +13,16 @@ use coterie_proto::v1::maps_client::MapsClient;
 use coterie_workloads::checkers::linearizability::Operation;
 use coterie_workloads::context::ClientContext;
 use coterie_workloads::progress::Activity;
-use coterie_workloads::removals;
 use coterie_workloads::rng::SeededRng;
 use coterie_workloads::totals::Totals;
+use coterie_workloads::{locks, removals};
 
 use crate::cluster::{self, Cluster, CrashLoss, FlushMode, HostRun, Release, StorageMode};
 use crate::faults::{FaultKind, Faults};
 use crate::history::SnapshotOrigin;
 use crate::invariants::states::StateDigest;
-use crate::world::{HOSTS, QUIET_HOST};
-use crate::{application, inspector, world};
+use crate::world::{CLIENT_HOSTS, HOSTS, QUIET_HOST};
+use crate::{application, inspector, tenants, world};
 
 /// The duration of the fault phase.
 const FAULT_PHASE: Duration = Duration::from_secs(15);
@@ -38,6 +38,8 @@ pub enum Sidecars {
     Members,
     /// Also three client sidecars with faults of their own. Applications remove each other's claims by force.
     WithClients,
+    /// Also three client sidecars with faults of their own, whose rights are withdrawn and restored.
+    WithTenants,
 }
 
 /// The result of a run that passed.
@@ -77,6 +79,7 @@ pub fn run(seed: u64, storage: StorageMode, sidecars: Sidecars, flush: FlushMode
     let applications = match sidecars {
         Sidecars::Members => applications,
         Sidecars::WithClients => applications_with_removals,
+        Sidecars::WithTenants => applications_with_rules,
     };
     let mut cluster = Cluster::start(seed, SIMULATED_TIME_MAX, storage, applications);
     let ran = simulate(seed, &mut cluster, sidecars, flush);
@@ -96,8 +99,14 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, sidecars: Sidecars, flush: Flu
     let mut faults = Faults::from_seed(seed, cluster.storage);
     faults.upgrade.begin(cluster);
     let last_release = if faults.upgrade.happens { Release::Newer } else { Release::Older };
-    if sidecars == Sidecars::WithClients {
-        cluster.add_clients(seed, last_release, applications_with_removals);
+    match sidecars {
+        Sidecars::Members => {}
+        Sidecars::WithClients => cluster.add_clients(seed, last_release, applications_with_removals),
+        Sidecars::WithTenants => {
+            tenants::grant_all(cluster);
+            cluster.wait_for("the first rules on every member", || history.observations().rights.is_settled())?;
+            cluster.add_clients(seed, last_release, applications_with_rules);
+        }
     }
 
     let busy = busy_hosts(cluster);
@@ -110,6 +119,9 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, sidecars: Sidecars, flush: Flu
     points::end();
     faults.end(cluster)?;
     history.note("all", "HEALED");
+    if sidecars == Sidecars::WithTenants {
+        tenants::grant_all(cluster);
+    }
 
     let before = clients.observations().acknowledged_writes.clone();
     faults.shut_down_replica_if_due(cluster)?;
@@ -127,9 +139,10 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, sidecars: Sidecars, flush: Flu
     // Earlier writes prove nothing about the processes that the upgrade has just started.
     let before = clients.observations().acknowledged_writes.clone();
     cluster.wait_for("writes after healing", || clients.have_acknowledged_writes(&busy, WRITES_MIN, &before))?;
-    if sidecars == Sidecars::WithClients {
-        wait_for_progress(cluster)?;
+    if sidecars != Sidecars::Members {
+        wait_for_progress(cluster, sidecars)?;
     }
+    cluster.wait_for("the last rules on every member", || history.observations().rights.is_settled())?;
     cluster.wait_for("the former voters", || history.observations().members.is_reached())?;
     let configured = finish(seed, cluster, last_release)?;
 
@@ -156,12 +169,14 @@ fn busy_hosts(cluster: &Cluster<'_>) -> Vec<&'static str> {
 }
 
 /// Waits until each activity has taken place anew on every host that has its workload.
-fn wait_for_progress(cluster: &mut Cluster<'_>) -> Result<()> {
+fn wait_for_progress(cluster: &mut Cluster<'_>, sidecars: Sidecars) -> Result<()> {
     let clients = cluster.history.clients.clone();
     clients.observations().progress.clear();
 
     let busy = busy_hosts(cluster).into_iter().flat_map(|host| Activity::ALL.map(|activity| (host, activity)));
-    for (host, activity) in busy.chain([(QUIET_HOST, Activity::RemovalNoticed)]) {
+    let all = busy.chain([(QUIET_HOST, Activity::RemovalNoticed)]);
+    let has_removals = sidecars == Sidecars::WithClients;
+    for (host, activity) in all.filter(|(_, activity)| has_removals || *activity != Activity::RemovalNoticed) {
         cluster.wait_for(&format!("{activity:?} on {host}"), || clients.has_progressed(host, activity))?;
     }
     Ok(())
@@ -171,7 +186,9 @@ fn wait_for_progress(cluster: &mut Cluster<'_>) -> Result<()> {
 /// clients' history. Returns the names of the partitions.
 pub(crate) fn finish(seed: u64, cluster: &mut Cluster<'_>, release: Release) -> Result<Vec<String>> {
     let (history, clients) = (cluster.history.clone(), cluster.history.clients.clone());
-    let configured: Vec<String> = cluster::partitions(seed, cluster.storage)?.iter().map(ToString::to_string).collect();
+    let mut configured: Vec<String> =
+        cluster::partitions(seed, cluster.storage)?.iter().map(ToString::to_string).collect();
+    configured.extend(history.observations().rights.has_rules().then(|| format!("{}/1", cluster::NEIGHBOUR)));
     cluster.wait_for("the newest machine version in every partition", || {
         history.observations().versions.common(&configured, &HOSTS) == Some(release.versions().machine)
     })?;
@@ -222,6 +239,20 @@ fn applications_with_removals(host_run: HostRun) {
     if host_run.host != QUIET_HOST {
         applications(host_run);
     }
+}
+
+/// Like [`applications`], with the tasks of [`tenants`]. The quiet host has only those.
+fn applications_with_rules(host_run: HostRun) {
+    tenants::start(&host_run);
+    if host_run.host == QUIET_HOST {
+        return;
+    }
+
+    // No member competes for this lock, so about every second withdrawal hits its holder.
+    if CLIENT_HOSTS.contains(&host_run.host) {
+        locks::start_keeper(&client_context(&host_run), "tenant-keeper", "kept-by-tenants");
+    }
+    applications(host_run);
 }
 
 /// Creates a map with synchronous replication, so that no acknowledged write may be lost.

@@ -18,6 +18,7 @@ use coterie_workloads::registers::MAP;
 use coterie_workloads::rng::SeededRng;
 use tokio::sync::watch;
 
+use crate::certificates;
 use crate::history::{ClusterObservations, History};
 use crate::process::Process;
 use crate::volume::Volume;
@@ -45,6 +46,9 @@ const RESTART_MESSAGE: &str = "this process must restart";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How many trace lines an error shows.
 const TRACE_TAIL_LINES: usize = 40;
+
+/// An idle partition group with one partition, in a run with rules. Members pace their log entries only beside one.
+pub(crate) const NEIGHBOUR: &str = "spare";
 
 /// The release that a host runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -436,6 +440,15 @@ fn config(name: &str, seed: u64, storage: StorageMode) -> Result<Config> {
     Ok(config)
 }
 
+/// Adds the partition group [`NEIGHBOUR`] to a member's configuration.
+fn add_neighbour(config: &mut Config) {
+    let Some((name, group)) = config.partition_groups.first_key_value() else { return };
+    let mut neighbour = group.clone();
+    (neighbour.partitions, neighbour.is_of_profile) = (Some(1), false);
+    config.default_partition_group = Some(name.clone());
+    config.partition_groups.insert(NEIGHBOUR.into(), neighbour);
+}
+
 /// Returns the size of the partition group: mostly several partitions, whose leaders spread, and otherwise the default.
 fn partition_count(seed: u64) -> u32 {
     SeededRng::new(seed, "partitions").choose(&[PARTITIONS_DEFAULT, 3, 3, 3])
@@ -484,18 +497,24 @@ async fn run_sidecar(
     applications: Applications,
 ) -> Result<(), String> {
     let (host, number) = (sim_host.host, sim_host.run_count.fetch_add(1, Ordering::Relaxed));
-    let volume = Volume { host, disk: sim_host.disk.clone(), history: history.clone() };
     let release = sim_host.release();
     history.note(host, &format!("STARTS {release:?} {:?} timing={}", sim_host.sizes, timing(seed)));
     history.observations().versions.record_start(host, release.versions().machine);
     // A client's container restarts under its name, and every second time a new pod takes its place.
     let name = if HOSTS.contains(&host) { host.to_owned() } else { format!("{host}-{}", number / 2) };
+
+    let mut config = config(&name, seed, sim_host.storage).map_err(format_with_causes)?;
+    let mut volume = Volume { host, disk: sim_host.disk.clone(), secrets: BTreeMap::new(), history: history.clone() };
+    if history.observations().rights.has_rules() {
+        let identity = CLIENT_HOSTS.contains(&host).then(|| world::identity(host));
+        volume.secrets = certificates::issue(&name, identity.as_ref());
+        config.security = certificates::security();
+        add_neighbour(&mut config);
+    }
+
     let options = Options {
         env: world::env(volume, &sim_host.random, &sim_host.skew, &sim_host.process),
-        config: Config {
-            volume_id: sim_host.volume_id.clone(),
-            ..config(&name, seed, sim_host.storage).map_err(format_with_causes)?
-        },
+        config: Config { volume_id: sim_host.volume_id.clone(), ..config },
         data_directory: PathBuf::from("/data"),
         api_socket: None,
         api_token: None,

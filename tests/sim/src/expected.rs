@@ -62,6 +62,10 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         }
         Mutant::SkipOnReconnect => &["did not receive", "has waited longer", "still confirmed it"],
         Mutant::AbandonReverseLink => &["MessageReceived on client"],
+        Mutant::EndWithdrawnSession => &["held by two", BEYOND_PERMITS, "two led at one time", "found a live session"],
+        Mutant::ConfirmDeniedKeepAlive => &["after its withdrawal"],
+        Mutant::LetReaderWrite => &["served against the rules", "a denied call changed"],
+        Mutant::ForgetRulesInSnapshot => &["system/1 differs", "served against the rules", "a denied call changed"],
         // The model in `tests/primary_backup.rs` detects these. Seeded bugs are simulated with Raft only.
         Mutant::AcceptStaleEpoch
         | Mutant::AcknowledgeAlone

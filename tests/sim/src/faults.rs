@@ -16,12 +16,14 @@ mod clients;
 mod kind;
 mod links;
 mod rolling_restart;
+mod rules;
 mod upgrade;
 
 use clients::ClientFaults;
 pub use kind::FaultKind;
 use links::{LinkEffect, LinkFault};
 use rolling_restart::RollingRestart;
+use rules::{RuleChange, RuleChanges};
 use upgrade::Upgrade;
 
 /// The range of a fault's duration.
@@ -74,6 +76,8 @@ enum Remedy {
     Upgrade,
     /// Inject a fault of a client sidecar.
     NextClientFault,
+    /// Change the access of a client sidecar.
+    Rules(RuleChange),
 }
 
 /// The fault injector.
@@ -84,6 +88,7 @@ pub struct Faults {
     /// The upgrade schedule.
     pub upgrade: Upgrade,
     clients: ClientFaults,
+    rules: RuleChanges,
     /// The replica that was shut down, and its host's run count at that time.
     replica_shutdown: Option<(DeadReplica, u32)>,
     may_lose_volume: bool,
@@ -115,6 +120,7 @@ impl Faults {
             injected,
             upgrade,
             clients: ClientFaults::from_seed(seed),
+            rules: RuleChanges::from_seed(seed),
             replica_shutdown: None,
             may_lose_volume,
             may_kill_replica,
@@ -164,6 +170,7 @@ impl Faults {
         }
         self.active.extend(self.upgrade.next(cluster).map(|due| (due, Remedy::Upgrade)));
         self.active.extend(self.clients.next(cluster).map(|due| (due, Remedy::NextClientFault)));
+        self.active.extend(self.rules.first(cluster).into_iter().map(|(due, change)| (due, Remedy::Rules(change))));
         while cluster.sim.elapsed() < end {
             let next = cluster.sim.elapsed() + self.rng.millis(GAP_MS_MIN, self.gap_ms_max);
             while let Some(due) = self.due(next) {
@@ -225,7 +232,12 @@ impl Faults {
                     cluster.history.note("all", "MEMBERS");
                     cluster.history.observations().members.want(None);
                 }
-                Remedy::RollingRestart(_) | Remedy::Upgrade | Remedy::NextClientFault if until == Duration::MAX => {}
+                Remedy::RollingRestart(_) | Remedy::Upgrade | Remedy::NextClientFault | Remedy::Rules(_)
+                    if until == Duration::MAX => {}
+                Remedy::Rules(change) => {
+                    let (due, next) = self.rules.apply(cluster, change);
+                    self.activate(cluster, FaultKind::Rules, due, vec![Remedy::Rules(next)]);
+                }
                 Remedy::NextClientFault => {
                     if let Some((kind, end, remedies)) = self.clients.inject(cluster) {
                         self.activate(cluster, kind, end, remedies);
@@ -289,6 +301,7 @@ impl Faults {
                 | Remedy::Clock(_)
                 | Remedy::Members
                 | Remedy::Upgrade
+                | Remedy::Rules(_)
                 | Remedy::NextClientFault => {}
             }
         }
@@ -418,6 +431,7 @@ impl Faults {
             | FaultKind::Members
             | FaultKind::Drift
             | FaultKind::Upgrade
+            | FaultKind::Rules
             | FaultKind::ClientCrash
             | FaultKind::ClientStop
             | FaultKind::ClientPause

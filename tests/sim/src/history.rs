@@ -9,6 +9,7 @@ use coterie_workloads::history::History as Clients;
 use crate::desired_voters::DesiredVoters;
 use crate::invariants::in_sync::InSync;
 use crate::invariants::logs::Logs;
+use crate::invariants::rights::Rights;
 use crate::invariants::states::{StateDigest, States};
 use crate::invariants::versions::Versions;
 use crate::world::HOSTS;
@@ -141,6 +142,8 @@ pub struct ClusterObservations {
     pub states: States,
     /// The active machine versions, and the releases that ran.
     pub versions: Versions,
+    /// The rules for client sidecars over time.
+    pub rights: Rights,
     /// Hosts that are to transfer their leaderships.
     pub transfer_requests: BTreeSet<&'static str>,
     /// The desired voters.

@@ -2,5 +2,6 @@
 
 pub mod in_sync;
 pub mod logs;
+pub mod rights;
 pub mod states;
 pub mod versions;

@@ -16,6 +16,7 @@ compile_error!(
 );
 
 pub mod application;
+mod certificates;
 pub mod chaos;
 pub mod cluster;
 pub mod data_grid;
@@ -33,6 +34,7 @@ pub mod smoke;
 mod std_clock;
 pub mod stop;
 pub mod summary;
+mod tenants;
 pub mod upgrade;
 pub mod volume;
 pub mod world;

@@ -16,7 +16,7 @@ mod batch;
 use batch::Batch;
 
 const USAGE: &str =
-    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --copies | --grid | --in-memory | --histories FOLDER] [--clients] [--without-flush] [--mutant NAME]
+    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --copies | --grid | --in-memory | --histories FOLDER] [--clients | --tenants] [--without-flush] [--mutant NAME]
        coterie-sim --seeds COUNT [--from SEED] [--jobs COUNT] [--in-memory | --histories FOLDER]
        coterie-sim --mutants COUNT [--from SEED] [--jobs COUNT] [--first NUMBER --every COUNT]";
 
@@ -107,6 +107,7 @@ fn arguments() -> Result<Invocation> {
             "--smoke" => scripted = Some(Simulation::Smoke),
             "--in-memory" => storage = StorageMode::InMemory,
             "--clients" => sidecars = Sidecars::WithClients,
+            "--tenants" => sidecars = Sidecars::WithTenants,
             "--stop" => scripted = Some(Simulation::Stop),
             "--upgrade" => scripted = Some(Simulation::Upgrade),
             "--copies" => scripted = Some(Simulation::Copies),
@@ -127,7 +128,10 @@ fn arguments() -> Result<Invocation> {
             other => bail!("{other:?} is one argument too many"),
         }
     }
-    ensure!(scripted.is_none() || sidecars == Sidecars::Members, "--clients goes with the chaos scenario only");
+    ensure!(
+        scripted.is_none() || sidecars == Sidecars::Members,
+        "--clients and --tenants go with the chaos scenario only"
+    );
     if let Some(mutant) = mutant {
         if seed.is_none() {
             bail!("--mutant goes with one seed");

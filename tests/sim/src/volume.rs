@@ -1,5 +1,6 @@
 //! A host's volume: an in-memory disk that records each published snapshot and each write that fails for lack of space.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,6 +48,8 @@ pub struct Volume {
     pub host: &'static str,
     /// The underlying disk.
     pub disk: MemDisk,
+    /// Read-only files that no fault affects, like those of a mounted Secret.
+    pub secrets: BTreeMap<PathBuf, String>,
     /// Records snapshots and failed writes.
     pub history: History,
 }
@@ -62,7 +65,7 @@ impl Disk for Volume {
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        self.disk.read(path)
+        self.secrets.get(path).map_or_else(|| self.disk.read(path), |secret| Ok(secret.clone().into_bytes()))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

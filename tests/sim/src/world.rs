@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use coterie_core::tenancy::ClientIdentity;
 use coterie_env::mem::SeededRandom;
 use coterie_env::spawn::BoxFuture;
 use coterie_env::{Clock, Disk, Env, Listener, Network, Spawn, Stream};
@@ -22,6 +23,11 @@ pub const QUIET_HOST: &str = "client-3";
 pub const API_PORT: u16 = 7300;
 /// Unix time at the start of every simulation.
 const EPOCH_MS: u64 = 1_700_000_000_000;
+
+/// Returns the identity of a client sidecar's host. The two busy ones share a namespace.
+pub fn identity(host: &str) -> ClientIdentity {
+    ClientIdentity::new(if host == QUIET_HOST { "reports" } else { "shop" }, host)
+}
 
 /// Returns the environment of one host.
 pub fn env(disk: impl Disk, random: &Arc<SeededRandom>, skew: &ClockSkew, process: &Process) -> Env {

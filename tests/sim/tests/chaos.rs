@@ -23,6 +23,19 @@ fn the_same_seed_gives_the_same_chaos() {
 }
 
 #[test]
+fn rights_that_change_under_faults_break_no_guarantee_and_the_run_repeats() {
+    let trace = repeated(&["1", "--tenants"]);
+    let has = |trace: &str, host, what| trace.lines().any(|line| line.contains(host) && line.contains(what));
+    let (under_faults, healed) = trace.split_once("HEALED").expect("the faults end");
+    for host in ["client-1", "client-2"] {
+        assert!(has(under_faults, host, "probe denied"), "{host} never lost its rights");
+        assert!(has(healed, host, "probe served"), "{host} did not get its rights back");
+    }
+    assert!(has(&trace, "client-3", "probe served Get") && has(&trace, "client-3", "probe denied Drop"));
+    assert!(trace.matches("holds kept-by-tenants").count() > 1, "no tenant lost its lock");
+}
+
+#[test]
 fn s113_chaos_on_disks_that_do_not_flush_is_noticed() {
     for seed in ["1", "2"] {
         let run = simulate(&[seed, "--without-flush"]);

@@ -31,7 +31,12 @@ pub fn start(context: &ClientContext) {
         let actor = context.client(&format!("share-{number}"));
         tokio::spawn(Client { actor, locks: LocksClient::new(context.channel()) }.run(random_share));
     }
-    tokio::spawn(Client { actor: context.client("lock-keeper"), locks: LocksClient::new(context.channel()) }.keep());
+    start_keeper(context, "lock-keeper", "kept");
+}
+
+/// Starts a client that keeps a lock as long as it can.
+pub fn start_keeper(context: &ClientContext, client: &str, lock: &'static str) {
+    tokio::spawn(Client { actor: context.client(client), locks: LocksClient::new(context.channel()) }.keep(lock));
 }
 
 fn random_share(rng: &SeededRng) -> (String, Option<Share>) {
@@ -66,13 +71,13 @@ impl Client {
     }
 
     /// Keeps renewing the last hold, even after a failure, and competes for the lock whenever a renewal fails.
-    async fn keep(mut self) {
+    async fn keep(mut self, lock: &str) {
         let mut last = None;
         while !self.actor.observations().is_stopping {
             pace(self.actor.rng.millis(100, 400)).await;
             match last {
                 Some(hold) if self.renew(hold).await => {}
-                _ => last = self.acquire("kept".to_owned(), None, KEPT_TTL_MS).await.or(last),
+                _ => last = self.acquire(lock.to_owned(), None, KEPT_TTL_MS).await.or(last),
             }
         }
     }

@@ -229,6 +229,12 @@ pub(super) fn status(value: &Value) -> v1::StatusResponse {
             partitions: list(value, "partitions", partition),
             state: text(value, "state"),
         }),
+        quotas: list(value, "quotas", |value| v1::QuotaUsage {
+            partition_group: text(value, "partition_group"),
+            resource: text(value, "resource"),
+            used: number(value, "used"),
+            limit: number(value, "limit"),
+        }),
         start_counter: number(value, "start_counter"),
     }
 }

@@ -85,7 +85,7 @@ fn both_sides_log_a_forced_release() {
     run_alone(async {
         let (cluster, leader, holder, token) = start_with_holder().await;
         grpc(&cluster, leader).release_lock("l", token).await.expect("release");
-        logged(&cluster, leader, &["lock released for another sidecar's client", "lock=l"]).await;
+        logged(&cluster, leader, &["audit: destructive call", "release the lock of another sidecar", "lock/l"]).await;
         let is_lost =
             || async { grpc(&cluster, holder).renew_lock("l", token).await.err().ok_or("it is renewed".to_owned()) };
         eventually("the holder notices", is_lost).await;

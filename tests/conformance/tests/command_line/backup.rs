@@ -1,9 +1,12 @@
 //! `coterie backup`, `inspect` and `restore`.
 
 use coterie_cli::local::{LocalCluster, PARTITION_GROUP, Plan, READY_TIMEOUT};
-use coterie_conformance::harness::{member_names, prepare_cluster, run_alone, start, start_cluster};
-use coterie_conformance::{eventually, run};
+use coterie_conformance::harness::{grpc, member_names, prepare_cluster, run_alone, start, start_cluster};
+use coterie_conformance::tenants::{default_rule, start_client, start_tenant_cluster, tenancy};
+use coterie_conformance::wire::primitives::put;
+use coterie_conformance::{Primitives as _, Wire as _, eventually, run};
 use coterie_core::config::builder::Group;
+use coterie_core::tenancy::Access;
 use coterie_workloads::real::Clients;
 use coterie_workloads::restores;
 use serde_json::Value;
@@ -88,6 +91,33 @@ fn d4_d17_each_restore_of_one_backup_has_its_own_identity_ends_sessions_and_cont
             restored.prints(0, "coterie backup .", &format!("timeline {timeline}")).await;
             restored.prints(1, "coterie restore a.backup", "restore into a new cluster").await;
         }
+    });
+}
+
+#[test]
+fn a_restored_partition_group_has_its_rules_from_the_first_moment() {
+    run(async {
+        let directory = tempfile::tempdir().expect("a directory");
+        let former = start_tenant_cluster(&[("shop", tenancy([default_rule("team", Access::Use)]))]).await;
+        grpc(&former, 0).in_partition_group("shop").put(put("m", "k", "kept")).await.expect("put");
+        Terminal(&former, directory.path()).exits(0, "coterie backup a.backup").await;
+        drop(former);
+
+        let cluster = start_tenant_cluster(&[]).await;
+        let owner = grpc(&cluster, start_client(&cluster, "owner", "team", "web").await);
+        let stranger =
+            grpc(&cluster, start_client(&cluster, "stranger", "other", "web").await).in_partition_group("shop");
+        let denied = eventually("the stranger is denied", || async {
+            let failure = stranger.text("m", "k").await.expect_err("the partition group is never open");
+            if failure.code == "forbidden" { Ok(()) } else { Err(failure.to_string()) }
+        });
+        let terminal = Terminal(&cluster, directory.path());
+        tokio::join!(terminal.exits(0, "coterie restore a.backup"), denied);
+
+        let found = eventually("the owner finds its data in its default", || async {
+            owner.text("m", "k").await.map_err(|failure| failure.to_string())?.ok_or("no entry".to_owned())
+        });
+        assert_eq!(found.await, "kept");
     });
 }
 

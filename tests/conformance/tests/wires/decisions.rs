@@ -2,7 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use coterie_conformance::harness::{clients, shared_sidecars, uses_client_sidecars};
+use coterie_conformance::harness::{
+    clients, default_partition_group, shared_partition_groups, shared_sidecars, uses_client_sidecars,
+};
 use coterie_conformance::wait::WAIT_TIMEOUT;
 use coterie_conformance::wire::{Change, Conditions, JoinParams, ids};
 use coterie_conformance::{all_wires, eventually, unique_name};
@@ -141,12 +143,13 @@ all_wires! {
     async fn d15_s101_an_unknown_partition_group_is_rejected_with_the_known_names<W: Wire>() {
         let [a, b, _] = clients::<W>().await;
         let group = unique_name("d15p");
-        let created = a.in_partition_group("data").create(&group, None).await.expect("create");
-        assert_eq!(created.partition_group, "data");
-        assert_eq!(b.get(&group).await.expect("`data` is the default partition group").name, group);
+        let default = default_partition_group();
+        let created = a.in_partition_group(default).create(&group, None).await.expect("create");
+        assert_eq!(created.partition_group, default);
+        assert_eq!(b.get(&group).await.expect("it is the default partition group").name, group);
         let failure = a.in_partition_group("nowhere").create(&group, None).await.expect_err("the partition group does not exist");
         assert_eq!(failure.code, "partition_group_unknown", "{failure}");
-        assert!(failure.message.contains("data") && failure.message.contains("nowhere"), "{failure}");
+        assert!(failure.message.contains(default) && failure.message.contains("nowhere"), "{failure}");
         let failure = a.in_partition_group("system").create(&group, None).await.expect_err("the name is reserved");
         assert!(!failure.code.is_empty() && failure.message.contains("system"), "{failure}");
     }
@@ -233,17 +236,22 @@ all_wires! {
         let [a, ..] = clients::<W>().await;
         let status = a.status().await.expect("status");
         let is_member = !uses_client_sidecars();
-        assert_eq!(status.member, shared_sidecars().await[0].name);
+        let sidecars = shared_sidecars().await;
+        assert_eq!(status.member, sidecars[0].name);
         assert_eq!((status.cluster.as_str(), status.state.as_str()), ("local", "running"));
         assert!(!status.cluster_id.is_empty() && !status.version.is_empty());
         assert_eq!(status.start_counter, u64::from(is_member), "the data directory counts the starts");
         let members = status.members.iter().map(|it| (it.name.as_str(), it.voter, it.reachable));
         let (clients, members): (Vec<_>, Vec<_>) = members.partition(|(name, ..)| name.starts_with("client-"));
         assert_eq!(members, vec![("member-1", true, true), ("member-2", true, true), ("member-3", true, true)]);
-        assert_eq!(clients.contains(&("client-1", false, true)), !is_member, "{clients:?}");
+        assert_eq!(clients.contains(&(status.member.as_str(), false, true)), !is_member, "{clients:?}");
+        let is_own = |name: &str| sidecars.iter().any(|sidecar| sidecar.name == name);
+        assert!(clients.iter().all(|(name, ..)| is_own(name)), "another tenant's sidecar is listed: {clients:?}");
         let groups: Vec<_> = status.partition_groups.iter().map(|it| (it.name.as_str(), it.partitions.len())).collect();
-        assert_eq!(groups, vec![("system", 1), ("data", 3)], "the management group first");
-        for partition in status.partition_groups.iter().flat_map(|group| &group.partitions) {
+        assert_eq!(groups[0], ("system", 1), "the management group first");
+        assert_eq!(groups[1..], shared_partition_groups());
+        let used = status.partition_groups.iter().filter(|it| ["system", default_partition_group()].contains(&it.name.as_str()));
+        for partition in used.flat_map(|group| &group.partitions) {
             assert!(partition.leader.starts_with("member-") && partition.term > 0 && partition.has_quorum, "{partition:?}");
             assert!(partition.local == is_member && partition.replicas.len() == 3, "{partition:?}");
         }

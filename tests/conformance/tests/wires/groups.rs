@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_conformance::harness::{clients, shared_sidecars};
+use coterie_conformance::harness::{clients, default_partition_group, shared_sidecars};
 use coterie_conformance::wire::{Change, Conditions, JoinParams, ids};
 use coterie_conformance::{all_wires, eventually, unique_name};
 use coterie_proto::v1;
@@ -12,7 +12,7 @@ all_wires! {
         let [a, b, c] = clients::<W>().await;
         let group = unique_name("s1");
         let created = a.create(&group, None).await.expect("create");
-        assert_eq!((created.name.as_str(), created.partition_group.as_str()), (group.as_str(), "data"));
+        assert_eq!((created.name.as_str(), created.partition_group.as_str()), (group.as_str(), default_partition_group()));
         let again = b.create(&group, None).await.expect("creating is idempotent");
         assert_eq!(again.config_revision, created.config_revision);
         let member = a.join(&group, JoinParams::named("one")).await.expect("join").member.expect("a member");

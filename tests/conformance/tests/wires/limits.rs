@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_conformance::harness::{clients, shared_sidecars, uses_client_sidecars};
 use coterie_conformance::wait::WAIT_TIMEOUT;
 use coterie_conformance::wire::JoinParams;
-use coterie_conformance::{Grpc, Http, Wire, all_wires, run, unique_name};
+use coterie_conformance::{Grpc, Http, Wire, all_wires, run_shared, unique_name};
 use coterie_proto::v1;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -95,7 +95,7 @@ const TOO_LARGE: [usize; 2] = [2 << 20, 100_000_000];
 
 #[test]
 fn grpc_a_request_of_2_or_100_mb_is_rejected_and_the_process_survives() {
-    run(async {
+    run_shared(|| async {
         let [a, ..] = clients::<Grpc>().await;
         for bytes in TOO_LARGE {
             let metadata = BTreeMap::from([("x".to_owned(), "x".repeat(bytes))]);
@@ -112,7 +112,7 @@ fn grpc_a_request_of_2_or_100_mb_is_rejected_and_the_process_survives() {
 
 #[test]
 fn http_a_request_of_2_or_100_mb_is_rejected_before_its_body_and_the_process_survives() {
-    run(async {
+    run_shared(|| async {
         let [a, ..] = clients::<Http>().await;
         for bytes in TOO_LARGE {
             let (head, problem) = send_oversized_head(bytes).await;
@@ -181,7 +181,7 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
     const JSON: (&str, &str) = ("content-type", "application/json");
     type Case = (&'static str, &'static str, &'static [(&'static str, &'static str)], &'static str, u16, &'static str);
     // Method, path, headers, body, expected status, expected code.
-    let cases: [Case; 9] = [
+    const CASES: [Case; 9] = [
         ("PUT", "/v1/groups/http-bad", &[JSON], "{", 400, "invalid_argument"),
         ("PUT", "/v1/groups/http-bad", &[JSON], "[1,2]", 400, "invalid_argument"),
         ("PUT", "/v1/groups/http-bad", &[JSON], r#"{"confog":{}}"#, 400, "invalid_argument"),
@@ -192,8 +192,8 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
         ("GET", "/v1/nothing", &[], "", 404, "not_found"),
         ("GET", "/v1/groups/no-such-group", &[], "", 404, "group_unknown"),
     ];
-    run(async {
-        for (method, path, headers, body, status, code) in cases {
+    run_shared(|| async {
+        for (method, path, headers, body, status, code) in CASES {
             let (got, kind, problem) = raw_request(method, path, headers, body).await;
             let shown = format!("{method} {path} {body}: {got} {problem}");
             assert_eq!((got, kind.as_str()), (status, "application/problem+json"), "{shown}");
@@ -267,7 +267,7 @@ const PATHS: [&str; 58] = [
 
 #[test]
 fn http_describes_itself_as_openapi() {
-    run(async {
+    run_shared(|| async {
         let (status, _, document) = raw_request("GET", "/openapi.json", &[], "").await;
         assert_eq!(status, 200);
         assert!(document["openapi"].as_str().is_some_and(|version| version.starts_with('3')), "{document}");

@@ -17,12 +17,13 @@ use crate::process;
 use crate::prometheus::{self, Prometheus, items, text};
 
 /// The alerts that wait for minutes. They wait 10 s here, and tests/monitoring checks their defaults.
-const SHORTENED: [&str; 8] = [
+const SHORTENED: [&str; 9] = [
     "CoterieBackupFailing",
     "CoterieClusterUnavailable",
     "CoterieClusterDegraded",
     "CoterieWritesRejected",
     "CoterieMemoryFillingUp",
+    "CoterieQuotaFillingUp",
     "CoterieVolumeFillingUp",
     "CoterieCertificatesExpiring",
     "CoterieOperatorDown",
@@ -160,6 +161,15 @@ fn neglect_a_cluster(context: &Context<'_>, alerts: &mut AlertWatch<'_>) -> Resu
     alerts.wait_firing("CoterieCertificatesExpiring", NEGLECTED)?;
     alerts.wait_firing("CoterieMemoryFillingUp", NEGLECTED)?;
     alerts.wait_only(&["CoterieCertificatesExpiring", "CoterieMemoryFillingUp"])?;
+
+    context.step("a partition group uses the one name of its quota");
+    let mut group = crate::manifests::partition_group("small", NEGLECTED);
+    (group["spec"]["replicas"], group["spec"]["quota"]) = (json!(1), json!({"names": 1}));
+    context.kube.apply(&group.to_string())?;
+    poll::until("the partition group to take a write", READY_TIMEOUT, || {
+        api.request("PUT", "/v1/maps/only/entries/key?partition-group=small", Some(&json!("value")))?.ok()
+    })?;
+    alerts.wait_firing("CoterieQuotaFillingUp", NEGLECTED)?;
 
     context.step("its volume fills up");
     super::outages::fill_volume(context, &pod)?;

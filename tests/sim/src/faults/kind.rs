@@ -57,6 +57,8 @@ pub enum FaultKind {
     /// In every second run, hosts run two releases. Each stops gracefully and restarts with the newer one. Some roll
     /// back while the upgrade is incomplete.
     Upgrade,
+    /// A client sidecar loses its rights, or gets them back.
+    Rules,
     /// A client sidecar and its applications die, and start again later.
     ClientCrash,
     /// A client sidecar stops gracefully and is restarted.
@@ -77,7 +79,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::Crash,
         Self::TornCrash,
         Self::Outage,
@@ -103,6 +105,7 @@ impl FaultKind {
         Self::DeadReplica,
         Self::Members,
         Self::Upgrade,
+        Self::Rules,
         Self::ClientCrash,
         Self::ClientStop,
         Self::ClientPause,
@@ -113,7 +116,7 @@ impl FaultKind {
         Self::ClientLink,
     ];
 
-    /// How many kinds are drawn at random. Upgrades and client sidecars have their own schedules.
+    /// How many kinds are drawn at random. Upgrades, rules and client sidecars have their own schedules.
     const DRAWN: usize = Self::Upgrade as usize;
 
     /// The kinds that destroy no in-memory data, or only data that other replicas hold.

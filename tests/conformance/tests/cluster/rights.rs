@@ -1,0 +1,5 @@
+//! The rights of client sidecars.
+
+mod applications;
+mod peer;
+mod table;
