@@ -7,9 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::code::Rejection;
+use crate::code::{ErrorCode, Rejection};
 use crate::limits::{CLIENT_RULES_MAX, NAME_BYTES_MAX};
-use crate::validate;
 
 /// The longest name of a namespace, which is one DNS label.
 const NAMESPACE_BYTES_MAX: usize = 63;
@@ -145,7 +144,7 @@ impl Tenancy {
     /// `invalid_argument` with the first of [`Tenancy::problems`].
     pub fn validate(&self) -> Result<(), Rejection> {
         let Some(RuleProblem { field, cause, fix }) = self.problems().into_iter().next() else { return Ok(()) };
-        Err(validate::invalid(&field, format_args!("{cause}; {fix}")))
+        Err(Rejection::new(ErrorCode::InvalidArgument, format!("{field}: {cause}; {fix}")))
     }
 
     /// Returns everything that is wrong with the rules.

@@ -73,7 +73,7 @@ fn take_refused_queries(rights: &Rights<'_>, queries: &mut Vec<Query>) -> Vec<(u
         let elsewhere = partition_group.map(|group| rights.in_group(group));
         let rights = elsewhere.as_ref().unwrap_or(rights);
         // An ordinary listing asks every partition group, so its denials would crowd out those that matter.
-        let is_listing = matches!(query, Query::List(_) | Query::Groups);
+        let is_listing = matches!(query, Query::List(_) | Query::Groups | Query::NonCanonicalNames | Query::Usage(_));
         let checked = if is_listing { rights.check(action) } else { rights.authorize(action, || query_target(query)) };
 
         let is_allowed = checked.map_err(|rejection| refused.push((position, Err(rejection)))).is_ok();

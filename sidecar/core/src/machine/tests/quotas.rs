@@ -71,9 +71,10 @@ fn a_drained_queue_is_charged_only_for_requested_replies_which_no_trim_drops() {
     partition.ok(Command::RaiseVersion(MACHINE_VERSION));
     let consumer = partition.consumer(session);
     partition.credit(consumer, 1);
-    let complete = |partition: &mut Partition, submission| {
+    let complete = |partition: &mut Partition, submission: Submission| {
+        let reply = (submission.awaits == AwaitMode::Reply).then(|| "reply".into());
         let task = partition.submit(submission);
-        partition.ok(queues::queue(QueueOp::Settle { task, attempt: 1, settlement: Settlement::Done(None) }));
+        partition.ok(queues::queue(QueueOp::Settle { task, attempt: 1, settlement: Settlement::Done(reply) }));
         task
     };
     let idle = charged(&partition);
@@ -132,6 +133,8 @@ fn a_deleted_name_frees_its_place_and_needs_one_to_return() {
 #[test]
 fn a_client_sidecar_counts_for_its_default_or_else_for_the_groups_that_it_can_use() {
     let mut management = management();
+    management.ok(registry(RegistryOp::SetDefaultGroup { name: "data".into(), is_initial: false }));
+    management.ok(set_tenancy("data", Some(Vec::new()), Quota::default()));
     let at_home = |namespace| ClientRule { is_default: true, ..ClientRule::new(namespace, Access::Use) };
     let mut rules = vec![at_home("shop"), ClientRule::new("reader", Access::Read)];
     rules.extend(["mail", "guest"].map(|namespace| ClientRule::new(namespace, Access::Use)));
@@ -153,7 +156,7 @@ fn a_client_sidecar_counts_for_its_default_or_else_for_the_groups_that_it_can_us
     management.ok(register("more", "shop", 1));
 
     assert_eq!(management.rejected(register("guest", "guest", 2)).code, ErrorCode::LimitReached);
-    management.ok(registry(RegistryOp::SetDefaultGroup { name: "data".into(), is_initial: false }));
+    management.ok(set_tenancy("data", None, Quota::default()));
     management.ok(register("guest", "guest", 2));
 }
 
