@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from protocol import Like, fails, until
 from sdk import Client
 from world import World
