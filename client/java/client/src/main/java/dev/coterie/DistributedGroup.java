@@ -133,7 +133,7 @@ public final class DistributedGroup {
     return tasks;
   }
 
-  /** Returns the messages to whoever leads, or to all members. */
+  /** Returns the messages to the leader, or to all members. */
   public MessageClient messages() {
     return messages;
   }

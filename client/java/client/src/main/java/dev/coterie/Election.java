@@ -14,7 +14,7 @@ public final class Election {
   private final GroupView briefView;
 
   /**
-   * Who leads in a term.
+   * The leader of a term.
    *
    * @param member the leader's ID, or 0 while the group has none
    */

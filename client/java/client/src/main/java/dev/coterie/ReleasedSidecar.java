@@ -110,7 +110,7 @@ final class ReleasedSidecar {
     return new GroupView(group, false).until(scope, copy -> copy.members.size() >= size);
   }
 
-  /** Joins once a watch runs, which notes who is in the group whenever the barrier is open. */
+  /** Joins once a watch runs, which notes the members whenever the barrier is open. */
   static CompletableFuture<LocalMember> enterBarrier(Scope scope, DistributedGroup group, int size,
       Function<Function<Membership, CompletableFuture<Void>>, CompletableFuture<LocalMember>> joinAndWait) {
     var view = new GroupView(group, false);

@@ -18,7 +18,7 @@ final class Scope {
     this.traceparent = traceparent;
   }
 
-  /** Cancels the step with this scope. A step cleans up when it completes, whoever completes it. */
+  /** Cancels the step with this scope. A step cleans up when it completes, on any thread. */
   <T> CompletableFuture<T> bind(CompletableFuture<T> step) {
     if (isCancelled) {
       step.cancel(false);
