@@ -142,7 +142,7 @@ pub fn histories(batch: Batch, folder: &Path) -> Result<()> {
 }
 
 /// Runs each seeded bug with one seed after another until the expected check detects it, and prints that seed. Fails if
-/// no seed detects a bug, another check fails first, or the seed also fails without the bug.
+/// no seed detects a bug, or a seed also fails without the bug.
 pub fn mutants(batch: Batch, mutants: &[Mutant]) -> Result<()> {
     println!("{:<24}{:>5}  {:>6}  failure", "seeded bug", "seed", "tries");
     let found = in_parallel(batch.jobs, mutants, |mutant| {
@@ -163,8 +163,8 @@ pub fn mutants(batch: Batch, mutants: &[Mutant]) -> Result<()> {
     if undetected.is_empty() { Ok(()) } else { bail!("not found: {}", undetected.join(", ")) }
 }
 
-/// Runs one seed with a seeded bug and returns the failure message, or `None` if the run passes. Returns an error if
-/// the failure is not the expected one, or if the seed also fails without the bug.
+/// Runs one seed with a seeded bug and returns the expected check's message, or `None` if that check does not fail. A bug
+/// may end the run in another check first, which proves nothing. Returns an error if the seed also fails without the bug.
 fn try_detect(mutant: Mutant, seed: u64) -> Option<Result<String, String>> {
     let clients = Mutant::CLIENTS.contains(&mutant).then_some(CLIENTS);
     let sidecars = clients.or(Mutant::TENANTS.contains(&mutant).then_some(TENANTS));
@@ -175,13 +175,10 @@ fn try_detect(mutant: Mutant, seed: u64) -> Option<Result<String, String>> {
     let first_line =
         |stderr: &str| stderr.lines().next().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect::<String>();
     let stderr = run(&["--mutant", &format!("{mutant:?}")]).err()?.to_string();
-    if !expected::is_found_by(mutant, &stderr) {
-        return Some(Err(first_line(&stderr)));
+    match run(&[]) {
+        Ok(_) => expected::is_found_by(mutant, &stderr).then(|| Ok(first_line(&stderr))),
+        Err(error) => Some(Err(format!("also without the bug: {}", first_line(&error.to_string())))),
     }
-    Some(match run(&[]) {
-        Ok(_) => Ok(first_line(&stderr)),
-        Err(error) => Err(format!("also without the bug: {}", first_line(&error.to_string()))),
-    })
 }
 
 /// Calls `run` on each item from `jobs` threads, and returns the results in the items' order.
