@@ -97,14 +97,16 @@ impl IssuerService {
         reading.get_or_init(|| self.cluster(namespace, name)).await.clone()
     }
 
-    /// Makes a client sidecar wait until its namespace has its default partition group.
-    async fn check_default(&self, cluster: &IssuingCluster, owner: &Owner, namespace: &str) -> Result<(), Status> {
+    /// Makes a client sidecar wait until the profiles' groups have their rules, and its namespace has its default.
+    async fn check_rules(&self, cluster: &IssuingCluster, owner: &Owner, namespace: &str) -> Result<(), Status> {
         let list = || async {
             let groups = list_readable(&self.client, &owner.namespace, &ListParams::default()).await;
             groups.map_err(api_failure("list the PartitionGroups"))
         };
         let groups = cluster.groups.get_or_init(list).await.as_ref().map_err(Status::clone)?;
         let cluster_id = cluster.object.data["status"]["clusterId"].as_str();
+        issue::check_profile_rules(owner, cluster_id, groups, &cluster.object.data["spec"])
+            .map_err(Status::unavailable)?;
         issue::check_default(owner, cluster_id, groups, namespace).map_err(Status::unavailable)
     }
 
@@ -158,7 +160,7 @@ impl Issuer for IssuerService {
         let SidecarIdentity { role, ref member, ref client } = identity;
         let held_until_s = i64::try_from(held_until_s).unwrap_or(0);
         if client.is_some() && issue::is_first_certificate(&found.object.metadata, &issue_policy, held_until_s) {
-            self.check_default(&found, &owner, &requester.namespace).await?;
+            self.check_rules(&found, &owner, &requester.namespace).await?;
         }
 
         let certificates = found.certificates.as_ref().map_err(Status::clone)?;

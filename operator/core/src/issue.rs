@@ -2,6 +2,7 @@
 //! Cluster follows from that pod as the API server knows it.
 
 use coterie_core::certificate::sidecar_names;
+use coterie_core::config::{CONSENSUS_GROUP, DATA_GRID_GROUP};
 use coterie_core::tenancy::ClientIdentity;
 use coterie_crds::PartitionGroup;
 use k8s_openapi::api::authentication::v1::TokenReview;
@@ -201,6 +202,44 @@ pub fn check_default(
         "the default partition group of the namespace `{namespace}` is not in effect yet: see `kubectl describe -n {} partitiongroup {name}`",
         owner.namespace
     ))
+}
+
+/// Checks that the members have recorded the rules that PartitionGroups give the groups of profiles. The members create
+/// those groups by themselves, open to every pod. `spec` is the Cluster's, unvalidated.
+///
+/// # Errors
+/// What the pod waits for.
+pub fn check_profile_rules(
+    owner: &Owner,
+    cluster_id: Option<&str>,
+    groups: &[PartitionGroup],
+    spec: &Value,
+) -> Result<(), String> {
+    let is_recorded = |group: &PartitionGroup| {
+        let recorded = group.status.as_ref().and_then(|status| status.default_for.as_ref());
+        recorded.is_some_and(|it| Some(it.cluster_id.as_str()) == cluster_id)
+    };
+    let has_profile = |profile: &str| spec["profiles"].as_array().is_none_or(|all| all.iter().any(|it| it == profile));
+
+    for (profile, group_name) in [("Consensus", CONSENSUS_GROUP), ("DataGrid", DATA_GRID_GROUP)] {
+        let mut closing = groups.iter().filter(|group| {
+            group.spec.cluster_ref.name == owner.name
+                && group.group_name() == group_name
+                && group.spec.clients.is_some()
+                && group.metadata.deletion_timestamp.is_none()
+        });
+        if has_profile(profile)
+            && !closing.clone().any(is_recorded)
+            && let Some(pending) = closing.next()
+        {
+            let name = pending.metadata.name.as_deref().unwrap_or_default();
+            return Err(format!(
+                "the rules of the partition group `{group_name}` are not in effect yet: see `kubectl describe -n {} partitiongroup {name}`",
+                owner.namespace
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the error message for pods of a namespace that the Cluster does not allow.

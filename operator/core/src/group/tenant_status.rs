@@ -19,12 +19,13 @@ const USAGE_SECONDS: i64 = 10;
 /// The share of a quota from which the operator warns, as the alert does.
 const WARNING_PERCENT: u64 = 80;
 
-/// Returns the namespaces whose recorded default is this existing group.
+/// Returns the namespaces whose recorded default is this existing group, or `None` if it has no recorded rules.
 pub(super) fn default_for(known: &Group, view: &MembersView) -> Option<DefaultFor> {
-    let namespaces: BTreeSet<&str> = view.tenancy(&known.spec.name)?.default_namespaces().collect();
+    let tenancy = view.tenancy(&known.spec.name).filter(|tenancy| tenancy.clients.is_some())?;
+    let namespaces: BTreeSet<&str> = tenancy.default_namespaces().collect();
     let namespaces: Vec<String> = namespaces.into_iter().map(str::to_owned).collect();
     let cluster_id = view.cluster_id()?.to_owned();
-    (!namespaces.is_empty()).then_some(DefaultFor { cluster_id, namespaces })
+    Some(DefaultFor { cluster_id, namespaces })
 }
 
 /// Returns the usage. It keeps its last value while a partition has no leader.

@@ -188,6 +188,27 @@ fn a_new_pod_waits_until_this_cluster_has_the_default_of_its_namespace() {
 }
 
 #[test]
+fn every_new_pod_waits_until_this_cluster_has_closed_the_group_of_a_profile() {
+    let owner = validated(json!({})).owner();
+    let check = |id, group, profile: &str| {
+        issue::check_profile_rules(&owner, Some(id), &[group], &json!({"profiles": [profile]}))
+    };
+    let closed = || group("raft", json!({"clients": [{"namespace": "web"}]}));
+    let open = || group("raft", json!({"quota": {"names": 10}}));
+    let while_members_have =
+        |recorded| PartitionGroup { status: Some(status_at(&closed(), &report(&[recorded]), 0)), ..closed() };
+
+    assert!(check("c1", closed(), "Consensus").unwrap_err().contains("-n shop partitiongroup raft"));
+    assert!(check("c1", while_members_have(open()), "Consensus").is_err());
+    assert!(check("re-created", while_members_have(closed()), "Consensus").is_err());
+
+    for group in [while_members_have(closed()), open(), web()] {
+        assert_eq!(check("c1", group, "Consensus"), Ok(()));
+    }
+    assert_eq!(check("c1", closed(), "DataGrid"), Ok(()));
+}
+
+#[test]
 fn a_renewal_waits_only_if_the_cluster_was_created_again() {
     const CREATED: i64 = 1_800_000_000;
     let cluster = serde_json::from_value(json!({"creationTimestamp": time(CREATED).to_string()})).unwrap();
