@@ -298,6 +298,14 @@ impl RequestId {
     pub fn issued_ms(&self) -> u64 {
         u64::try_from(self.request >> 80).unwrap_or(u64::MAX)
     }
+
+    /// Returns the ID under which a sidecar ends the claim that this request has made. Each is the undo ID of the other.
+    #[must_use]
+    pub fn undo_id(self) -> Self {
+        /// An arbitrary pattern within the UUID's last 62 bits, which are random. Sidecars and members must agree on it.
+        const FLIPPED_BITS: u128 = 0x2B5D_91C7_64E3_A8F1;
+        Self { request: self.request ^ FLIPPED_BITS, ..self }
+    }
 }
 
 /// A position in the event order of one partition.

@@ -56,7 +56,6 @@ impl ChargedMemory {
 
         match WriteClass::classify(command, machine) {
             WriteClass::Data => false,
-            _ if fences_new_map(command, machine) => excess_bytes < reserve_bytes,
             WriteClass::Consumption | WriteClass::Essential => true,
             WriteClass::Coordination => match command {
                 Command::Queue { id: _, op: QueueOp::Settle { .. } } => excess_bytes < reserve_bytes,
@@ -97,11 +96,6 @@ impl ChargedMemory {
     }
 }
 
-/// Returns whether a command may create a map only to keep its fence, as a fenced deletion does.
-fn fences_new_map(command: &Command, machine: &Machine) -> bool {
-    matches!(command, Command::FencedMap { name, .. } if machine.last_event(&name.into()).is_none())
-}
-
 /// Returns whether a command can enlarge groups, locks or schedules. A release or a deletion cannot, even if it is
 /// repeated and finds nothing to remove.
 fn adds_coordination(command: &Command, machine: &Machine) -> bool {
@@ -118,6 +112,7 @@ fn adds_coordination(command: &Command, machine: &Machine) -> bool {
             | GroupOp::Release(_)
             | GroupOp::ReleaseTimedOut(_)
             | GroupOp::StepDown { .. }
+            | GroupOp::StepDownOwn { .. }
             | GroupOp::Promote { .. }
             | GroupOp::SetCandidate { .. } => false,
         },

@@ -250,7 +250,8 @@ impl Claim for LockClaim {
         let key = TokenKey { partition: self.partition().clone(), lock, token };
         if session != attempt.session.id() {
             attempt.check_resent()?;
-            self.locks.release_in_background(key, None);
+            let command = Command::Lock { name: key.lock, op: LockOp::Release(token) };
+            self.locks.0.sessions.end_unowned_claim(key.partition, command, attempt.request.undo_id(), attempt.session);
             return Ok(None);
         }
         if state == LockRequestState::Ended {

@@ -71,7 +71,7 @@ pub(crate) async fn begin(
     plan.generation = generation;
     let plan = match backup.tenancies.is_empty() {
         true => command::encode(&plan),
-        false => command::encode(&(plan, &backup.tenancies)),
+        false => command::encode(&(plan, &backup.tenancies, backup.withdrawn_defaults())),
     };
     Ok(BeginRestoreResponse { generation, plan: plan.into(), ..response })
 }
@@ -185,8 +185,10 @@ pub(crate) async fn stage(
 
 /// Puts the restored partitions into service, together with their rules. `plan` is from [`begin`].
 pub(crate) async fn finish(context: &ClusterContext, plan: &[u8]) -> Result<(), Rejection> {
-    let (generation, op) = match command::decode::<(RestorePlan, _)>("plan", plan) {
-        Ok((plan, tenancies)) => (plan.generation, RestoreOp::FinishWithTenancies(plan, tenancies)),
+    let (generation, op) = match command::decode::<(RestorePlan, _, _)>("plan", plan) {
+        Ok((plan, tenancies, withdrawn)) => {
+            (plan.generation, RestoreOp::FinishWithTenancies(plan, tenancies, withdrawn))
+        }
         Err(_) => {
             let plan: RestorePlan = command::decode("plan", plan).map_err(|error| invalid("plan", error))?;
             (plan.generation, RestoreOp::Finish(plan))

@@ -105,12 +105,20 @@ pub enum GroupOp {
         /// Recorded if the member leads.
         cause: Absence,
     },
+    /// A [`GroupOp::StepDown`] without a term, from a sidecar that may depose only its own leader.
+    StepDownOwn {
+        /// The term in which the serving member has checked that. In any other the command has no effect.
+        term: Term,
+        /// The reason in the event.
+        reason: String,
+    },
 }
 
 impl GroupOp {
     /// Returns the machine version that introduced this operation.
     pub(super) fn version(&self) -> u32 {
         match self {
+            Self::StepDownOwn { .. } => version::TENANTS,
             Self::LeaveAbsent { .. } => version::TERM_HISTORY,
             Self::JoinBrief { .. } => version::BRIEF_JOINS,
             Self::Create { .. }

@@ -25,8 +25,9 @@ pub enum RestoreOp {
     },
     /// Creates the partition groups. Each of their replicas must have received its state.
     Finish(RestorePlan),
-    /// [`RestoreOp::Finish`] for a backup with rules or quotas. Those that the cluster has already stay.
-    FinishWithTenancies(RestorePlan, BTreeMap<PartitionGroupName, Arc<Tenancy>>),
+    /// [`RestoreOp::Finish`] for a backup with rules or quotas. Those that the cluster has already stay. The last
+    /// field has the withdrawn defaults of namespaces.
+    FinishWithTenancies(RestorePlan, BTreeMap<PartitionGroupName, Arc<Tenancy>>, BTreeMap<String, PartitionGroupName>),
 }
 
 /// Where the partitions of a backup go.

@@ -226,6 +226,11 @@ impl Dedup {
         self.clients.len() + self.results
     }
 
+    /// Returns the stored reply to a request.
+    pub(super) fn reply_to(&self, request: RequestId) -> Option<&Reply> {
+        self.clients.get(&request.client)?.results.get(request.request)?.outcome.as_ref().ok()
+    }
+
     /// Decides whether a request with this fingerprint is new.
     pub(super) fn admit(&mut self, request: RequestId, fingerprint: u64, context: &ApplyContext) -> Verdict {
         let verdict = match is_on(Mutant::ForgetDeduplication) {

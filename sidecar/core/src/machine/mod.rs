@@ -403,6 +403,7 @@ impl Machine {
                 | GroupOp::JoinBrief { .. }
                 | GroupOp::SetMetadata { .. }
                 | GroupOp::StepDown { .. }
+                | GroupOp::StepDownOwn { .. }
                 | GroupOp::Promote { .. }
                 | GroupOp::SetCandidate { .. } => false,
             }),

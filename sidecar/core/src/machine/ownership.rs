@@ -1,10 +1,12 @@
 //! Tells which sidecar holds a claim.
 //!
 //! An ID never passes to another sidecar and is never reused. So the answer still holds when a command that was checked
-//! with it is applied, unless it is [`Ownership::Unissued`].
+//! with it is applied, unless it is [`Ownership::Unissued`]. A step-down without a term names no ID, so it
+//! [gets one](Machine::pin_step_down) before the check.
 
 use super::{Machine, lock};
 use crate::code::ErrorCode;
+use crate::command::{Command, Envelope, GroupOp, LockOp, Reply};
 use crate::ids::{ConsumerId, GroupName, LockName, MemberId, MemberName, QueueId, SessionId, TaskId, Term, Token};
 
 /// Something that belongs to one sidecar, as a command names it.
@@ -46,6 +48,26 @@ impl Machine {
             Some(sidecar) if is_caller(sidecar) => Ownership::Own,
             Some(_) => Ownership::Foreign,
             None => self.code_if_unissued(claim).map_or(Ownership::Ended, Ownership::Unissued),
+        }
+    }
+
+    /// Limits a step-down without a term to the current term. Leaves any other command as it is.
+    pub fn pin_step_down(&self, command: &mut Command) {
+        if let Command::Group { name, op } = command
+            && let GroupOp::StepDown { if_term: None, reason } = op
+        {
+            let term = self.groups.get(&*name).map_or(Term(0), |group| group.term);
+            *op = GroupOp::StepDownOwn { term, reason: std::mem::take(reason) };
+        }
+    }
+
+    /// Returns whether a command ends a claim under the [undo ID](crate::RequestId::undo_id) of the request that made it.
+    /// Only that request's sender knows the ID, whichever sidecar it uses.
+    pub fn is_undo(&self, Envelope { request, command }: &Envelope) -> bool {
+        match (command, request.and_then(|request| self.dedup.reply_to(request.undo_id()))) {
+            (Command::Group { op: GroupOp::Leave(member), .. }, Some(Reply::Joined(joined))) => joined.0 == *member,
+            (Command::Lock { op: LockOp::Release(token), .. }, Some(Reply::LockRequest(made))) => made.token == *token,
+            _ => false,
         }
     }
 

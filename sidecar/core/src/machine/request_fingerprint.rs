@@ -138,6 +138,7 @@ fn group(hash: Fingerprint, op: &GroupOp) -> Fingerprint {
             hash.word(6).word(member.0).term(*if_term).metadata(metadata)
         }
         GroupOp::StepDown { if_term, reason: _ } => hash.word(7).term(*if_term),
+        GroupOp::StepDownOwn { term: _, reason: _ } => hash.word(7).term(None),
         GroupOp::Release(term) => hash.word(8).word(term.0),
         GroupOp::ReleaseTimedOut(term) => hash.word(9).word(term.0),
         GroupOp::Promote { member, reason: _ } => hash.word(10).word(member.0),
@@ -305,7 +306,7 @@ fn registry(hash: Fingerprint, op: &RegistryOp) -> Fingerprint {
         RegistryOp::Restore(RestoreOp::AddPrimitives { generation, primitives }) => {
             primitives.iter().map(|(address, _)| address).fold(hash.word(17).word(*generation), Fingerprint::address)
         }
-        RegistryOp::Restore(RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, _)) => {
+        RegistryOp::Restore(RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, ..)) => {
             hash.word(18).word(plan.generation)
         }
     }

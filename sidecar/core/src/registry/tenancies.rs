@@ -47,6 +47,13 @@ impl ClusterRegistry {
         has_rules && self.default_group.as_ref() != Some(held) && self.default_by_rule(namespace).is_none()
     }
 
+    /// Returns the held defaults that stay without any client sidecar, by namespace.
+    pub fn withdrawn_defaults(&self) -> BTreeMap<String, PartitionGroupName> {
+        let mut held = self.held_defaults.clone();
+        held.retain(|namespace, group| self.is_withdrawn_default(namespace, group));
+        held
+    }
+
     /// Returns a filter for the client sidecars that one of them may know of. With rules, those are its namespace's.
     pub fn clients_shown_to<'a>(&'a self, viewer: Option<&'a ClientIdentity>) -> impl Fn(&MemberName) -> bool + 'a {
         let (has_rules, namespace) = (self.has_rules(), viewer.map(|viewer| &viewer.namespace));

@@ -111,6 +111,7 @@ impl<'a> Intent<'a> {
             GroupOp::Evict { member, .. } => Self::using(of_member(*member), Action::RemoveForeignMember),
             GroupOp::SetCandidate { member, .. } => Self::using(of_member(*member), Action::DeposeForeignLeader),
             GroupOp::StepDown { if_term, .. } => Self::using(of_leader(*if_term), Action::DeposeForeignLeader),
+            GroupOp::StepDownOwn { term, .. } => Self::using(of_leader(Some(*term)), Action::DeposeForeignLeader),
             // Only the leader's sidecar knows that the leader has stopped acting.
             GroupOp::Release(term) => Self::ending(of_leader(Some(*term)), Action::ActForSidecar),
             GroupOp::Delete => Action::DeleteGroup.into(),
@@ -239,6 +240,13 @@ pub fn query_target(query: &Query) -> String {
         | Query::WaitingTasks { queue, .. }
         | Query::Schedules { queue, .. } => format!("queue/{queue}"),
         Query::Primitive(PrimitiveAddress { kind, name, .. }) => format!("{kind}/{name}"),
+        Query::Groups => "group/*".to_owned(),
+        Query::List(list) => match list.kind {
+            ListKind::Groups => "group/*".to_owned(),
+            ListKind::Maps | ListKind::RecordedMaps(_) => "map/*".to_owned(),
+            ListKind::Locks => "lock/*".to_owned(),
+            ListKind::Queues(_) => "queue/*".to_owned(),
+        },
         _ => String::new(),
     }
 }

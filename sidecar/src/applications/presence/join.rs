@@ -9,7 +9,7 @@
 
 use coterie_core::command::{Command, GroupOp, GroupView, Reply};
 use coterie_core::registry::ReplicationOptions;
-use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, Revision, SessionId, version};
+use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, RequestId, Revision, SessionId, version};
 use tokio::sync::oneshot;
 
 use super::{JoinParams, MembershipGuard, Presences, is_already_gone, shutting_down};
@@ -17,7 +17,7 @@ use crate::applications::sessions::Session;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
-use crate::base::retry::{Backoff, is_transient};
+use crate::base::retry::Backoff;
 use crate::routing::location::GroupAddress;
 
 /// Counts a join as in flight until it is dropped. Do not drop it while the membership table is locked.
@@ -84,7 +84,7 @@ impl Claim for JoinClaim {
         let (id, mut view) = *joined;
         if !is_on_session(&view, id, &attempt.session) {
             attempt.check_resent()?;
-            self.presences.remove_unowned_member(&self.join, id, attempt.session);
+            self.presences.remove_unowned_member(&self.join, id, attempt.request.undo_id(), attempt.session);
             return Ok(None);
         }
         let guard = self.presences.add_membership(&self.join, attempt.session, revision, id, &view)?;
@@ -196,29 +196,24 @@ impl Presences {
         Ok(Some(orphans(&view, session, |member| local.is_some_and(|local| local.contains_key(&member)))))
     }
 
-    /// Removes, in the background, a member that a join created and this sidecar will not hold. Stops when the session
-    /// is lost, because the partition may then have started anew, and may reuse the ID.
-    pub(super) fn remove_unowned_member(&self, join: &JoinParams, member: MemberId, session: Session) {
-        let this = self.clone();
-        let (partition, group) = join.location.group_address();
-        self.spawn("presence-leave", async move {
-            let mut backoff = Backoff::new();
-            while !this.leave_once(&partition, &group, member).await {
-                backoff.wait(&this.0.stopping).await;
-                if session.is_lost() || this.0.stopping.is_cancelled() {
-                    return;
-                }
-            }
-        });
+    /// Removes, in the background, a member that a join created and this sidecar will not hold.
+    pub(super) fn remove_unowned_member(
+        &self,
+        join: &JoinParams,
+        member: MemberId,
+        request: RequestId,
+        session: Session,
+    ) {
+        let (partition, name) = join.location.group_address();
+        let command = Command::Group { name, op: GroupOp::Leave(member) };
+        self.0.sessions.end_unowned_claim(partition, command, request, session);
     }
 
-    /// Returns whether the answer is final.
-    async fn leave_once(&self, partition: &PartitionId, group: &GroupName, member: MemberId) -> bool {
+    async fn leave_once(&self, partition: &PartitionId, group: &GroupName, member: MemberId) {
         let command = Command::Group { name: group.clone(), op: GroupOp::Leave(member) };
         let (request, deadline) = (self.0.router.mint(), Deadline::for_request(&self.0.env));
-        let Err(rejection) = self.0.router.write(request, partition, command, deadline).await else { return true };
+        let Err(rejection) = self.0.router.write(request, partition, command, deadline).await else { return };
         tracing::debug!(%group, member = member.0, %rejection, "removing an unowned group member failed");
-        !is_transient(rejection.code)
     }
 }
 

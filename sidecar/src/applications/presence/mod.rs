@@ -185,7 +185,7 @@ impl Presences {
         let existing = table.memberships.get(&address).and_then(|members| members.get(&id)).cloned();
         if existing.is_none() && table.is_closed {
             drop(table);
-            self.remove_unowned_member(join, id, session);
+            self.remove_unowned_member(join, id, self.0.router.mint(), session);
             return Err(shutting_down());
         }
         let membership = existing.unwrap_or_else(|| {

@@ -17,13 +17,14 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use coterie_core::command::Reply;
+use coterie_core::command::{Command, Reply};
 use coterie_core::hash::fnv1a_128;
 use coterie_core::{ErrorCode, PartitionId, Rejection, RequestId, Revision, version};
+use tokio_util::sync::CancellationToken;
 
 use super::client::{Session, Sessions};
 use crate::base::deadline::Deadline;
-use crate::base::retry::{Backoff, is_transient};
+use crate::base::retry::{Backoff, is_transient, may_be_stale_request_id};
 
 /// The random bits of a version 7 UUID (RFC 9562, section 5.7): all except time, version and variant.
 const RANDOM_BITS: u128 = 0x0000_0000_0000_0FFF_3FFF_FFFF_FFFF_FFFF;
@@ -142,6 +143,29 @@ impl Sessions {
         }
     }
 
+    /// Sends, in the background, the command that ends a claim which this sidecar will not hold. For another sidecar's,
+    /// `request` must be the [undo ID](RequestId::undo_id). Stops when the session is lost, because the partition may then
+    /// have started anew, and may reuse the claim's ID.
+    pub(crate) fn end_unowned_claim(
+        &self,
+        partition: PartitionId,
+        command: Command,
+        request: RequestId,
+        session: Session,
+    ) {
+        let this = self.clone();
+        let end = async move {
+            let (env, router) = (&this.parts.env, &this.parts.router);
+            let write = |request| router.write(request, &partition, command.clone(), Deadline::for_request(env));
+            let ended =
+                repeat_until_final(request, write, || router.mint(), || session.is_lost(), &this.parts.stopping);
+            if let Err(rejection) = ended.await {
+                tracing::debug!(%partition, ?command, %rejection, "ending an unowned claim failed");
+            }
+        };
+        self.parts.env.spawn.spawn("claim-end", Box::pin(end));
+    }
+
     /// Resends an attempt until its outcome is known. Stops when the session is lost, because that ends the claim too.
     async fn resolve_claim<C: Claim>(self, claim: C, attempt: ClaimAttempt) {
         // A denial says nothing about the first proposal. Either the access returns, or the session expires.
@@ -155,6 +179,30 @@ impl Sessions {
                 }
                 outcome => return claim.abandon(attempt, outcome),
             }
+        }
+    }
+}
+
+/// Repeats a write until its answer is final, or the session is lost. Keeps the request ID while the partition accepts it.
+async fn repeat_until_final<F: Future<Output = ClaimOutcome>>(
+    mut request: RequestId,
+    mut write: impl FnMut(RequestId) -> F,
+    mint: impl Fn() -> RequestId,
+    is_session_lost: impl Fn() -> bool,
+    stopping: &CancellationToken,
+) -> ClaimOutcome {
+    let mut backoff = Backoff::new();
+    loop {
+        let outcome = write(request).await;
+        match &outcome {
+            Err(rejection) if may_be_stale_request_id(rejection.code) => request = mint(),
+            Err(rejection) if is_transient(rejection.code) => {}
+            Ok(_) | Err(_) => return outcome,
+        }
+
+        backoff.wait(stopping).await;
+        if is_session_lost() || stopping.is_cancelled() {
+            return outcome;
         }
     }
 }
@@ -198,5 +246,35 @@ pub(crate) async fn wait_out<F: Future>(mut check: impl FnMut() -> (u64, F)) {
             return;
         }
         let _ = tokio::time::timeout(Duration::from_millis(left_ms), changed).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GIVEN: RequestId = RequestId { client: 1, request: 1 };
+    const MINTED: RequestId = RequestId { client: 2, request: 2 };
+
+    /// Returns the IDs that are sent to a partition which gives these rejections, and then accepts.
+    async fn sent(rejections: &[ErrorCode], is_session_lost: bool) -> Vec<RequestId> {
+        let (mut sent, mut rejections) = (Vec::new(), rejections.iter());
+        let write = |request| {
+            sent.push(request);
+            let rejection = rejections.next().map(|code| Rejection::new(*code, "scripted"));
+            std::future::ready(rejection.map_or(Ok((Revision(1), Reply::Done)), Err))
+        };
+
+        let _ = repeat_until_final(GIVEN, write, || MINTED, || is_session_lost, &CancellationToken::new()).await;
+        sent
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn ending_an_unowned_claim_outlasts_an_election_but_not_the_session() {
+        let election = [ErrorCode::NoQuorum, ErrorCode::Unknown];
+        assert_eq!(sent(&election, false).await, [GIVEN; 3]);
+        assert_eq!(sent(&election, true).await, [GIVEN]);
+        assert_eq!(sent(&[ErrorCode::Expired], false).await, [GIVEN, MINTED]);
+        assert_eq!(sent(&[ErrorCode::MemberUnknown], false).await, [GIVEN]);
     }
 }

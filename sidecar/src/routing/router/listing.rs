@@ -44,6 +44,19 @@ impl Router {
         Ok(merged)
     }
 
+    /// Returns whether this sidecar may read a partition group. Unlike a denied listing, this leaves no audit line.
+    pub(crate) async fn may_read(&self, group: &PartitionGroupName, deadline: Deadline) -> Result<bool, Rejection> {
+        if self.machine_version() < version::TENANTS {
+            return Ok(true);
+        }
+
+        let partition = PartitionId { group: group.clone(), index: 1 };
+        match Box::pin(self.read(&partition, Query::Usage(Vec::new()), ReadKind::Leased, deadline)).await {
+            Err(rejection) if rejection.code == ErrorCode::Forbidden => Ok(false),
+            read => read.map(|_| true),
+        }
+    }
+
     pub(super) async fn list_partition(
         &self,
         partition: &PartitionId,

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::command::{self, Command, Envelope, Outcome};
+use coterie_core::command::{self, Command, Envelope, GroupOp, Outcome};
 use coterie_core::machine::Machine;
-use coterie_core::rights::{Intent, command_target};
+use coterie_core::rights::{Action, Intent, command_target};
 use coterie_core::{ErrorCode, Rejection, Revision};
 use coterie_replication::{Partition, ProposeError};
 
@@ -41,8 +41,8 @@ impl ProposalCheck<'_> {
         }
 
         let mut refused = Vec::new();
-        for (position, body) in std::mem::take(bodies).into_iter().enumerate() {
-            match self.judge(&body) {
+        for (position, mut body) in std::mem::take(bodies).into_iter().enumerate() {
+            match self.judge(&mut body) {
                 Ok(None) => bodies.push(body),
                 Ok(Some(unissued)) => {
                     refused.push((position, Ok((self.local.with_machine(Machine::revision), Err(unissued)))))
@@ -54,23 +54,34 @@ impl ProposalCheck<'_> {
     }
 
     fn is_routine(&self, body: &[u8]) -> bool {
-        let Ok(command) = decode(body) else { return false };
-        let Intent { action, partition_group, if_issued } = self.intent(&command);
+        let Ok(envelope) = decode(body) else { return false };
+        let Intent { action, partition_group, if_issued } = self.intent(&envelope);
         let checked = match partition_group {
             Some(group) => self.rights.in_group(group).check(action),
             None => self.rights.check(action),
         };
-        checked.is_ok() && !action.is_destructive() && if_issued.is_none()
+        checked.is_ok() && !action.is_destructive() && if_issued.is_none() && !self.needs_term(&envelope.command)
+    }
+
+    /// Returns whether a command would depose whoever leads when it is applied, although the caller may not.
+    fn needs_term(&self, command: &Command) -> bool {
+        matches!(command, Command::Group { op: GroupOp::StepDown { if_term: None, .. }, .. })
+            && self.rights.check(Action::DeposeForeignLeader).is_err()
     }
 
     /// Authorizes a command. If it names a claim that is not issued yet, returns what the state machine would answer at
     /// this moment: once proposed, the command might meet that claim as another sidecar's.
-    fn judge(&self, body: &[u8]) -> Result<Option<Rejection>, Rejection> {
-        let command = decode(body)?;
-        let Intent { action, partition_group, if_issued } = self.intent(&command);
+    fn judge(&self, body: &mut Bytes) -> Result<Option<Rejection>, Rejection> {
+        let mut envelope = decode(body)?;
+        if self.needs_term(&envelope.command) {
+            self.local.with_machine(|machine| machine.pin_step_down(&mut envelope.command));
+            *body = envelope.encode().into();
+        }
+
+        let Intent { action, partition_group, if_issued } = self.intent(&envelope);
         let elsewhere = partition_group.map(|group| self.rights.in_group(group));
         let rights = elsewhere.as_ref().unwrap_or(&self.rights);
-        rights.authorize(action, || command_target(&command))?;
+        rights.authorize(action, || command_target(&envelope.command))?;
 
         let message =
             "the partition has not issued this ID, token, term or attempt; give one that a response has returned";
@@ -79,15 +90,18 @@ impl ProposalCheck<'_> {
             .map(|(_, code)| Rejection::new(code, message)))
     }
 
-    fn intent<'a>(&self, command: &'a Command) -> Intent<'a> {
-        Intent::of_command(command, |claim| {
+    fn intent<'a>(&self, envelope: &'a Envelope) -> Intent<'a> {
+        let intent = Intent::of_command(&envelope.command, |claim| {
             self.local.with_machine(|machine| machine.ownership(claim, |sidecar| self.caller.may_be(sidecar.as_str())))
-        })
+        });
+
+        let is_undo = intent.action.is_destructive() && self.local.with_machine(|machine| machine.is_undo(envelope));
+        if is_undo { Action::Write.into() } else { intent }
     }
 }
 
-fn decode(body: &[u8]) -> Result<Command, Rejection> {
-    command::decode::<Envelope>("command", body).map(|envelope| envelope.command).map_err(|error| {
+fn decode(body: &[u8]) -> Result<Envelope, Rejection> {
+    command::decode::<Envelope>("command", body).map_err(|error| {
         let code = if error.is_unknown_version() { ErrorCode::NotInThisVersion } else { ErrorCode::InvalidArgument };
         Rejection::new(code, error.to_string())
     })

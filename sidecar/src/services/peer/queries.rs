@@ -72,9 +72,9 @@ fn take_refused_queries(rights: &Rights<'_>, queries: &mut Vec<Query>) -> Vec<(u
         let Intent { action, partition_group, if_issued: _ } = Intent::of_query(query);
         let elsewhere = partition_group.map(|group| rights.in_group(group));
         let rights = elsewhere.as_ref().unwrap_or(rights);
-        // An ordinary listing asks every partition group, so its denials would crowd out those that matter.
-        let is_listing = matches!(query, Query::List(_) | Query::Groups | Query::NonCanonicalNames | Query::Usage(_));
-        let checked = if is_listing { rights.check(action) } else { rights.authorize(action, || query_target(query)) };
+        // Sidecars send these to every partition group, so their denials would crowd out those that matter.
+        let is_probe = matches!(query, Query::NonCanonicalNames | Query::Usage(_));
+        let checked = if is_probe { rights.check(action) } else { rights.authorize(action, || query_target(query)) };
 
         let is_allowed = checked.map_err(|rejection| refused.push((position, Err(rejection)))).is_ok();
         position += 1;

@@ -73,6 +73,13 @@ impl Machine {
                 group.step_down(context, reason);
                 Ok(())
             }),
+            GroupOp::StepDownOwn { term, reason } => self.with_group(context, name, |group, context| {
+                validate::label("reason", reason)?;
+                if group.term == *term {
+                    group.step_down(context, reason);
+                }
+                Ok(())
+            }),
             GroupOp::Release(term) => {
                 self.with_group_removing(context, name, |group, context| Ok(group.release(context, *term)))
             }

@@ -25,10 +25,10 @@ impl Machine {
             RestoreOp::AddPrimitives { generation, primitives } => {
                 self.registry.add_restored_primitives(*generation, primitives, self.revision)
             }
-            RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, _) => {
+            RestoreOp::Finish(plan) | RestoreOp::FinishWithTenancies(plan, ..) => {
                 self.registry.finish_restore(plan)?;
-                if let RestoreOp::FinishWithTenancies(_, tenancies) = op {
-                    self.registry.restore_tenancies(tenancies);
+                if let RestoreOp::FinishWithTenancies(_, tenancies, withdrawn_defaults) = op {
+                    self.registry.restore_tenancies(tenancies, withdrawn_defaults);
                 }
                 if self.version >= version::UNUSED_NAMES {
                     self.registry.complete_options();
@@ -52,7 +52,7 @@ impl ClusterRegistry {
         let generation = timeline.first_generation().max(self.ended_generations + 1);
         self.check_generation(generation + 1)?;
         self.partition_groups.clear();
-        self.held_defaults.clear();
+        self.held_defaults = self.withdrawn_defaults();
         self.primitives.retain(|_, _| false);
         (self.restoring, self.ended_generations) = (Some(generation), generation + 1);
         Ok(generation)

@@ -118,7 +118,11 @@ impl ClusterRegistry {
     }
 
     /// Adds the tenancies of a backup. What this cluster has been told is newer, and wins.
-    pub(super) fn restore_tenancies(&mut self, restored: &BTreeMap<PartitionGroupName, Arc<Tenancy>>) {
+    pub(super) fn restore_tenancies(
+        &mut self,
+        restored: &BTreeMap<PartitionGroupName, Arc<Tenancy>>,
+        withdrawn_defaults: &BTreeMap<String, PartitionGroupName>,
+    ) {
         for (name, restored) in restored {
             let mut restored = Tenancy::clone(restored);
             for rule in restored.clients.iter_mut().flatten() {
@@ -133,6 +137,14 @@ impl ClusterRegistry {
                 own.quota = restored.quota;
             }
         }
+
+        // A default of the backup's rules is withdrawn too if the newer rules lack it.
+        let by_rule = restored.iter().flat_map(|(group, it)| it.default_namespaces().map(move |name| (name, group)));
+        let former = by_rule.chain(withdrawn_defaults.iter().map(|(name, group)| (name.as_str(), group)));
+        for (namespace, group) in former.take(WITHDRAWN_DEFAULTS_MAX.saturating_sub(self.held_defaults.len())) {
+            self.held_defaults.entry(namespace.to_owned()).or_insert_with(|| group.clone());
+        }
+        self.held_defaults = self.withdrawn_defaults();
     }
 
     pub(super) fn register_identified_client(

@@ -54,9 +54,14 @@ fn a_full_map_stops_data_and_only_a_flood_of_claims_stops_claims() {
 
     let source = FenceSource { partition_group: "data".into(), primitive: (&GroupName::from("g")).into(), task: None };
     let fence = Fence { source, token: 1 };
-    let drops =
-        ["m", "new"].map(|name| Command::FencedMap { name: name.into(), fence: fence.clone(), op: MapOp::Drop });
-    assert_eq!(drops.map(|command| admits(&partition, command)), [true, false]);
+    let fenced = |name: &str, op| Command::FencedMap { name: name.into(), fence: fence.clone(), op };
+    assert!(admits(&partition, fenced("m", MapOp::Drop)));
+    for op in [MapOp::Drop, MapOp::Delete { key: "k".into(), condition: Condition::Always }] {
+        let before = partition.machine.footprint().memory_bytes;
+        assert!(admits(&partition, fenced("missing", op.clone())));
+        partition.ok(fenced("missing", op));
+        assert_eq!(partition.machine.footprint().memory_bytes, before, "it stores no fence");
+    }
 
     partition.ok(delete("m", "k", Condition::Always));
     assert_eq!(growth(&partition), [true; 3]);

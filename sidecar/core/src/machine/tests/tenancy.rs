@@ -163,20 +163,26 @@ fn rules_survive_a_recovery_and_copied_volumes() {
 fn one_command_restores_groups_and_rules_and_undoes_no_later_withdrawal() {
     let mut backup = cluster();
     backup.ok(give("shop", &["dismissed"]));
+    backup.ok(give("next", &["left-before"]));
     backup.ok(give("next", &["team"]));
     let backup = backup.machine.registry();
 
     let mut cluster = cluster();
+    cluster.ok(give("shop", &["left-since"]));
     cluster.ok(give("shop", &["team"]));
     let begun = cluster.ok(registry(RegistryOp::Restore(RestoreOp::Begin(Timeline(1)))));
     let Reply::Count(generation) = begun else { panic!("{begun:?}") };
     let groups = backup.partition_groups.values().cloned().collect();
     let plan = RestorePlan { generation, groups, runs: BTreeMap::new(), default_group: None };
-    cluster.ok(registry(RegistryOp::Restore(RestoreOp::FinishWithTenancies(plan, backup.tenancies.clone()))));
+    let finish = RestoreOp::FinishWithTenancies(plan, backup.tenancies.clone(), backup.withdrawn_defaults());
+    cluster.ok(registry(RegistryOp::Restore(finish)));
 
     assert_eq!(access(&cluster, "shop", "dismissed"), Access::None);
     assert_eq!((access(&cluster, "next", "team"), access(&cluster, "next", "other")), (Access::Use, Access::None));
-    assert_eq!(cluster.machine.registry().namespace_default("team"), Some(&"shop".into()));
+    for (namespace, group) in [("team", "shop"), ("dismissed", "shop"), ("left-before", "next"), ("left-since", "shop")]
+    {
+        assert_eq!(cluster.machine.registry().namespace_default(namespace), Some(&group.into()), "{namespace}");
+    }
 }
 
 #[test]

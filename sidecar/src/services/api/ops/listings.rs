@@ -103,8 +103,13 @@ impl Ops {
                 if name != first {
                     query.after = Default::default();
                 }
+
+                // A listing of all partition groups shows those that this sidecar may read.
+                if partition_group.is_empty() && !self.backend().router.may_read(&name, caller.deadline).await? {
+                    continue;
+                }
                 let page = match self.backend().router.list(&name, partitions, &query, caller.deadline).await {
-                    // A listing of all partition groups shows those that this sidecar may read.
+                    // The access was withdrawn just now.
                     Err(rejection) if rejection.code == ErrorCode::Forbidden && partition_group.is_empty() => continue,
                     page => page?,
                 };

@@ -10,10 +10,12 @@ use coterie_conformance::wire::primitives::{acquire, add, delete, get, list, put
 use coterie_conformance::wire::queues::Queue;
 use coterie_conformance::wire::{CallResult, JoinParams};
 use coterie_conformance::{Grpc, Http, Primitives as _, Queues as _, Wire, eventually, run};
+use coterie_core::RequestId;
 use coterie_core::config::builder::Group;
 use coterie_core::tenancy::Access;
 use coterie_proto::v1;
 use futures_util::StreamExt as _;
+use uuid::Uuid;
 
 use super::peer::RuledMember;
 
@@ -178,6 +180,35 @@ fn a_user_ends_only_its_own_claims_and_the_log_names_who_tried_what() {
 }
 
 #[test]
+fn a_claim_that_a_user_resends_through_another_sidecar_replaces_the_first_and_no_other() {
+    run(async {
+        let (cluster, index, member) = start_shop(LONG_MS).await;
+        let (app, client, lease_ms) = (grpc(&cluster, index), Uuid::now_v7(), 10 * LONG_MS);
+        let both = |request| [&member, &app].map(|wire| wire.with_request_id(client, request));
+
+        let [first, second] = both(Uuid::now_v7());
+        first.join("g", JoinParams::lease(lease_ms)).await.expect("join");
+        let joined = second.join("g", JoinParams::lease(lease_ms)).await.expect("resend").member.expect("a member");
+        eventually("only the second member is left", || async {
+            let group = app.get("g").await.expect("get");
+            (group.members.len() == 1 && group.leader == joined.id).then_some(()).ok_or(format!("{group:?}"))
+        })
+        .await;
+
+        let request = Uuid::now_v7();
+        let [first, second] = both(request);
+        let token = first.acquire(acquire("l", 0, lease_ms)).await.expect("acquire").token;
+        assert!(second.acquire(acquire("l", LONG_MS, lease_ms)).await.expect("resend").token > token);
+
+        let unrelated = member.acquire(acquire("other", 0, lease_ms)).await.expect("acquire").token;
+        let undo = RequestId { client: client.as_u128(), request: request.as_u128() }.undo_id();
+        assert_denied(
+            app.with_request_id(client, Uuid::from_u128(undo.request)).release_lock("other", unrelated).await,
+        );
+    });
+}
+
+#[test]
 fn a_withdrawal_passes_no_lock_or_leadership_on_while_it_is_promised() {
     // Each election gives the session a full timeout again.
     run_alone(async {
@@ -289,7 +320,7 @@ fn renewing_a_certificate_disturbs_no_watch_or_lock() {
 }
 
 #[test]
-fn a_sidecar_with_an_incomplete_identity_warns_and_lists_nothing_without_an_audit_line() {
+fn a_sidecar_with_an_incomplete_identity_warns_and_only_its_denied_calls_are_audited() {
     run(async {
         let ruled = RuledMember::start().await;
         let names =
@@ -304,5 +335,8 @@ fn a_sidecar_with_an_incomplete_identity_warns_and_lists_nothing_without_an_audi
         assert!(failure.message.contains("its certificate has no identity"), "{failure}");
         logged(cluster, &[0], &["audit: call denied", "group/g"]).await;
         assert_eq!(cluster.logs(0).matches("audit: call denied").count(), 1);
+
+        grpc(cluster, index).in_partition_group(SHOP).list().await.expect_err("a denial");
+        logged(cluster, &[0], &["audit: call denied", r#"partition_group="shop" primitive="group/*""#]).await;
     });
 }

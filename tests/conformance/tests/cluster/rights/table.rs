@@ -4,7 +4,7 @@ use coterie_conformance::run;
 use coterie_core::command::listing::{ListKind, ListQuery};
 use coterie_core::command::{
     Absence, Command, Condition, DeadLetterSelection, EntryChange, Fence, FenceSource, GroupOp, LockOp, MapOp, Query,
-    QueueOp, RegistryOp, ScheduleOp, ScheduleStep, Settlement, Share, Transaction, encode,
+    QueueOp, RegistryOp, Reply, ScheduleOp, ScheduleStep, Settlement, Share, Transaction, encode,
 };
 use coterie_core::registry::{MemberKind, MemberRecord, PrimitiveAddress};
 use coterie_core::rights::Action;
@@ -81,7 +81,8 @@ fn ack(claims: &Claims, attempt: u32) -> Command {
 fn deposals(claims: &Claims) -> Vec<Command> {
     let step_down = |if_term| GroupOp::StepDown { if_term, reason: String::new() };
     let withdraw = GroupOp::SetCandidate { member: claims.member, candidate: false };
-    [step_down(None), step_down(Some(claims.term)), withdraw].map(|op| claims.group(op)).into()
+    let pinned = GroupOp::StepDownOwn { term: claims.term, reason: String::new() };
+    [step_down(None), step_down(Some(claims.term)), pinned, withdraw].map(|op| claims.group(op)).into()
 }
 
 /// Returns commands that are this action for the sidecar `name`.
@@ -341,8 +342,7 @@ fn a_denied_command_or_query_fails_alone_in_its_batch() {
         let results = ruled.client(Access::Use).propose(SHOP, &commands).await;
         let passed: Vec<_> = results.iter().map(has_passed).collect();
         assert_eq!(passed, [false, true, false, false, true, false]);
-        let is_kept =
-            matches!(&results[4], Ok(Ok(coterie_core::command::Reply::Written { previous, .. })) if previous.0 > 0);
+        let is_kept = matches!(&results[4], Ok(Ok(Reply::Written { previous, .. })) if previous.0 > 0);
         assert!(is_kept, "the second write must find the first: {results:?}");
 
         let queries = [Query::Run("a".into()), Query::Primitive(address("map")), Query::Run("b".into())];
@@ -373,6 +373,31 @@ fn a_claim_that_is_issued_after_the_check_is_out_of_reach() {
             assert!(results[1..].iter().all(|result| matches!(result, Ok(Err(it)) if it.code == code)), "{results:?}");
         }
         assert!(matches!(user.propose(SHOP, &[ack(&own, 2)]).await[0], Ok(Ok(_))), "once issued, it is the caller's");
+    });
+}
+
+#[test]
+fn a_step_down_without_a_term_deposes_a_successor_only_for_an_administrator() {
+    run(async {
+        let ruled = RuledMember::start().await;
+        let member = ruled.member();
+        for access in [Access::Use, Access::Administer] {
+            let caller = ruled.client(access);
+            let own = member.claims_for(&caller.name).await;
+            let [_, join, _] = Claims { name: own.name.clone(), ..member.claims_for(OTHER).await }.requests();
+            member.propose(SHOP, &[join]).await;
+
+            // The whole batch is checked while the caller leads.
+            let step_down = own.group(GroupOp::StepDown { if_term: None, reason: String::new() });
+            let batch = [step_down.clone(), own.group(GroupOp::Release(own.term)), step_down];
+            let results = caller.propose(SHOP, &batch).await;
+            let [Ok(Ok(Reply::Group(first))), _, Ok(Ok(Reply::Group(last)))] = &results[..] else {
+                panic!("{results:?}")
+            };
+
+            assert!(first.releasing && last.leader != first.leader, "{results:?}");
+            assert_eq!(last.releasing, access == Access::Administer);
+        }
     });
 }
 
