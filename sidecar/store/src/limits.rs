@@ -52,7 +52,7 @@ pub const IDLE_BUFFER_BYTES: usize = 64 << 10;
 pub const QUOTA_RETRY_CHECKS: u32 = 4;
 
 /// Bytes of the next segment that are zero-filled per appended byte. An exhausted quota shows only when that fails, and
-/// three quarters of the active segment are then left for appends in flight and for deletions.
+/// about 70% of the active segment is then left for appends in flight and for deletions.
 pub const FILL_PER_APPENDED_BYTE: u64 = 4;
 
 /// Bytes of the next segment that an idle writer zero-fills in one step. The next request waits for that step, so it

@@ -131,6 +131,11 @@ impl PreparedSegment {
         self.len
     }
 
+    /// Returns the bytes that are filled so far.
+    pub(super) fn filled(&self) -> u64 {
+        self.filled
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.filled == self.len
     }

@@ -130,6 +130,15 @@ fn repair(disk: &dyn Disk, folder: &Path, recovered: &RecoveredLog) -> io::Resul
     newest.file.sync_data()
 }
 
+/// Returns how many bytes of the spare to fill after a batch that ends at `offset` of the active segment.
+///
+/// The next request waits for them. So a large batch leaves all but one step to the idle writer, and the next batch makes up
+/// for what that did not get to.
+fn fill_after_batch(batch_bytes: u64, offset: u64, filled: u64) -> u64 {
+    let overdue = (limits::FILL_PER_APPENDED_BYTE * offset.saturating_sub(batch_bytes)).saturating_sub(filled);
+    overdue.max(limits::FILL_STEP_BYTES).min(limits::FILL_PER_APPENDED_BYTE * batch_bytes)
+}
+
 /// The writer's next task.
 enum WriterTask {
     Write(Vec<QueuedChange>),
@@ -251,7 +260,8 @@ impl Writer {
                 self.measure_if_due();
                 // Fill in step with the appends, so that the next segment is ready when this one is full. The callers
                 // are already completed.
-                result = self.prepare_spare(limits::FILL_PER_APPENDED_BYTE * self.buffer.len() as u64).map(drop);
+                let filled = self.spare.as_ref().map_or(0, PreparedSegment::filled);
+                result = self.prepare_spare(fill_after_batch(self.buffer.len() as u64, self.offset, filled)).map(drop);
             }
         }
         result
@@ -420,5 +430,32 @@ impl Drop for Writer {
         // Release the data directory first, so that it can be locked again as soon as the log has stopped.
         self.data_dir = None;
         self.shared.end();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::{FILL_PER_APPENDED_BYTE, FILL_STEP_BYTES};
+
+    const LARGE_BATCH: u64 = limits::BATCH_BYTES_MAX as u64;
+
+    #[test]
+    fn a_large_batch_fills_one_step_while_the_idle_writer_keeps_up() {
+        for before in [0, LARGE_BATCH, 3 * LARGE_BATCH] {
+            let filled = FILL_PER_APPENDED_BYTE * before;
+            assert_eq!(fill_after_batch(LARGE_BATCH, before + LARGE_BATCH, filled), FILL_STEP_BYTES);
+        }
+    }
+
+    #[test]
+    fn the_spare_of_a_writer_that_is_never_idle_lags_by_one_batch_at_most() {
+        for batch_bytes in [SECTOR_BYTES as u64, FILL_STEP_BYTES, LARGE_BATCH] {
+            let mut filled = 0;
+            for before in (0..8).map(|batches| batches * batch_bytes) {
+                filled += fill_after_batch(batch_bytes, before + batch_bytes, filled);
+                assert!(filled >= FILL_PER_APPENDED_BYTE * before, "{filled} bytes after batches of {batch_bytes}");
+            }
+        }
     }
 }
