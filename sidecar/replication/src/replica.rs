@@ -138,6 +138,8 @@ pub(crate) struct Replica {
     policy: SnapshotPolicy,
     /// Whether [`Replica::age`] has run since the last snapshot.
     is_log_aged: AtomicBool,
+    /// Whether the replicas take turns to write their snapshots.
+    pub(crate) staggers_snapshots: AtomicBool,
     commands_since_snapshot: AtomicU64,
     bytes_since_snapshot: AtomicU64,
     /// The size of the last snapshot file.
@@ -181,6 +183,7 @@ impl Replica {
             state: RwLock::new(state),
             policy,
             is_log_aged: AtomicBool::new(false),
+            staggers_snapshots: AtomicBool::new(false),
             commands_since_snapshot: AtomicU64::new(0),
             bytes_since_snapshot: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),

@@ -1,6 +1,7 @@
 //! Writes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,10 +53,11 @@ pub(super) fn start_proposer(
 }
 
 impl Partition {
-    /// Sets whether this replica paces its log entries, so that a flood of writes does not delay the other partitions of
-    /// its process. That lowers its own rate of large writes.
+    /// Sets whether this replica paces its log entries and snapshots, so that a flood of writes does not delay the other
+    /// partitions of its process. That lowers its own rate of large writes.
     pub fn set_paced(&self, is_paced: bool) {
         self.inner.proposer.set_paced(is_paced);
+        self.inner.replica.staggers_snapshots.store(is_paced, Ordering::Relaxed);
     }
 
     /// Proposes a command, which is an encoded [`coterie_core::command::Envelope`], and waits until it is applied.

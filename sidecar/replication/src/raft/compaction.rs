@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coterie_env::disk::is_out_of_space;
@@ -18,6 +19,8 @@ const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(1);
 const FULL_VOLUME_BACKOFF: Duration = Duration::from_secs(10);
 /// How long Raft may take to register a snapshot.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time between the snapshots of a paced partition's voters. It covers a snapshot of some tens of MiB.
+const SNAPSHOT_STAGGER: Duration = Duration::from_millis(200);
 
 /// A snapshot is not written early to free less than this.
 const FREED_BYTES_MIN: u64 = 64 << 10;
@@ -49,6 +52,14 @@ impl RaftEngine {
                 if !(replica.is_snapshot_due() || is_short && is_first && frees_space(replica, file, sealed)) {
                     break;
                 }
+                if !is_short && replica.staggers_snapshots.load(Ordering::Relaxed) {
+                    let delay = stagger(replica.state().membership.voter_ids(), self.node.0);
+                    tokio::select! {
+                        biased;
+                        _ = closed.changed() => return,
+                        () = tokio::time::sleep(delay) => {}
+                    }
+                }
                 let result = match try_snapshot(replica, file).await {
                     Attempt::Done(result) => result,
                     Attempt::RetryAfter(backoff) => tokio::select! {
@@ -78,6 +89,12 @@ impl RaftEngine {
             }
         }
     }
+}
+
+/// Returns how long a replica delays a snapshot. One is due on all replicas at the same entry. If they wrote it at once, the
+/// other partitions of their members would have no quorum with a quiet disk.
+fn stagger(voters: impl Iterator<Item = u64>, own: u64) -> Duration {
+    voters.filter(|voter| *voter < own).map(|_| SNAPSHOT_STAGGER).sum()
 }
 
 /// Waits until Raft has registered the current snapshot.
@@ -133,5 +150,17 @@ async fn try_snapshot(replica: &Replica, file: &SnapshotFile) -> Attempt {
             replica.note_snapshot_written(counted, file.bytes());
             Attempt::Done(result)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_voter_has_its_own_turn_for_a_snapshot() {
+        let voters = [907, 12, 55];
+        let delays = voters.map(|own| stagger(voters.into_iter(), own));
+        assert_eq!(delays, [2 * SNAPSHOT_STAGGER, Duration::ZERO, SNAPSHOT_STAGGER]);
     }
 }
