@@ -104,6 +104,9 @@ pub const REACHABLE_MS: u64 = 2_500;
 pub const LEADER_BALANCE_INTERVAL_MS: u64 = 300_000;
 /// The pause between two leadership transfers of one rebalancing.
 pub const LEADER_TRANSFER_PAUSE_MS: u64 = 5_000;
+/// A member that leads this many more partitions than another transfers idle ones at once. A smaller surplus costs too
+/// little CPU to matter.
+pub const IDLE_LEADER_SURPLUS_MIN: usize = 8;
 /// How long one partition may be moving before others move too. Sending a large one takes a while.
 pub const MOVE_MS_MAX: u64 = 60_000;
 /// How long a change of a partition's voters may keep failing before its leader warns. By then other moves have stopped

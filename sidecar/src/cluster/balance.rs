@@ -63,18 +63,19 @@ impl LeaderBalancer {
         Self { due_ms: now_ms + limits::LEADER_BALANCE_INTERVAL_MS, unfit: BTreeSet::new() }
     }
 
-    /// Transfers the leadership of one partition if another member leads too few.
+    /// Transfers leaderships if another member leads too few.
     pub(super) async fn step(&mut self, context: &ClusterContext) {
         let now_ms = context.env().clock.monotonic_ms();
         let Ok(view) = context.cluster_view().view() else { return };
         if now_ms < self.due_ms && !rarely(Point::EarlyTimer) {
+            if view.registry.has_rules() {
+                self.spread_idle(context, &view.registry).await;
+            }
             return;
         }
-        let own = context.name();
-        let leaders = context.cluster_view().leaders().into_iter().map(|(id, leading)| (id, leading.member)).collect();
-        let is_fit = |id: &PartitionId, member: &MemberName| {
-            context.peer_monitor().can_lead(member) && !self.unfit.contains(&(id.clone(), member.clone()))
-        };
+
+        let (own, leaders) = (context.name(), known_leaders(context));
+        let is_fit = |id: &PartitionId, member: &MemberName| self.is_fit(context, id, member);
         let Some((id, to)) = placement::next_leadership_transfer(&view.registry, &leaders, own, &is_fit) else {
             self.unfit.clear();
             self.due_ms = now_ms + limits::LEADER_BALANCE_INTERVAL_MS;
@@ -82,11 +83,86 @@ impl LeaderBalancer {
         };
         let Some(local) = context.partitions().get(&id).filter(Partition::is_leading) else { return };
         self.due_ms = now_ms + limits::LEADER_TRANSFER_PAUSE_MS;
-        if local.transfer_leadership_to(&to).await {
+        self.transfer(&local, &to).await;
+    }
+
+    /// Transfers a large surplus of partitions without sessions. One member tends to win the first election of every tenant.
+    async fn spread_idle(&mut self, context: &ClusterContext, registry: &ClusterRegistry) {
+        let (own, clock) = (context.name(), &context.env().clock);
+        let is_idle = |local: &Partition| local.is_leading() && local.with_machine(|it| it.session_count() == 0);
+        let idle = |id: &PartitionId| context.partitions().get(id).filter(is_idle);
+        let mut leaders = known_leaders(context);
+
+        // The other duties wait meanwhile.
+        let until_ms = clock.monotonic_ms() + limits::REGISTRY_POLL_MS;
+        while clock.monotonic_ms() < until_ms {
+            let targets = leading_far_fewer(registry.members.keys(), leaders.values(), own);
+            if targets.is_empty() {
+                return;
+            }
+
+            let is_fit = |id: &PartitionId, member: &MemberName| {
+                targets.contains(member) && self.is_fit(context, id, member) && idle(id).is_some()
+            };
+            let Some((id, to)) = placement::next_leadership_transfer(registry, &leaders, own, &is_fit) else { return };
+            let Some(local) = idle(&id) else { return };
+            if !self.transfer(&local, &to).await {
+                return;
+            }
+            leaders.insert(id, to);
+        }
+    }
+
+    fn is_fit(&self, context: &ClusterContext, id: &PartitionId, member: &MemberName) -> bool {
+        context.peer_monitor().can_lead(member) && !self.unfit.contains(&(id.clone(), member.clone()))
+    }
+
+    /// Returns whether the leadership has moved.
+    async fn transfer(&mut self, local: &Partition, to: &MemberName) -> bool {
+        let (id, has_moved) = (local.id(), local.transfer_leadership_to(to).await);
+        if has_moved {
             tracing::info!(partition = %id, %to, "leadership transferred to balance the members");
         } else {
             tracing::debug!(partition = %id, %to, "leadership transfer skipped, the target lags or lacks free space");
-            self.unfit.insert((id, to));
+            self.unfit.insert((id.clone(), to.clone()));
         }
+        has_moved
+    }
+}
+
+fn known_leaders(context: &ClusterContext) -> BTreeMap<PartitionId, MemberName> {
+    context.cluster_view().leaders().into_iter().map(|(id, leading)| (id, leading.member)).collect()
+}
+
+/// Returns the members that lead at least [`limits::IDLE_LEADER_SURPLUS_MIN`] fewer partitions than `own`.
+fn leading_far_fewer<'a, 'b>(
+    members: impl Iterator<Item = &'a MemberName>,
+    leaders: impl Iterator<Item = &'b MemberName>,
+    own: &MemberName,
+) -> BTreeSet<&'a MemberName> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    leaders.for_each(|leader| *counts.entry(leader).or_default() += 1);
+
+    let count = |member: &MemberName| counts.get(member).copied().unwrap_or_default();
+    members.filter(|member| count(member) + limits::IDLE_LEADER_SURPLUS_MIN <= count(own)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_partitions_go_only_to_members_that_lead_far_fewer() {
+        let members = ["busy", "one", "none"].map(MemberName::from);
+        let [busy, one, none] = &members;
+        let targets = |led_by_busy, own| {
+            leading_far_fewer(members.iter(), std::iter::repeat_n(busy, led_by_busy).chain([one]), own)
+        };
+
+        let surplus = limits::IDLE_LEADER_SURPLUS_MIN;
+        assert_eq!(targets(surplus - 1, busy), BTreeSet::new());
+        assert_eq!(targets(surplus, busy), BTreeSet::from([none]));
+        assert_eq!(targets(surplus + 1, busy), BTreeSet::from([one, none]));
+        assert_eq!(targets(surplus + 1, one), BTreeSet::new());
     }
 }

@@ -189,7 +189,8 @@ fn rules_are_refused_until_every_member_enforces_them() {
         let refused = member.set_tenancy(request).await.expect_err("one member would not enforce them");
         assert!(refused.message().contains("needs machine version 11"), "{refused}");
         eventually("the member says why it has not created the group", || async {
-            let probe = reqwest::get(format!("http://127.0.0.1:{}/readyz", cluster.member(0).health_port)).await;
+            let url = format!("http://127.0.0.1:{}/readyz", cluster.member(0).health_port);
+            let probe = coterie_workloads::http::client().get(url).send().await;
             let reason = probe.expect("probe").text().await.expect("a reason");
             if reason.contains("shop") && reason.contains("finish upgrading") { Ok(()) } else { Err(reason) }
         })
@@ -311,5 +312,40 @@ fn a_member_outside_the_management_group_follows_the_rules_and_stops_serving_whe
 
         start(&cluster, [0, 1]).await;
         until_written(&owner).await;
+    });
+}
+
+#[test]
+fn a_restarted_member_soon_leads_idle_tenants_again() {
+    const TENANTS: usize = 18;
+    run(async {
+        let cluster = prepare_cluster(|_, builder| {
+            let group = Group::raft(member_names());
+            let names = (0..TENANTS).map(|tenant| format!("idle-{tenant}"));
+            names.fold(declare(builder, &group), |builder, name| {
+                builder.partition_group(&name, group.clone().tenancy(owned_by(&name)))
+            })
+        });
+        let led_by = async |members: &[&str]| {
+            let groups = grpc(&cluster, 0).status().await.expect("status").partition_groups;
+            let idle =
+                groups.iter().filter(|group| group.name.starts_with("idle-")).flat_map(|group| &group.partitions);
+            idle.filter(|partition| members.contains(&partition.leader.as_str())).count()
+        };
+        start(&cluster, [0, 1, 2]).await;
+
+        cluster.stop(2).await.expect("stop");
+        eventually("the others lead every tenant", async || match led_by(&["member-1", "member-2"]).await {
+            TENANTS => Ok(()),
+            led => Err(format!("they lead {led}")),
+        })
+        .await;
+
+        start(&cluster, [2]).await;
+        eventually("the restarted member leads a tenant", async || match led_by(&["member-3"]).await {
+            0 => Err("it leads none".to_owned()),
+            _ => Ok(()),
+        })
+        .await;
     });
 }
