@@ -93,8 +93,13 @@ pub(crate) fn identify_registrations(
 ) -> Result<(), Rejection> {
     let is_for_registry = request.partition.as_ref().is_some_and(|it| it.group == PartitionGroupName::SYSTEM);
     let Some(identity) = identity.filter(|_| is_for_registry) else { return Ok(()) };
-    if current_view(context)?.machine_version < version::TENANTS {
-        return Ok(());
+    let view = current_view(context)?;
+    if view.machine_version < version::TENANTS {
+        // A new cluster is about to raise its version. A sidecar that it recorded before, without an identity, would
+        // keep every namespace on the cluster's default.
+        let will_rise = view.registry.sidecars().all(|sidecar| sidecar.machine_version >= version::TENANTS);
+        let reason = declared_rules::unready_reason(context, &view).filter(|_| will_rise);
+        return reason.map_or(Ok(()), |reason| Err(Rejection::new(ErrorCode::NoQuorum, reason)));
     }
 
     for body in &mut request.bodies {
