@@ -29,6 +29,7 @@ use self::removals::Removals;
 
 mod audience;
 mod removals;
+mod shard_audience;
 
 /// The most entries that a resuming watch has checked for changes. The state is locked meanwhile.
 const CHECKED_ENTRIES_MAX: usize = 10_000;
@@ -114,6 +115,9 @@ pub(crate) struct EventHub {
     /// The ID of the partition, while this replica logs its elections.
     pub(crate) logs_elections_of: Option<PartitionId>,
 }
+
+/// The queues of several watchers, by their IDs.
+type Queues = BTreeMap<u64, Arc<Queue>>;
 
 /// The pending items of one watcher.
 #[derive(Debug)]
@@ -335,6 +339,10 @@ impl EventHub {
 
     /// Returns whether a scope is known to have had no event after `after`, whatever the ring has dropped.
     fn is_unchanged(&self, of: &Primitive, scope: &WatchScope, after: EventId, machine: &Machine) -> bool {
+        // A group's last event does not tell when its shards changed.
+        if matches!(scope, WatchScope::Shards | WatchScope::ShardsOf(_)) {
+            return false;
+        }
         if machine.last_event(of).is_some_and(|last| last <= after) {
             return true;
         }

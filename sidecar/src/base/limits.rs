@@ -167,6 +167,9 @@ pub const DRAIN_MS_MAX: u64 = 20_000;
 pub const REQUESTS_MAX: usize = 1_024;
 /// Further requests that keep or end a claim, such as releases. Renewals of leases have as many of their own.
 pub const UPKEEP_REQUESTS_MAX: usize = 1_024;
+/// Releases of shards that wait for their commit. Further ones return at once and are completed in the background, so that
+/// an owner of thousands of shards has requests left for its last writes.
+pub const WAITING_SHARD_RELEASES_MAX: usize = 256;
 /// Acquires that may wait for their lock. They count neither as requests nor as operations.
 pub const WAITING_ACQUIRES_MAX: usize = 8_192;
 /// Calls that wait for permits, a latch or a barrier. They have their own limit too.
@@ -203,6 +206,8 @@ pub const RESULT_BYTES_MAX: usize = BATCH_BYTES_MAX - RESULTS_BYTES - 64 * 1024;
 pub const KEEP_ALIVES_MAX: usize = 256;
 /// Pending releases that the response to a keep-alive lists for each session. Further ones follow when these are done.
 pub const RELEASES_MAX: usize = 64;
+/// Groups whose shards a partition's leader rebalances in one tick. Each command may move thousands of shards.
+pub const REBALANCES_AT_ONCE: usize = 16;
 /// How long a stream holds results to send them together, while more operations are in flight.
 pub const COALESCE_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(1);
 /// Locations of maps and locks that a stream caches. Applications use few of them often.

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_core::command::{GroupView, MapView, PrimitiveView, WatchScope};
+use coterie_core::command::{GroupView, MapView, PrimitiveView, ShardsView, WatchScope};
 use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, Rejection};
 use coterie_replication::{EncodedEvent, Partition, WatchItem};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -58,7 +58,15 @@ impl WatchUpdate {
     pub fn group(self) -> Option<WatchUpdate<GroupView>> {
         self.map(|view| match view {
             PrimitiveView::Group(view) => Some(view),
-            PrimitiveView::Map(_) | PrimitiveView::Lock(_) | PrimitiveView::Queue(_) => None,
+            PrimitiveView::Map(_) | PrimitiveView::Lock(_) | PrimitiveView::Queue(_) | PrimitiveView::Shards(_) => None,
+        })
+    }
+
+    /// Narrows this to an update of a group's shards. Returns `None` for any other view.
+    pub fn shards(self) -> Option<WatchUpdate<ShardsView>> {
+        self.map(|view| match view {
+            PrimitiveView::Shards(view) => Some(view),
+            PrimitiveView::Group(_) | PrimitiveView::Map(_) | PrimitiveView::Lock(_) | PrimitiveView::Queue(_) => None,
         })
     }
 
@@ -66,7 +74,9 @@ impl WatchUpdate {
     pub fn entries(self) -> Option<WatchUpdate<MapView>> {
         self.map(|view| match view {
             PrimitiveView::Map(view) => Some(view),
-            PrimitiveView::Group(_) | PrimitiveView::Lock(_) | PrimitiveView::Queue(_) => None,
+            PrimitiveView::Group(_) | PrimitiveView::Lock(_) | PrimitiveView::Queue(_) | PrimitiveView::Shards(_) => {
+                None
+            }
         })
     }
 }

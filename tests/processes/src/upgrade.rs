@@ -29,6 +29,8 @@ use coterie_workloads::real::Clients;
 use reqwest::Method;
 use serde_json::Value;
 
+mod older_client;
+
 const MEMBERS: usize = 3;
 /// The index of the client sidecar that starts with the earlier release. It follows the members.
 const CLIENT: usize = MEMBERS;
@@ -153,6 +155,7 @@ impl Upgrade<'_> {
         if self.mixes_clients {
             self.replace(CLIENT, released, "the earlier release").await?;
             self.clients.wait_for_progress(&DELIVERIES).await?;
+            self.check_older_client().await?;
         }
         self.expect_refusal(0, released).await?;
         self.cluster.spawn_with(0, current)?;

@@ -10,6 +10,8 @@
 //! | an election | the sidecars of the former and the new leader; all others unless broadcasts are paused |
 //! | a deletion | everybody |
 //!
+//! An event of shards reaches only the watchers of shards. Others may be sidecars that cannot decode it.
+//!
 //! A rollout that replaces the oldest pod first has an election for each pod. So in a large group each broadcast starts
 //! a pause, at whose end one view tells the followers the newest term.
 
@@ -20,7 +22,8 @@ use std::sync::Arc;
 use coterie_core::command::{EventKind, GroupEvent, MapEvent, PrimitiveView, WatchScope};
 use coterie_core::{MemberId, MemberName, Revision};
 
-use super::{EncodedEvent, Queue};
+use super::shard_audience::ShardAudience;
+use super::{EncodedEvent, Queue, Queues};
 
 /// Up to this many followers are sent every election. That costs about as much as the write that causes it.
 const UNPACED_FOLLOWERS_MAX: usize = 32;
@@ -28,8 +31,6 @@ const UNPACED_FOLLOWERS_MAX: usize = 32;
 const PAUSE_MS_PER_FOLLOWER: u64 = 10;
 /// The longest time for which a follower is wrong. Broadcasts at this interval cost about as much as keep-alives.
 const PAUSE_MS_MAX: u64 = 3_000;
-
-type Queues = BTreeMap<u64, Arc<Queue>>;
 
 /// The watchers of one primitive.
 #[derive(Debug, Default)]
@@ -41,6 +42,7 @@ pub(super) struct Audience {
     /// The group's members on sidecars that watch it.
     sidecars: BTreeMap<MemberId, MemberName>,
     pause: Option<BroadcastPause>,
+    shards: ShardAudience,
 }
 
 #[derive(Debug)]
@@ -55,7 +57,11 @@ struct BroadcastPause {
 
 fn index_key(scope: &WatchScope) -> Option<Vec<u8>> {
     match scope {
-        WatchScope::Whole | WatchScope::WholeFromLeader | WatchScope::Election => None,
+        WatchScope::Whole
+        | WatchScope::WholeFromLeader
+        | WatchScope::Election
+        | WatchScope::Shards
+        | WatchScope::ShardsOf(_) => None,
         WatchScope::Prefix(text) | WatchScope::Sidecar(MemberName(text)) => Some(text.as_bytes().to_vec()),
         WatchScope::Token(token) => Some(token.0.to_be_bytes().to_vec()),
     }
@@ -63,6 +69,10 @@ fn index_key(scope: &WatchScope) -> Option<Vec<u8>> {
 
 impl Audience {
     pub(super) fn add(&mut self, scope: &WatchScope, id: u64, queue: Arc<Queue>) {
+        if let Some(queues) = self.shards.queues_of(scope) {
+            queues.insert(id, queue);
+            return;
+        }
         match index_key(scope) {
             None if *scope == WatchScope::Election => self.election.insert(id, queue),
             None => self.whole.insert(id, queue),
@@ -73,6 +83,7 @@ impl Audience {
     pub(super) fn remove(&mut self, scope: &WatchScope, id: u64) {
         self.whole.remove(&id);
         self.election.remove(&id);
+        self.shards.remove(scope, id);
         if let Some(key) = index_key(scope)
             && let Some(queues) = self.scoped.get_mut(&key)
             && queues.remove(&id).is_some()
@@ -83,14 +94,17 @@ impl Audience {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.whole.is_empty() && self.election.is_empty() && self.scoped.is_empty()
+        self.whole.is_empty()
+            && self.election.is_empty()
+            && self.scoped.is_empty()
+            && self.shards.queues().next().is_none()
     }
 
     pub(super) fn queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
-        self.whole.values().chain(self.scoped_queues())
+        self.whole.values().chain(self.scoped_queues()).chain(self.shards.queues())
     }
 
-    /// Returns the queues of all who watch less than the whole.
+    /// Returns the queues of all who watch less than the whole, except shards.
     fn scoped_queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
         self.election.values().chain(self.scoped.values().flat_map(BTreeMap::values))
     }
@@ -109,8 +123,11 @@ impl Audience {
     }
 
     pub(super) fn publish(&mut self, event: &Arc<EncodedEvent>) {
-        self.whole.values().for_each(|queue| queue.push(event));
+        if WatchScope::Whole.may_include(event) {
+            self.whole.values().for_each(|queue| queue.push(event));
+        }
         match &event.kind {
+            EventKind::Shards(change) => self.shards.publish(change, event),
             EventKind::Map(MapEvent::Dropped) | EventKind::Queue(_) => self.broadcast(event),
             EventKind::Map(change) => {
                 change.changes().for_each(|(key, _)| self.send_to_prefixes(key.as_bytes(), event))
@@ -142,7 +159,7 @@ impl Audience {
                 self.broadcast_election(event);
             }
             GroupEvent::Term(_) => self.broadcast_election(event),
-            GroupEvent::Deleted => self.broadcast(event),
+            GroupEvent::Deleted => self.queues().for_each(|queue| queue.push(event)),
             GroupEvent::Updated(_) | GroupEvent::Promoted { .. } => {}
         }
     }

@@ -2,10 +2,10 @@
 
 use coterie_core::command::{
     Command, Condition, EventKind, GroupEvent, GroupOp, LockOp, LockRequestState, MapOp, Presence, PrimitiveView,
-    Reply, WatchScope,
+    Reply, ShardOp, WatchScope,
 };
 use coterie_core::limits::EVENTS_KEPT;
-use coterie_core::{EventId, MemberId, Primitive, SessionId, Term};
+use coterie_core::{EventId, MemberId, Primitive, SessionId, Term, version};
 use coterie_replication::{WatchItem, Watcher};
 
 use crate::common::*;
@@ -174,5 +174,33 @@ async fn thousands_of_followers_learn_the_last_of_many_elections_from_one_view_w
     cluster.replica(1).advance_watches(3_000);
     for follower in &mut followers {
         assert!(matches!(view(follower), PrimitiveView::Group(view) if view.leader == Some(members[3].0)));
+    }
+}
+
+#[tokio::test]
+async fn a_move_of_shards_reaches_only_their_watchers_and_each_owner_gets_its_own_part() {
+    let cluster = Cluster::formed(1).await;
+    cluster.commit(Command::RaiseVersion(version::SHARDS)).await;
+    let members: Vec<_> = pods(&cluster, 4).await.into_iter().map(|(id, _)| id).collect();
+    for (member, max) in members.iter().copied().zip([6, 4, 2, 0]) {
+        let op = GroupOp::Shards(ShardOp::Take { member, count: 6, max: Some(max), rebalance_delay_ms: None });
+        cluster.commit(Command::Group { name: "g".into(), op }).await;
+    }
+
+    let scopes = [
+        (WatchScope::Shards, vec![6]),
+        (WatchScope::ShardsOf(members[1]), vec![4]),
+        (WatchScope::ShardsOf(members[3]), vec![]),
+        (WatchScope::Whole, vec![]),
+        (WatchScope::Election, vec![]),
+        (WatchScope::Sidecar("pod-1".into()), vec![]),
+    ];
+    let watchers = scopes.map(|(scope, expected)| (watch(&cluster, "group/g", scope, None), expected));
+    leave(&cluster, members[0]).await;
+
+    let replayed = (watch(&cluster, "group/g", WatchScope::Whole, Some(EventId::default())), vec![]);
+    for (index, (mut watcher, expected)) in watchers.into_iter().chain([replayed]).enumerate() {
+        let size = |event| if let EventKind::Shards(event) = event { Some(event.changes.len()) } else { None };
+        assert_eq!(Vec::from_iter(events(&mut watcher).into_iter().filter_map(size)), expected, "watcher {index}");
     }
 }

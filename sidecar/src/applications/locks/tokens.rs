@@ -98,9 +98,11 @@ fn request_state_after(item: &WatchUpdate, key: &TokenKey, revision: Revision) -
                 LockRequestState::Granted
             }
             EventKind::Lock(LockEvent::Left { token, reason: _ }) if *token == key.token => LockRequestState::Ended,
-            EventKind::Lock(_) | EventKind::Group(_) | EventKind::Map(_) | EventKind::Queue(_) => {
-                LockRequestState::Waiting
-            }
+            EventKind::Lock(_)
+            | EventKind::Group(_)
+            | EventKind::Map(_)
+            | EventKind::Queue(_)
+            | EventKind::Shards(_) => LockRequestState::Waiting,
         },
         // A lagging replica does not know the token yet.
         WatchUpdate::Snapshot(PrimitiveView::Lock(view)) | WatchUpdate::Resync(Some(PrimitiveView::Lock(view)))

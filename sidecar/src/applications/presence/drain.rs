@@ -12,23 +12,24 @@ use futures_util::future::join_all;
 
 use super::Presences;
 use super::membership::Membership;
+use super::shards::ShardClaim;
 use crate::base::deadline::Deadline;
 use crate::base::retry::{Backoff, is_transient};
 
 impl Presences {
-    /// Rejects new joins, asks every local leader to release, and ends all memberships. A leader leaves once it has
-    /// released or its group's release timeout has passed. Other members leave first, so that none of them is elected.
+    /// Rejects new joins, asks every local leader and owner of shards to release, and ends all memberships. Those leave
+    /// once they have released or their release timeout has passed. Others leave first, so that none of them is elected.
     /// A leave that is not committed by the session's deadline is left to the session's expiry.
     pub async fn drain(&self) {
         self.table().is_closed = true;
         self.0.probing.cancel();
-        let (leaders, others): (Vec<_>, Vec<_>) =
-            self.all_memberships().into_iter().partition(|membership| membership.elected().0);
+        let has_work = |membership: &Arc<Membership>| membership.elected().0 || membership.shards.initialized();
+        let (working, others): (Vec<_>, Vec<_>) = self.all_memberships().into_iter().partition(has_work);
         join_all(others.iter().map(|membership| self.leave_gracefully(membership))).await;
-        join_all(leaders.iter().map(|membership| self.step_down(membership))).await;
+        join_all(working.iter().map(|membership| self.step_down(membership))).await;
     }
 
-    /// Stops promising leadership, and waits until all promises have ended. This takes at most one session timeout. A
+    /// Stops promising, and waits until all promises have ended. This takes at most one session timeout. A
     /// stop needs it because it closes the sessions, and a drain may end before a leader has released.
     pub async fn wait_out(&self) {
         join_all(self.all_memberships().iter().map(|membership| membership.withdraw_and_wait())).await;
@@ -48,6 +49,14 @@ impl Presences {
     }
 
     async fn step_down(&self, membership: &Arc<Membership>) {
+        // Shards go first: a member that has stopped leading, and stays for them, could be elected again.
+        tokio::select! {
+            biased;
+            () = self.hand_over_shards(membership) => {}
+            () = membership.wait_end() => {}
+            () = membership.wait_session_deadline() => {}
+        }
+
         let (leads, term) = membership.elected();
         membership.set_last_term(term);
         if leads {
@@ -60,6 +69,26 @@ impl Presences {
             membership.withdraw();
         }
         self.leave_gracefully(membership).await;
+    }
+
+    /// Asks an owner to release all its shards, and waits until each is released or has timed out.
+    async fn hand_over_shards(&self, membership: &Membership) {
+        let Some(shards) = membership.shards.get() else { return };
+        let Some(&count) = shards.count.get() else { return };
+
+        let address = (membership.partition.clone(), membership.group.clone());
+        let claim = ShardClaim { count, max: Some(0), rebalance_delay_ms: None };
+        let (request, until) = (self.0.router.mint(), Deadline::for_request(&self.0.env));
+        let mut backoff = Backoff::new();
+        while let Err(rejection) = self.take_shards(&address, membership.id, claim, request, until).await {
+            if !is_transient(rejection.code) || until.passed(&self.0.env) || self.0.stopping.is_cancelled() {
+                tracing::debug!(group = %membership.group, member = membership.id.0, %rejection, "giving up shards during drain failed");
+                return;
+            }
+            backoff.wait(&self.0.stopping).await;
+        }
+
+        let _ = shards.ledger.subscribe().wait_for(|ledger| ledger.next_timeout_ms().is_none()).await;
     }
 
     /// Asks the leader to release, and waits until its term ends or the release timeout passes.

@@ -1,14 +1,15 @@
-//! One local membership: its state, its lease, and its promises of leadership.
+//! One local membership: its state, its lease, and its promises of leadership and shards.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use coterie_core::command::Presence;
 use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, Revision, Term};
 use coterie_env::Env;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, SetOnce, watch};
 
 use super::reflector::GroupReflector;
+use super::shard_ledger::{OwnedShards, ShardLedger, ShardValidity};
 use super::state::{MembershipControl, SelfState, SessionLimits, decide};
 use crate::applications::sessions::claim::wait_out;
 use crate::applications::sessions::{HeldClaim, Session, SessionStatus};
@@ -71,6 +72,42 @@ pub(super) struct Membership {
     control_changed: Notify,
     state: watch::Sender<SelfState>,
     ended: watch::Sender<Option<MembershipEnd>>,
+    /// Set when the application first asks for shards.
+    pub(super) shards: SetOnce<Box<MemberShards>>,
+}
+
+/// The shards of a membership.
+pub(super) struct MemberShards {
+    /// Locked after the membership's control, never before.
+    pub(super) ledger: watch::Sender<ShardLedger>,
+    /// The group's number of shards, once the partition is known to have let the member take any.
+    pub(super) count: OnceLock<u32>,
+    /// The result of the last command of releases. Thousands of calls may wait for it, and no other change wakes them.
+    pub(super) commits: watch::Sender<Result<(), Rejection>>,
+}
+
+impl MemberShards {
+    pub(super) fn new(env: &Env, member: MemberId) -> Self {
+        // Random, so that the cursor of an earlier member gets all shards. Small enough for a number of JavaScript.
+        let first_cursor = (env.random.next_u64() >> 12) + 1;
+        let ledger = watch::Sender::new(ShardLedger::new(member, first_cursor));
+        Self { ledger, count: OnceLock::new(), commits: watch::Sender::new(Ok(())) }
+    }
+
+    /// Waits until all releases so far are committed, or the partition refuses one.
+    pub(super) async fn wait_committed(&self) -> Result<(), Rejection> {
+        let mut commits = self.commits.subscribe();
+        let released = {
+            let ledger = self.ledger.borrow();
+            ledger.committed_count() + ledger.uncommitted().len()
+        };
+
+        while self.ledger.borrow().committed_count() < released {
+            commits.changed().await.expect("`self` holds the sender");
+            commits.borrow_and_update().clone()?;
+        }
+        Ok(())
+    }
 }
 
 /// What a membership's task does next.
@@ -112,6 +149,7 @@ impl Membership {
             control_changed: Notify::new(),
             state,
             ended: watch::Sender::new(None),
+            shards: SetOnce::new(),
         }
     }
 
@@ -127,6 +165,16 @@ impl Membership {
 
     pub(super) fn has_ended(&self) -> bool {
         self.ended.borrow().is_some()
+    }
+
+    /// Waits until the membership has ended.
+    pub(super) async fn wait_end(&self) {
+        let _ = self.ended().wait_for(Option::is_some).await;
+    }
+
+    /// Subscribes to the session's status.
+    pub(super) fn session_status(&self) -> watch::Receiver<SessionStatus> {
+        self.session.status()
     }
 
     /// Returns the session's current state.
@@ -145,6 +193,49 @@ impl Membership {
             control.promised = Some((new_term, new_until_ms.max(kept_ms)));
         }
         state
+    }
+
+    /// Returns the shards to report to a caller at the cursor `after`, and records them as a promise.
+    pub(super) fn promise_shards(&self, after: u64) -> OwnedShards {
+        // Held throughout, so that a withdrawal misses no promise.
+        let control = self.lock();
+        let validity = self.decide_shard_validity(&control);
+
+        let mut owned = OwnedShards::none(validity.session);
+        if let Some(shards) = self.shards.get().filter(|_| !self.has_ended()) {
+            shards.ledger.send_if_modified(|ledger| {
+                owned = ledger.promise(after, validity, self.env.clock.monotonic_ms());
+                false
+            });
+        }
+        owned
+    }
+
+    /// Returns until when shards could be promised, without promising them.
+    pub(super) fn shard_validity(&self) -> ShardValidity {
+        self.decide_shard_validity(&self.lock())
+    }
+
+    fn decide_shard_validity(&self, control: &MembershipControl) -> ShardValidity {
+        let (status, end) = (*self.session.status().borrow(), *self.ended.borrow());
+        if status.state == SessionState::Lost || end == Some(MembershipEnd::Lost) {
+            return ShardValidity { session: SessionState::Lost, until_ms: 0 };
+        }
+
+        let is_removed = self.session.listed_claims().has_ended(self.id.0, Revision(self.id.0))
+            || self.reflector.with(|group_state| group_state.is_gone(self.id));
+        let until_ms = match control.withdrawn || is_removed || end.is_some() {
+            true => 0,
+            false => status.valid_until_ms.min(control.lease_until_ms.unwrap_or(u64::MAX)),
+        };
+        ShardValidity { session: status.at(self.env.clock.monotonic_ms()), until_ms }
+    }
+
+    /// Wakes the streams that report the member's shards.
+    pub(super) fn notify_shards(&self) {
+        if let Some(shards) = self.shards.get() {
+            shards.ledger.send_modify(|_| {});
+        }
     }
 
     /// Returns whether leadership could be promised, without promising it.
@@ -168,10 +259,11 @@ impl Membership {
         control.lease_until_ms = Some(now_ms.saturating_add(self.kind.ttl_ms()));
         drop(control);
         self.control_changed.notify_one();
+        self.notify_shards();
         Ok(())
     }
 
-    /// Stops promising leadership.
+    /// Stops promising leadership and shards.
     pub(super) fn withdraw(&self) {
         self.change(|control| control.withdrawn = true);
     }
@@ -199,15 +291,26 @@ impl Membership {
         self.change(|control| control.last_term = Some(term));
     }
 
-    /// Stops promising leadership, and waits until the application may not act on any promise.
+    /// Stops promising, and waits until the application may not act on any promise.
     pub(super) async fn withdraw_and_wait(&self) {
         self.withdraw();
-        let promises_ended = wait_out(|| {
+        let leadership_ended = wait_out(|| {
             let mut group_state = self.reflector.watch_state();
             let (now_ms, control) = (self.env.clock.monotonic_ms(), self.lock());
             let left_ms = self.reflector.with(|group_state| control.promise_left_ms(self.id, group_state, now_ms));
             (left_ms, async move { group_state.changed().await })
         });
+        let promises_ended = async {
+            leadership_ended.await;
+            let Some(shards) = self.shards.get() else { return };
+            wait_out(|| {
+                let mut ledger = shards.ledger.subscribe();
+                let left_ms = ledger.borrow().promise_left_ms(self.env.clock.monotonic_ms());
+                (left_ms, async move { ledger.changed().await })
+            })
+            .await;
+        };
+
         let mut ended = self.ended();
         tokio::select! {
             () = promises_ended => {}
@@ -355,6 +458,7 @@ impl Membership {
     fn change(&self, change: impl FnOnce(&mut MembershipControl)) {
         change(&mut self.lock());
         self.control_changed.notify_one();
+        self.notify_shards();
     }
 
     fn lock(&self) -> MutexGuard<'_, MembershipControl> {
@@ -368,7 +472,7 @@ pub(super) fn is_past_deadline(status: SessionStatus, now_ms: u64) -> bool {
 }
 
 /// Sleeps until a monotonic time; forever for `None`.
-async fn sleep_until(env: &Env, at_ms: Option<u64>) {
+pub(super) async fn sleep_until(env: &Env, at_ms: Option<u64>) {
     match at_ms {
         Some(at_ms) => {
             let left_ms = at_ms.saturating_sub(env.clock.monotonic_ms());

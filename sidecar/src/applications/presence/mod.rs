@@ -6,8 +6,8 @@
 //! | lease | it is renewed | when its time to live has passed; nothing is promised beyond that |
 //! | probe | the configured probe succeeds | at once if connections are refused; after its promise has ended if the application is silent or unhealthy |
 //!
-//! **Invariant.** A member leaves before its promise of leadership ends only if the application cannot act on that
-//! promise: it released, left, or closed its connection. Otherwise a membership *withdraws* (stops promising), waits
+//! **Invariant.** A member leaves before its promise of leadership or shards ends only if the application cannot act on
+//! that promise: it released, left, or closed its connection. Otherwise a membership *withdraws* (stops promising), waits
 //! out its promise, and then leaves.
 //!
 //! A leave is proposed repeatedly, with one request ID, until it is committed, the session is lost (which also removes
@@ -16,8 +16,11 @@
 //! `reflector` watches each group once for all its local memberships.
 //! [`state`] decides whether a membership leads and until when. `membership` publishes that. Leadership is never
 //! promised past the session's deadline, whatever the watch shows.
+//!
+//! A member that takes `shards` also has a `shard_ledger`, which decides what is promised of them, and a `shard_keeper`.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use coterie_core::command::{Absence, Command, GroupOp, GroupView, Presence};
@@ -41,6 +44,9 @@ mod membership;
 mod probe;
 mod reflector;
 mod release;
+mod shard_keeper;
+mod shard_ledger;
+mod shards;
 pub mod state;
 #[cfg(test)]
 mod tests;
@@ -48,6 +54,8 @@ mod tests;
 use membership::{Membership, no_local_lease};
 pub use membership::{MembershipEnd, PresenceKind};
 use reflector::GroupReflector;
+pub use shard_ledger::{OwnedShard, OwnedShards};
+pub use shards::{ShardClaim, ShardCounts};
 pub use state::SelfState;
 
 /// The memberships of this sidecar. Cheap to clone.
@@ -62,6 +70,8 @@ struct Inner {
     /// Cancelled to stop the probe.
     probing: CancellationToken,
     table: Mutex<MembershipTable>,
+    /// The number of shards that their owners have not released in time.
+    timed_out_releases: AtomicU64,
 }
 
 #[derive(Default)]
@@ -164,7 +174,8 @@ impl Presences {
     /// Creates an empty table. `stopping` ends all background tasks.
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
         let (env, stopping, probing) = (env.clone(), stopping.clone(), stopping.child_token());
-        Self(Arc::new(Inner { env, router, sessions, stopping, probing, table: Mutex::default() }))
+        let (table, timed_out_releases) = Default::default();
+        Self(Arc::new(Inner { env, router, sessions, stopping, probing, table, timed_out_releases }))
     }
 
     /// Creates the membership for a member that a join returned at `reply_revision`, or returns the existing one.

@@ -1,6 +1,6 @@
 //! The commands that a partition's leader proposes for the timers in its state machine. Pure: callers pass the time.
 
-use coterie_core::command::{Command, QueueOp, Schedule, ScheduleOp, ScheduleStep};
+use coterie_core::command::{Command, GroupOp, QueueOp, Schedule, ScheduleOp, ScheduleStep, ShardOp};
 use coterie_core::due_times;
 use coterie_core::machine::{Machine, ScheduleId};
 
@@ -16,7 +16,10 @@ pub(super) fn due(machine: &Machine, time_ms: u64, wall_ms: u64) -> Vec<Command>
     let entries = machine.are_entries_due(time_ms).then_some(Command::ExpireEntries);
     let results = machine.are_results_due(wall_ms).then_some(Command::ExpireResults);
     let schedules = machine.schedules_due(wall_ms).take(limits::SCHEDULES_AT_ONCE);
-    tasks.chain(entries).chain(results).chain(schedules.map(|(id, schedule)| advance(id, schedule, wall_ms))).collect()
+    let schedules = schedules.map(|(id, schedule)| advance(id, schedule, wall_ms));
+    let groups = machine.rebalances_due(time_ms).take(limits::REBALANCES_AT_ONCE);
+    let rebalances = groups.map(|name| Command::Group { name: name.clone(), op: GroupOp::Shards(ShardOp::Rebalance) });
+    tasks.chain(entries).chain(results).chain(schedules).chain(rebalances).collect()
 }
 
 /// Returns whether a timer may be urgent. Without sessions there are no consumers, so those of tasks are not.

@@ -226,6 +226,8 @@ impl UpstreamReader {
             election: *scope == WatchScope::Election,
             wants_caught_up: true,
             reads_details: true,
+            shards: *scope == WatchScope::Shards,
+            shards_of: if let WatchScope::ShardsOf(member) = scope { Some(member.0) } else { None },
         };
 
         let (peers, member) = (&self.watches.0.peers, &self.request.member);
@@ -258,7 +260,7 @@ async fn next_frame(frames: &mut Streaming<peer::WatchFrame>, until: Option<Inst
         Some(until) => timeout_at(until, frames.message()).await.ok()?,
         None => frames.message().await,
     };
-    let frame = command::decode("watch frame", &message.ok()??.frame);
+    let frame = PeerWatchFrame::decode(&message.ok()??);
     frame.inspect_err(|error| tracing::warn!(%error, "watch frame could not be decoded, reconnecting")).ok()
 }
 

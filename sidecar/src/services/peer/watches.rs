@@ -3,7 +3,7 @@
 //! A stream starts with a view or the replayed events, and the replica's staleness. After that it carries only changes.
 
 use coterie_core::command::{self, Event, EventKind, QueueEvent, WatchScope};
-use coterie_core::{EventId, MemberName, Primitive, PrimitiveKind, Token};
+use coterie_core::{EventId, MemberId, MemberName, Primitive, PrimitiveKind, Token};
 use coterie_proto::peer;
 use coterie_replication::{Partition, WatchItem};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
@@ -53,7 +53,7 @@ pub(super) fn serve(
 
     let later = stream::unfold(served, |mut served| async move { Some((served.next().await?, served)) });
     let frames = stream::iter([first]).chain(later).flat_map(stream::iter);
-    let encoded = frames.map(|frame| Ok(peer::WatchFrame { frame: command::encode(&frame).into() }));
+    let encoded = frames.map(|frame| Ok(frame.encode()));
     Ok(encoded.take_until(context.stopping().cancelled_owned()).boxed())
 }
 
@@ -61,9 +61,11 @@ fn scope_of(request: &peer::WatchRequest, kind: PrimitiveKind) -> WatchScope {
     match kind {
         PrimitiveKind::Map => WatchScope::of_prefix(&request.prefix),
         PrimitiveKind::Lock => request.token.map_or(WatchScope::Whole, |token| WatchScope::Token(Token(token))),
+        PrimitiveKind::Group if request.shards => WatchScope::Shards,
         PrimitiveKind::Group if request.election => WatchScope::Election,
         PrimitiveKind::Group if request.own_members => WatchScope::Sidecar(MemberName(request.watcher.clone())),
-        PrimitiveKind::Group | PrimitiveKind::Queue => WatchScope::Whole,
+        PrimitiveKind::Group => request.shards_of.map_or(WatchScope::Whole, |id| WatchScope::ShardsOf(MemberId(id))),
+        PrimitiveKind::Queue => WatchScope::Whole,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Configuration, and members that start, die and move. Each test has its own cluster.
+//! Configuration, and members that start, die and move. A test that disturbs a cluster has its own.
 
 mod additions;
 mod client_watches;
@@ -24,6 +24,9 @@ mod recoveries;
 mod replication;
 mod rights;
 mod schedules;
+mod sequences;
+mod shard_calls;
+mod shard_failures;
 mod snapshots;
 mod stream_batches;
 mod tasks;

@@ -1,10 +1,11 @@
 //! A cluster with a member that supports only an earlier machine version.
 
 use coterie_conformance::harness::{connect, grpc};
-use coterie_conformance::wire::CallResult;
 use coterie_conformance::wire::primitives::{acquire, add, put, put_text, share, touch, transaction};
 use coterie_conformance::wire::queues::Queue;
-use coterie_conformance::{Grpc, Http, Primitives as _, Queues as _, Wire, eventually};
+use coterie_conformance::wire::shards::{ShardParams, Sharding as _, fence};
+use coterie_conformance::wire::{CallResult, JoinParams};
+use coterie_conformance::{Grpc, Http, Messaging as _, Primitives as _, Queues as _, Wire, eventually};
 use coterie_proto::v1;
 use coterie_proto::v1::tasks_client::TasksClient;
 
@@ -15,6 +16,7 @@ const CAP: &str = "COTERIE_MAX_MACHINE_VERSION";
 const GROUP: &str = "crew";
 
 both_protocols!(d23_the_features_of_version_7_are_refused_by_name_until_every_member_supports_them);
+both_protocols!(d23_shards_and_sequences_are_refused_until_every_member_supports_them);
 both_protocols!(before_version_9_a_requeue_drops_its_reason_and_permits_are_refused_by_name);
 
 /// Uses each feature of machine version 7 on primitives of this name. Returns the responses, each with the words that
@@ -113,4 +115,49 @@ async fn before_version_9_a_requeue_drops_its_reason_and_permits_are_refused_by_
     let (map, key) = ("limits".to_owned(), "k".to_owned());
     let take = v1::TakePermitsRequest { map, key, limit: 1, period_ms: 100, ..Default::default() };
     assert_eq!(wire.take_permits(take).await.expect_err("a wait for permits").code, "not_in_this_version");
+}
+
+/// Uses each feature of machine version 12 with a new member.
+async fn use_shards_and_sequences(wire: &Grpc) -> CallResult<Vec<CallResult<()>>> {
+    let member = wire.join(GROUP, JoinParams::lease(600_000)).await?.member.expect("a member").id;
+    let queue = Queue { group: GROUP.to_owned(), name: "mail".to_owned() };
+    let task = v1::SubmitRequest { sequence: "customer".to_owned(), detached: true, ..queue.task("x") };
+
+    let taken = wire.take_shards(GROUP, member, ShardParams { count: 4, max: None, delay_ms: None }).await;
+    let shards = wire.shards(GROUP, None).await;
+    let token = shards.iter().flat_map(|shards| &shards.owners).next().map_or(1, |owner| owner.token);
+    let fence = fence(GROUP, &v1::OwnedShard { token, ..Default::default() });
+    Ok(vec![
+        taken,
+        shards.map(drop),
+        wire.watch_shards(GROUP, 0).await.map(drop),
+        wire.put(v1::PutRequest { fence, ..put("checkpoints", "0", "v") }).await.map(drop),
+        wire.submit(task).await.map(drop),
+    ])
+}
+
+async fn d23_shards_and_sequences_are_refused_until_every_member_supports_them(protocol: Protocol) {
+    let mut cluster = protocol.prepare_cluster();
+    cluster.set_variable(CAP, "11");
+    cluster.spawn(2).expect("start the capped member");
+    cluster.set_variable(CAP, "");
+    protocol.start(&cluster, &[0, 1]).await;
+    cluster.wait_ready(coterie_cli::local::READY_TIMEOUT).await.expect("the capped member becomes ready");
+    let wire = grpc(&cluster, 0);
+
+    let mut responses = use_shards_and_sequences(&wire).await.expect("join");
+    responses.push(wire.send_to_owner(GROUP, "key", "orders", "x".into()).await.map(drop));
+    for (index, response) in responses.into_iter().enumerate() {
+        let failure = response.expect_err("a call of version 12");
+        assert_eq!(failure.code, "not_in_this_version", "call {index}: {failure}");
+        assert!(failure.message.contains("needs machine version 12"), "call {index}: {failure}");
+    }
+
+    cluster.stop(2).await.expect("stop");
+    protocol.start(&cluster, &[2]).await;
+    eventually("all features work", || async {
+        let responses = use_shards_and_sequences(&wire).await;
+        responses.and_then(CallResult::<()>::from_iter).map_err(|failure| failure.to_string())
+    })
+    .await;
 }
