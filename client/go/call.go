@@ -190,13 +190,13 @@ func (c *call) sendOnStream(ctx context.Context, deadline time.Time, size int, s
 	if c.byHand != nil && op.result.field == c.field && c.byHand.readResponse(op.result.encoded) {
 		return true, nil
 	}
-	return op.id != 0, op.decode(c.field, c.response)
+	return op.id != 0, op.decode(c.resultField(), c.response)
 }
 
 // abandon gives up an operation, and reports whether it was sent.
 func (c *call) abandon(ctx context.Context, op *operation) bool {
 	sent := c.stream.abandon(op, c.isCancellable)
-	if field, response, undo := c.field, c.response, c.undo; sent && undo != nil {
+	if field, response, undo := c.resultField(), c.response, c.undo; sent && undo != nil {
 		_ = cleanUp(ctx, func(context.Context) error {
 			if <-op.done; op.decode(field, response) != nil {
 				return nil

@@ -44,6 +44,7 @@ type Client struct {
 	maps       wire.MapsClient
 	locks      wire.LocksClient
 	tracing    atomic.Pointer[Tracer]
+	work       runningWork
 
 	ordinaryStream  streamPool // for the calls that count against the in-flight limit
 	priorityStreams streamPool // for the others
@@ -126,7 +127,11 @@ func (bearerToken) RequireTransportSecurity() bool { return false }
 
 // Close closes the connection, which ends the client's memberships and locks. Waiters, consumers, receivers and watches
 // end with [ErrUnreachable].
+//
+// Close first cancels the work of leaders and shard owners, and waits up to 5 s for it to return, so that no successor
+// starts beside it. Work that calls Close itself waits that whole time.
 func (c *Client) Close() error {
+	c.work.stop(defaultTimeout)
 	c.priorityStreams.close() // guards report their loss before the sidecar can grant their locks to others
 	return c.connection.Close()
 }

@@ -11,6 +11,7 @@
 //   - [Client]: connect to the sidecar
 //   - [Group], [GroupInfo], [Event]: join, read and watch a group
 //   - [Member]: act as leader
+//   - [Group.OwnShards], [Shard], [Shards]: divide work among the members
 //   - [Queue], [Submitted], [Task], [DeadLetter]: run tasks with retries, replies and dead letters
 //   - [Worker], [Handle], [TypedQueue], [Schedule]: run handlers on typed tasks, and submit tasks at due times
 //   - [Messages], [Message]: send messages to members

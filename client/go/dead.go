@@ -20,6 +20,8 @@ type DeadLetter struct {
 	Reason string
 	// Member is the member that the task was for, or 0 for any consumer.
 	Member MemberID
+	// Sequence is the task's sequence, or empty.
+	Sequence string
 }
 
 // DeadLetters yields the dead letters in submission order. The list is read page by page, so it may reflect concurrent
@@ -39,7 +41,7 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 			for _, found := range page.Letters {
 				letter := DeadLetter{
 					ID: found.Task, Value: found.Value, Attempts: int(found.Attempts), Reason: found.Reason,
-					Member: MemberID(found.Member),
+					Member: MemberID(found.Member), Sequence: found.Sequence,
 				}
 				if !yield(letter, nil) {
 					return

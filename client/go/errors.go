@@ -81,6 +81,9 @@ const (
 	// ErrLeadershipEnded means that the member lost leadership or was asked to release it. It is the cause of the
 	// context that [Member.Lead] passes to its work.
 	ErrLeadershipEnded Code = "leadership_ended"
+	// ErrOwnershipEnded means that the work on a shard must stop. It is the cause of the contexts that
+	// [Group.OwnShards] passes to its work and handlers.
+	ErrOwnershipEnded Code = "ownership_ended"
 )
 
 // Error returns the code as a string.
@@ -173,9 +176,13 @@ func fromFailure(failure *wire.Failure) *Error {
 // fromOpening converts the error of a stream that could not be opened.
 func fromOpening(err error) *Error {
 	if errors.Is(err, grpc.ErrClientConnClosing) { // its status code is the same as for a cancelled context
-		return &Error{Code: ErrUnreachable, Message: "the client was closed", Retry: RetryNever}
+		return clientClosed()
 	}
 	return fromStatus(err, nil)
+}
+
+func clientClosed() *Error {
+	return &Error{Code: ErrUnreachable, Message: "the client was closed", Retry: RetryNever}
 }
 
 // unnamedFeature stands for the feature of an unknown method, until [nameFeature] names it.

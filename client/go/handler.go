@@ -115,7 +115,11 @@ func (h *queueHandler) process(ctx context.Context, task *Task, beats *heartbeat
 	} else {
 		defer beats.keepHeld(task, cancel)()
 	}
-	reply, err := h.run(running, task)
+	var reply []byte
+	err := contain(func() (err error) {
+		reply, err = h.handle(running, task)
+		return err
+	})
 	cancel(nil)
 	if ctx.Err() != nil {
 		return
@@ -132,8 +136,8 @@ func (h *queueHandler) process(ctx context.Context, task *Task, beats *heartbeat
 	h.settleFailure(held, task, err)
 }
 
-// run calls the handler, and turns its panic or the end of its goroutine into an error.
-func (h *queueHandler) run(ctx context.Context, task *Task) (reply []byte, err error) {
+// contain calls a function of the application, and turns its panic or the end of its goroutine into an error.
+func contain(function func() error) (err error) {
 	err = errors.New("the handler called runtime.Goexit")
 	done := make(chan struct{})
 	go func() {
@@ -143,12 +147,12 @@ func (h *queueHandler) run(ctx context.Context, task *Task) (reply []byte, err e
 				err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
 			}
 		}()
-		if reply, err = h.handle(ctx, task); err != nil {
+		if err = function(); err != nil {
 			_, _ = err.Error(), errors.As(err, new(permanentError)) // these panic if the error is a nil pointer
 		}
 	}()
 	<-done
-	return reply, err
+	return err
 }
 
 // settleFailure logs why a task failed, and requeues or fails it.

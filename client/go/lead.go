@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// failedJoinPause is how long [Group.Lead] waits after a failed join.
+// failedJoinPause is how long [Group.Lead] and [Group.OwnShards] wait after a failed join.
 const failedJoinPause = time.Second
 
 // Lead joins the group, runs work while its member leads, and then leaves. It returns the result of work, which runs as
@@ -35,18 +35,24 @@ func (g *Group) leadAsNewMember(
 	defer cancel()
 	member, err := g.Join(joining, options)
 	if err != nil {
-		var failure *Error
-		mayPass := errors.As(err, &failure) && (failure.Retry != RetryNever || failure.Code == "partition_group_unknown")
-		if !mayPass || ctx.Err() != nil {
+		if !joinMayPass(err) || ctx.Err() != nil {
 			return false, err
 		}
-		slog.WarnContext(ctx, "coterie: join failed, retrying", "group", g.name, "error", err)
-		sleep(ctx, failedJoinPause)
+		g.pauseAfterFailedJoin(ctx, err)
 		return true, err
 	}
 	// The membership ends with its stream even if the call fails.
 	defer func() { _ = cleanUp(ctx, member.Leave) }()
 	return member.lead(ctx, work)
+}
+
+func joinMayPass(err error) bool {
+	return !isPermanent(err) || errorCode(err) == "partition_group_unknown"
+}
+
+func (g *Group) pauseAfterFailedJoin(ctx context.Context, err error) {
+	slog.WarnContext(ctx, "coterie: join failed, retrying", "group", g.name, "error", err)
+	sleep(ctx, failedJoinPause)
 }
 
 // Lead runs work while this member leads, and returns its result. work receives the term, for use as a fencing token.
@@ -79,6 +85,15 @@ func (m *Member) leadIn(
 	ctx context.Context, term Term, work func(ctx context.Context, term Term) error,
 ) (lost bool, err error) {
 	leading, stop := context.WithCancelCause(ctx)
+	end, ok := m.group.client.work.begin(func() {
+		stop(&Error{Code: ErrLeadershipEnded, Message: "the client closes", Retry: RetryNow})
+	})
+	if !ok {
+		stop(nil)
+		<-m.Done() // Close ends the membership after the other work
+		return true, nil
+	}
+
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -89,8 +104,14 @@ func (m *Member) leadIn(
 		stop(nil)
 		<-stopped
 	}()
-	err = work(leading, term)
-	lost = errors.Is(context.Cause(leading), ErrLeadershipEnded)
+
+	func() {
+		defer end()
+		err = work(leading, term)
+		guarded, _ := m.Guard() // work may notice the end before its context does
+		lost = guarded != term && ctx.Err() == nil || errors.Is(context.Cause(leading), ErrLeadershipEnded)
+	}()
+
 	if released := m.releaseWithRetries(ctx, term); err == nil {
 		err = released
 	}

@@ -70,6 +70,24 @@ func TestTheNextWorkerLeadsWithinASecondWhenTheLeadersProcessIsKilled(t *testing
 	second.until(t, "left")
 }
 
+func TestCloseWaitsForTheLastWriteOfALeader(t *testing.T) {
+	client := dial(t, 0)
+	started, written := make(chan struct{}), make(chan error, 1)
+	leading := inBackground(func() error {
+		return client.Group(name(t)).Lead(within(t), JoinOptions{}, func(ctx context.Context, _ Term) error {
+			close(started)
+			<-ctx.Done()
+			written <- errorOf(client.Map(name(t)).Put(within(t), "last", nil))
+			return nil
+		})
+	})
+	awaitClosed(t, "the work starts", started)
+
+	must(t, client.Close())
+	must(t, awaitItem(t, written))
+	mustFail(t, awaitItem(t, leading), ErrUnreachable)
+}
+
 func TestNoGoroutineOutlivesLeaveReleaseAndClose(t *testing.T) {
 	before := runtime.NumGoroutine()
 	client, err := Dial(cluster.endpoints[0])

@@ -17,24 +17,41 @@ type Map struct {
 }
 
 // Fence is a fencing token for map writes. It identifies the writer as the leader of a group, or as the holder of a
-// lock or a task. Get one from [Member.Fence], [LockGuard.Fence] or [Task.Fence], and pass it to [Map.Fenced].
+// shard, a lock or a task. Get one from [Member.Fence], [Shard.Fence], [LockGuard.Fence] or [Task.Fence], and pass it to
+// [Map.Fenced].
 type Fence struct {
-	// Group names the group of a leader or a task. Lock names the held lock. Set one of them.
+	// Group names the group of a leader, a shard or a task. Lock names the held lock. Set one of them.
 	Group, Lock string
 	// Task is the [Task.ID] of the held task. Each entry remembers the last task that wrote it, and rejects earlier
 	// attempts of that task. So a task should write an empty value instead of deleting a key.
 	Task uint64
 	// PartitionGroup stores the group or lock. Empty means the cluster's default.
 	PartitionGroup string
-	// Token is the leader's term, the lock's token or the task's attempt.
+	// Token is the leader's term, the token of the shard, lock or sequence, or the task's attempt.
 	Token uint64
+	// OfShard says that the writer owns a shard of Group.
+	OfShard bool
+	// Shard is the index of that shard.
+	Shard int
+	// Queue and Sequence name the held task's sequence, in place of Task. An entry then also rejects the earlier tasks
+	// of that sequence.
+	Queue, Sequence string
 }
 
 func (f *Fence) wire() *wire.Fence {
 	if f == nil {
 		return nil
 	}
-	return &wire.Fence{Group: f.Group, Lock: f.Lock, PartitionGroup: f.PartitionGroup, Token: f.Token, Task: f.Task}
+
+	fence := &wire.Fence{
+		Group: f.Group, Lock: f.Lock, PartitionGroup: f.PartitionGroup, Token: f.Token, Task: f.Task,
+		Queue: f.Queue, Sequence: f.Sequence,
+	}
+	if f.OfShard || f.Shard != 0 {
+		shard := uint32(f.Shard)
+		fence.Shard = &shard
+	}
+	return fence
 }
 
 // Entry is a key with its value.

@@ -45,6 +45,8 @@ type Member struct {
 	lifetime context.Context // ends with the membership
 	end      context.CancelFunc
 	tasks    waitGroup
+	// shardsChanged has a value if a SelfShards call is due.
+	shardsChanged chan struct{}
 
 	mu         sync.Mutex
 	current    Leadership
@@ -116,6 +118,8 @@ func (g *Group) join(ctx context.Context, options JoinOptions) (_ *Member, faile
 		end:      end,
 		current:  Leadership{Term: Term(joined.GetGroup().GetTerm()), Session: SessionLive},
 		changed:  make(chan struct{}),
+
+		shardsChanged: make(chan struct{}, 1),
 	}
 	pushed := make(chan *wire.JoinStreamResponse)
 	member.tasks.Go(func() { member.receive(stream, pushed) })
@@ -181,7 +185,14 @@ func (m *Member) Leadership() (Leadership, <-chan struct{}) {
 
 // Release releases the leadership of term. From this call on, [Member.Guard] never returns that term. The member stays
 // in the group and moves to the end of the election order. If the call fails, the release is retried in the background.
+// A term that has not begun is ignored.
 func (m *Member) Release(ctx context.Context, term Term) error {
+	if known, _ := m.Leadership(); term > known.Term {
+		if group, err := m.group.Get(ctx); err != nil || term > group.Term {
+			return err
+		}
+	}
+
 	m.markReleased(term)
 	group := m.group
 	request := &wire.ReleaseRequest{Group: group.name, PartitionGroup: group.partitionGroup, Term: uint64(term)}

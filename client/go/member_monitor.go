@@ -54,6 +54,9 @@ func (m *Member) monitor(pushed <-chan *wire.JoinStreamResponse) {
 			if response.GetSession() != 0 {
 				m.setSession(sessionState(response.GetSession()))
 			}
+			if response.GetOwnedShards() != nil {
+				m.askForShards()
+			}
 			if state := response.GetSelf(); state != nil {
 				m.onPush(state)
 				// A response that is in flight may be older than this push.
@@ -133,9 +136,22 @@ func (m *Member) onReport(report selfReport) (time.Duration, bool) {
 	}
 	m.set(Leadership{Leads: leads, Term: Term(state.Term), Releasing: state.Releasing, Session: session}, validUntil)
 	if leads {
-		return min(max(granted/3, queryRetryDelay), leaderIntervalMax), false
+		return confirmationInterval(granted), false
 	}
 	return followerInterval, false
+}
+
+// confirmationInterval returns the delay until a validity of this length is confirmed again.
+func confirmationInterval(granted time.Duration) time.Duration {
+	return min(max(granted/3, queryRetryDelay), leaderIntervalMax)
+}
+
+// askForShards triggers a SelfShards call.
+func (m *Member) askForShards() {
+	select {
+	case m.shardsChanged <- struct{}{}:
+	default:
+	}
 }
 
 // onPush applies a pushed state. A push can end leadership at once, but only a Self call can start or extend it.

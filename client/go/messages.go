@@ -35,6 +35,15 @@ func (m *Messages) SendToLeader(ctx context.Context, value []byte) ([]byte, erro
 	return m.send(ctx, 0, value)
 }
 
+// SendToOwner sends a message to the owner of a key's shard, like [Messages.Send]. It waits while the shard has no owner
+// or moves. The owner handles it through [ShardOptions.Receivers].
+func (m *Messages) SendToOwner(ctx context.Context, key string, value []byte) ([]byte, error) {
+	response, err := m.group.client.messages.SendToOwner(ctx, &wire.SendToOwnerRequest{
+		Group: m.group.name, PartitionGroup: m.group.partitionGroup, Key: key, Connection: m.connection, Value: value,
+	})
+	return response.GetReply(), nameFeature("shards", err)
+}
+
 // Answer is one member's result of [Messages.SendToAll].
 type Answer struct {
 	// Member is the recipient.
@@ -83,11 +92,22 @@ func (m *Messages) send(ctx context.Context, member MemberID, value []byte) ([]b
 // It ends with an error when the context ends or the failure is permanent, for example [ErrMemberUnknown] if the member
 // is not known when Receive starts.
 func (m *Messages) Receive(ctx context.Context, member MemberID) iter.Seq2[*Message, error] {
+	return m.receive(ctx, member, func() {})
+}
+
+func (m *Messages) receive(ctx context.Context, member MemberID, onRegistered func()) iter.Seq2[*Message, error] {
 	return reconnectingStream(ctx,
 		func(ctx context.Context) (grpc.ServerStreamingClient[wire.ReceiveResponse], error) {
-			return m.group.client.messages.Receive(ctx, &wire.ReceiveRequest{
+			stream, err := m.group.client.messages.Receive(ctx, &wire.ReceiveRequest{
 				Group: m.group.name, PartitionGroup: m.group.partitionGroup, Member: uint64(member), Connection: m.connection,
 			})
+			if err != nil {
+				return nil, err
+			}
+			if header, _ := stream.Header(); header != nil {
+				onRegistered()
+			}
+			return stream, nil
 		},
 		func(_ context.Context, response *wire.ReceiveResponse) (*Message, error) {
 			if message := response.GetMessage(); message != nil {
@@ -106,6 +126,9 @@ type Message struct {
 
 // Value returns the message's payload.
 func (m *Message) Value() []byte { return m.message.Value }
+
+// Key returns the key of a message from [Messages.SendToOwner], or "" for any other.
+func (m *Message) Key() string { return m.message.Key }
 
 // Reply sends a reply. You may keep the message and reply later. Reply fails with [ErrMessageUnknown] if the sender has
 // stopped waiting.

@@ -72,7 +72,7 @@ func TestEachRouteNamesTheFieldsOfItsMethod(t *testing.T) {
 		if route.field == 0 {
 			continue
 		}
-		if requests.ByNumber(route.field).Message() != method.Input() || responses.ByNumber(route.field).Message() != method.Output() {
+		if requests.ByNumber(route.field).Message() != method.Input() || responses.ByNumber(route.resultField()).Message() != method.Output() {
 			t.Errorf("%s is not field %d", fullMethod, route.field)
 		}
 	}

@@ -49,6 +49,9 @@ type SubmitOptions struct {
 	// Everyone gives a copy of the task to every member that is in the group at submission. [Submitted.Ends] returns
 	// the outcomes.
 	Everyone bool
+	// Sequence is a name of up to 253 bytes, such as a customer's. The tasks of a sequence start one at a time, in the
+	// order in which the queue accepted them. Empty means no sequence.
+	Sequence string
 }
 
 // CompleteWhen says when a task counts as complete for its producer.
@@ -80,6 +83,13 @@ func (q *Queue) WithOptions(options SubmitOptions) *Queue {
 	return &Queue{group: q.group, name: q.name, options: options}
 }
 
+// InSequence returns a handle with the same options, and this [SubmitOptions.Sequence].
+func (q *Queue) InSequence(sequence string) *Queue {
+	options := q.options
+	options.Sequence = sequence
+	return q.WithOptions(options)
+}
+
 // Name returns the queue's name.
 func (q *Queue) Name() string { return q.name }
 
@@ -94,7 +104,12 @@ func (q *Queue) Submit(ctx context.Context, value []byte) (*Submitted, error) {
 //
 // A key has at most 253 bytes. A queue remembers its last 10,000 keys, up to 1 MiB in total.
 func (q *Queue) SubmitOnce(ctx context.Context, key string, value []byte) (*Submitted, error) {
-	state, err := q.group.client.tasks.Submit(ctx, &wire.SubmitRequest{
+	submit := q.group.client.tasks.Submit
+	if q.options.Sequence != "" {
+		submit = q.group.client.tasks.SubmitInSequence // an older sidecar would ignore the field
+	}
+
+	state, err := submit(ctx, &wire.SubmitRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name,
 		Value:        value,
 		CompleteWhen: q.options.CompleteWhen.wire(),
@@ -107,9 +122,10 @@ func (q *Queue) SubmitOnce(ctx context.Context, key string, value []byte) (*Subm
 		Key:          key,
 		Member:       uint64(q.options.Member),
 		Everyone:     q.options.Everyone,
+		Sequence:     q.options.Sequence,
 	})
 	if err != nil {
-		return nil, err
+		return nil, nameFeature("sequences", err)
 	}
 	submitted := q.Submitted(state.Task)
 	if hasEnded(state) {
@@ -130,6 +146,8 @@ type QueueInfo struct {
 	Consumers uint64
 	// Oldest is when the oldest ready task was submitted, or the zero time if no task is ready.
 	Oldest time.Time
+	// Blocked counts the tasks that wait for an earlier task of their sequence. They are not ready.
+	Blocked uint64
 }
 
 // Get reads the queue's task and consumer counts.
@@ -145,7 +163,7 @@ func (q *Queue) Get(ctx context.Context) (QueueInfo, error) {
 func queueInfo(found *wire.Queue) QueueInfo {
 	return QueueInfo{
 		Ready: found.Ready, Delayed: found.Delayed, Held: found.Held, Dead: found.Dead, Consumers: found.Consumers,
-		Oldest: optionalTime(found.OldestMs),
+		Oldest: optionalTime(found.OldestMs), Blocked: found.Blocked,
 	}
 }
 
@@ -305,9 +323,21 @@ func (t *Task) Schedule() string { return t.task.Schedule }
 // Due returns the due time for which a schedule submitted the task, or the zero time if a producer did.
 func (t *Task) Due() time.Time { return optionalTime(t.task.DueMs) }
 
-// Fence returns the fence of this attempt for [Map.Fenced].
+// Sequence returns the task's [SubmitOptions.Sequence].
+func (t *Task) Sequence() string { return t.task.Sequence }
+
+// SequenceToken returns a fencing token that rises with every delivery in the task's sequence, or 0 if it has none.
+func (t *Task) SequenceToken() Token { return Token(t.task.SequenceToken) }
+
+// Fence returns the fence of this attempt for [Map.Fenced]. In a sequence, it also fences the earlier tasks.
 func (t *Task) Fence() Fence {
 	group := t.queue.group
+	if t.task.Sequence != "" {
+		return Fence{
+			Group: group.name, PartitionGroup: group.partitionGroup,
+			Queue: t.queue.name, Sequence: t.task.Sequence, Token: t.task.SequenceToken,
+		}
+	}
 	return Fence{Group: group.name, PartitionGroup: group.partitionGroup, Task: t.task.Task, Token: uint64(t.task.Attempt)}
 }
 

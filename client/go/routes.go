@@ -61,9 +61,21 @@ var (
 
 // route says where and how the calls of a method are sent.
 type route struct {
-	// field is the method's number in the messages Operation and Result, or 0 if the stream of operations lacks it.
+	// field is the method's number in the message Operation, or 0 if the stream of operations lacks it.
 	field protowire.Number
 	callPolicy
+}
+
+// resultField returns the method's number in the message Result.
+func (r route) resultField() protowire.Number {
+	switch r.field {
+	case 75: // SendToOwner has the result of Send
+		return 31
+	case 76: // SubmitInSequence has the result of Submit
+		return 20
+	default:
+		return r.field
+	}
 }
 
 // routes has every unary method that this package calls.
@@ -72,13 +84,17 @@ var routes = map[string]route{
 	wire.Groups_Delete_FullMethodName:         {37, writes},
 	wire.Groups_Evict_FullMethodName:          {46, writes},
 	wire.Groups_Get_FullMethodName:            {17, reads},
+	wire.Groups_GetShards_FullMethodName:      {73, reads},
 	wire.Groups_Leave_FullMethodName:          {41, releases},
 	wire.Groups_List_FullMethodName:           {35, reads},
 	wire.Groups_Promote_FullMethodName:        {45, writes},
 	wire.Groups_Release_FullMethodName:        {44, releases},
+	wire.Groups_ReleaseShards_FullMethodName:  {72, releases},
 	wire.Groups_Self_FullMethodName:           {49, renewals},
+	wire.Groups_SelfShards_FullMethodName:     {71, renewals},
 	wire.Groups_SetCandidate_FullMethodName:   {47, writes},
 	wire.Groups_StepDown_FullMethodName:       {43, writes},
+	wire.Groups_TakeShards_FullMethodName:     {70, releases},
 	wire.Groups_WaitForMembers_FullMethodName: {68, waits},
 
 	wire.Locks_Acquire_FullMethodName:   {13, acquires},
@@ -100,27 +116,29 @@ var routes = map[string]route{
 	wire.Maps_Transact_FullMethodName:      {59, writes},
 	wire.Maps_WaitForNumber_FullMethodName: {67, waits},
 
-	wire.Messages_Reply_FullMethodName: {33, messages},
-	wire.Messages_Send_FullMethodName:  {31, messages},
+	wire.Messages_Reply_FullMethodName:       {33, messages},
+	wire.Messages_Send_FullMethodName:        {31, messages},
+	wire.Messages_SendToOwner_FullMethodName: {75, messages},
 
-	wire.Tasks_Ack_FullMethodName:            {23, settlements},
-	wire.Tasks_CancelTask_FullMethodName:     {52, writes},
-	wire.Tasks_DeleteSchedule_FullMethodName: {61, writes},
-	wire.Tasks_Drain_FullMethodName:          {63, signals},
-	wire.Tasks_Extend_FullMethodName:         {26, settlements},
-	wire.Tasks_Fail_FullMethodName:           {24, settlements},
-	wire.Tasks_Get_FullMethodName:            {27, reads},
-	wire.Tasks_Heartbeat_FullMethodName:      {65, signals},
-	wire.Tasks_ListDead_FullMethodName:       {28, reads},
-	wire.Tasks_ListQueues_FullMethodName:     {56, reads},
-	wire.Tasks_ListSchedules_FullMethodName:  {62, reads},
-	wire.Tasks_ListWaiting_FullMethodName:    {51, reads},
-	wire.Tasks_Purge_FullMethodName:          {30, writes},
-	wire.Tasks_PurgeWaiting_FullMethodName:   {53, writes},
-	wire.Tasks_Redrive_FullMethodName:        {29, writes},
-	wire.Tasks_Requeue_FullMethodName:        {25, settlements},
-	wire.Tasks_SetSchedule_FullMethodName:    {60, writes},
-	wire.Tasks_Start_FullMethodName:          {64, settlements},
-	wire.Tasks_Submit_FullMethodName:         {20, writes},
-	wire.Tasks_Wait_FullMethodName:           {21, waits},
+	wire.Tasks_Ack_FullMethodName:              {23, settlements},
+	wire.Tasks_CancelTask_FullMethodName:       {52, writes},
+	wire.Tasks_DeleteSchedule_FullMethodName:   {61, writes},
+	wire.Tasks_Drain_FullMethodName:            {63, signals},
+	wire.Tasks_Extend_FullMethodName:           {26, settlements},
+	wire.Tasks_Fail_FullMethodName:             {24, settlements},
+	wire.Tasks_Get_FullMethodName:              {27, reads},
+	wire.Tasks_Heartbeat_FullMethodName:        {65, signals},
+	wire.Tasks_ListDead_FullMethodName:         {28, reads},
+	wire.Tasks_ListQueues_FullMethodName:       {56, reads},
+	wire.Tasks_ListSchedules_FullMethodName:    {62, reads},
+	wire.Tasks_ListWaiting_FullMethodName:      {51, reads},
+	wire.Tasks_Purge_FullMethodName:            {30, writes},
+	wire.Tasks_PurgeWaiting_FullMethodName:     {53, writes},
+	wire.Tasks_Redrive_FullMethodName:          {29, writes},
+	wire.Tasks_Requeue_FullMethodName:          {25, settlements},
+	wire.Tasks_SetSchedule_FullMethodName:      {60, writes},
+	wire.Tasks_Start_FullMethodName:            {64, settlements},
+	wire.Tasks_Submit_FullMethodName:           {20, writes},
+	wire.Tasks_SubmitInSequence_FullMethodName: {76, writes},
+	wire.Tasks_Wait_FullMethodName:             {21, waits},
 }

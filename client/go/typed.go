@@ -74,6 +74,11 @@ func NewTypedQueue[T, R any](queue *Queue, codec Codec) *TypedQueue[T, R] {
 	return &TypedQueue[T, R]{queue: queue, codec: codecOrDefault(codec)}
 }
 
+// InSequence is like [Queue.InSequence].
+func (q *TypedQueue[T, R]) InSequence(sequence string) *TypedQueue[T, R] {
+	return &TypedQueue[T, R]{queue: q.queue.InSequence(sequence), codec: q.codec}
+}
+
 // Submit is like [Queue.Submit]. It fails with [ErrInvalidArgument] if the value cannot be encoded.
 func (q *TypedQueue[T, R]) Submit(ctx context.Context, value T) (*TypedSubmitted[R], error) {
 	return q.SubmitOnce(ctx, "", value)

@@ -8,7 +8,7 @@ import (
 	"coterie.dev/client/go/internal/wire"
 )
 
-// WaitingTask is a task that is ready or delayed.
+// WaitingTask is a task that is ready, delayed or blocked.
 type WaitingTask struct {
 	// ID identifies the task within its queue.
 	ID uint64
@@ -24,6 +24,10 @@ type WaitingTask struct {
 	Member MemberID
 	// Submitted is when the task was submitted.
 	Submitted time.Time
+	// Sequence is the task's sequence, or empty.
+	Sequence string
+	// Blocked says whether the task waits for an earlier task of its sequence.
+	Blocked bool
 }
 
 // WaitingTasks yields the ready and delayed tasks in submission order. The list is read page by page, so it may reflect
@@ -42,7 +46,7 @@ func (q *Queue) WaitingTasks(ctx context.Context) iter.Seq2[WaitingTask, error] 
 				task := WaitingTask{
 					ID: found.Task, Value: found.Value, Delayed: found.Status == wire.TaskStatus_TASK_STATUS_DELAYED,
 					Priority: uint8(found.Priority), Attempts: int(found.Attempts), Member: MemberID(found.Member),
-					Submitted: time.UnixMilli(int64(found.SubmittedMs)),
+					Submitted: time.UnixMilli(int64(found.SubmittedMs)), Sequence: found.Sequence, Blocked: found.Blocked,
 				}
 				if !yield(task, nil) {
 					return

@@ -51,13 +51,18 @@ const (
 	Groups_Self_FullMethodName           = "/coterie.v1.Groups/Self"
 	Groups_WaitForMembers_FullMethodName = "/coterie.v1.Groups/WaitForMembers"
 	Groups_ListTerms_FullMethodName      = "/coterie.v1.Groups/ListTerms"
+	Groups_TakeShards_FullMethodName     = "/coterie.v1.Groups/TakeShards"
+	Groups_SelfShards_FullMethodName     = "/coterie.v1.Groups/SelfShards"
+	Groups_ReleaseShards_FullMethodName  = "/coterie.v1.Groups/ReleaseShards"
+	Groups_GetShards_FullMethodName      = "/coterie.v1.Groups/GetShards"
+	Groups_WatchShards_FullMethodName    = "/coterie.v1.Groups/WatchShards"
 )
 
 // GroupsClient is the client API for Groups service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Group membership, and leader election with fencing terms.
+// Group membership, leader election with fencing terms, and shards that divide work among the members.
 type GroupsClient interface {
 	// Creates the group if it does not exist. Fails with `exists_differently` if it exists with another configuration.
 	Create(ctx context.Context, in *CreateGroupRequest, opts ...grpc.CallOption) (*Group, error)
@@ -88,8 +93,8 @@ type GroupsClient interface {
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*Group, error)
 	// Makes a member the next leader, ahead of older candidates. Has no effect if the member already leads.
 	Promote(ctx context.Context, in *PromoteRequest, opts ...grpc.CallOption) (*Group, error)
-	// Removes a member from its group, after a release if it leads. A leader is asked to release as by StepDown, and is
-	// removed when it has released.
+	// Removes a member from its group, after a release if it leads or owns shards. A leader is asked to release as by
+	// StepDown, and is removed when it has released.
 	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*Group, error)
 	// Sets whether a member may be elected. A leader that stops being a candidate is asked to release.
 	SetCandidate(ctx context.Context, in *SetCandidateRequest, opts ...grpc.CallOption) (*Member, error)
@@ -103,6 +108,20 @@ type GroupsClient interface {
 	WaitForMembers(ctx context.Context, in *WaitForMembersRequest, opts ...grpc.CallOption) (*WaitForMembersResponse, error)
 	// Lists the last terms of a group, and why each has ended.
 	ListTerms(ctx context.Context, in *ListTermsRequest, opts ...grpc.CallOption) (*ListTermsResponse, error)
+	// Lets a member own shards, or changes how many it owns at most. Call it on the sidecar through which the member
+	// joined. The first call fixes the group's number of shards until the group is deleted.
+	TakeShards(ctx context.Context, in *TakeShardsRequest, opts ...grpc.CallOption) (*TakeShardsResponse, error)
+	// Reports which shards a member owns, and for how long that is guaranteed. Call it on the sidecar through which the
+	// member joined, which responds without asking the cluster.
+	SelfShards(ctx context.Context, in *SelfShardsRequest, opts ...grpc.CallOption) (*OwnedShards, error)
+	// Confirms that a member has stopped working on shards. This is the owner's response to `releasing`. Call it on the
+	// sidecar through which the member joined. A late or repeated release frees nothing and is not an error.
+	ReleaseShards(ctx context.Context, in *ReleaseShardsRequest, opts ...grpc.CallOption) (*ReleaseShardsResponse, error)
+	// Returns the owners of a group's shards, or the owner of one key. A key's shard is the CRC-32 (IEEE, as in zlib) of
+	// its UTF-8 bytes, modulo the number of shards.
+	GetShards(ctx context.Context, in *GetShardsRequest, opts ...grpc.CallOption) (*Shards, error)
+	// Streams the owners of all shards of a group, then every change in order. A broken watch is opened again, not resumed.
+	WatchShards(ctx context.Context, in *WatchShardsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ShardsEvent], error)
 }
 
 type groupsClient struct {
@@ -321,11 +340,70 @@ func (c *groupsClient) ListTerms(ctx context.Context, in *ListTermsRequest, opts
 	return out, nil
 }
 
+func (c *groupsClient) TakeShards(ctx context.Context, in *TakeShardsRequest, opts ...grpc.CallOption) (*TakeShardsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TakeShardsResponse)
+	err := c.cc.Invoke(ctx, Groups_TakeShards_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupsClient) SelfShards(ctx context.Context, in *SelfShardsRequest, opts ...grpc.CallOption) (*OwnedShards, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OwnedShards)
+	err := c.cc.Invoke(ctx, Groups_SelfShards_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupsClient) ReleaseShards(ctx context.Context, in *ReleaseShardsRequest, opts ...grpc.CallOption) (*ReleaseShardsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseShardsResponse)
+	err := c.cc.Invoke(ctx, Groups_ReleaseShards_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupsClient) GetShards(ctx context.Context, in *GetShardsRequest, opts ...grpc.CallOption) (*Shards, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Shards)
+	err := c.cc.Invoke(ctx, Groups_GetShards_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupsClient) WatchShards(ctx context.Context, in *WatchShardsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ShardsEvent], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Groups_ServiceDesc.Streams[2], Groups_WatchShards_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchShardsRequest, ShardsEvent]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Groups_WatchShardsClient = grpc.ServerStreamingClient[ShardsEvent]
+
 // GroupsServer is the server API for Groups service.
 // All implementations must embed UnimplementedGroupsServer
 // for forward compatibility.
 //
-// Group membership, and leader election with fencing terms.
+// Group membership, leader election with fencing terms, and shards that divide work among the members.
 type GroupsServer interface {
 	// Creates the group if it does not exist. Fails with `exists_differently` if it exists with another configuration.
 	Create(context.Context, *CreateGroupRequest) (*Group, error)
@@ -356,8 +434,8 @@ type GroupsServer interface {
 	Release(context.Context, *ReleaseRequest) (*Group, error)
 	// Makes a member the next leader, ahead of older candidates. Has no effect if the member already leads.
 	Promote(context.Context, *PromoteRequest) (*Group, error)
-	// Removes a member from its group, after a release if it leads. A leader is asked to release as by StepDown, and is
-	// removed when it has released.
+	// Removes a member from its group, after a release if it leads or owns shards. A leader is asked to release as by
+	// StepDown, and is removed when it has released.
 	Evict(context.Context, *EvictRequest) (*Group, error)
 	// Sets whether a member may be elected. A leader that stops being a candidate is asked to release.
 	SetCandidate(context.Context, *SetCandidateRequest) (*Member, error)
@@ -371,6 +449,20 @@ type GroupsServer interface {
 	WaitForMembers(context.Context, *WaitForMembersRequest) (*WaitForMembersResponse, error)
 	// Lists the last terms of a group, and why each has ended.
 	ListTerms(context.Context, *ListTermsRequest) (*ListTermsResponse, error)
+	// Lets a member own shards, or changes how many it owns at most. Call it on the sidecar through which the member
+	// joined. The first call fixes the group's number of shards until the group is deleted.
+	TakeShards(context.Context, *TakeShardsRequest) (*TakeShardsResponse, error)
+	// Reports which shards a member owns, and for how long that is guaranteed. Call it on the sidecar through which the
+	// member joined, which responds without asking the cluster.
+	SelfShards(context.Context, *SelfShardsRequest) (*OwnedShards, error)
+	// Confirms that a member has stopped working on shards. This is the owner's response to `releasing`. Call it on the
+	// sidecar through which the member joined. A late or repeated release frees nothing and is not an error.
+	ReleaseShards(context.Context, *ReleaseShardsRequest) (*ReleaseShardsResponse, error)
+	// Returns the owners of a group's shards, or the owner of one key. A key's shard is the CRC-32 (IEEE, as in zlib) of
+	// its UTF-8 bytes, modulo the number of shards.
+	GetShards(context.Context, *GetShardsRequest) (*Shards, error)
+	// Streams the owners of all shards of a group, then every change in order. A broken watch is opened again, not resumed.
+	WatchShards(*WatchShardsRequest, grpc.ServerStreamingServer[ShardsEvent]) error
 	mustEmbedUnimplementedGroupsServer()
 }
 
@@ -437,6 +529,21 @@ func (UnimplementedGroupsServer) WaitForMembers(context.Context, *WaitForMembers
 }
 func (UnimplementedGroupsServer) ListTerms(context.Context, *ListTermsRequest) (*ListTermsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTerms not implemented")
+}
+func (UnimplementedGroupsServer) TakeShards(context.Context, *TakeShardsRequest) (*TakeShardsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TakeShards not implemented")
+}
+func (UnimplementedGroupsServer) SelfShards(context.Context, *SelfShardsRequest) (*OwnedShards, error) {
+	return nil, status.Error(codes.Unimplemented, "method SelfShards not implemented")
+}
+func (UnimplementedGroupsServer) ReleaseShards(context.Context, *ReleaseShardsRequest) (*ReleaseShardsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseShards not implemented")
+}
+func (UnimplementedGroupsServer) GetShards(context.Context, *GetShardsRequest) (*Shards, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetShards not implemented")
+}
+func (UnimplementedGroupsServer) WatchShards(*WatchShardsRequest, grpc.ServerStreamingServer[ShardsEvent]) error {
+	return status.Error(codes.Unimplemented, "method WatchShards not implemented")
 }
 func (UnimplementedGroupsServer) mustEmbedUnimplementedGroupsServer() {}
 func (UnimplementedGroupsServer) testEmbeddedByValue()                {}
@@ -787,6 +894,89 @@ func _Groups_ListTerms_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Groups_TakeShards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TakeShardsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).TakeShards(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_TakeShards_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).TakeShards(ctx, req.(*TakeShardsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Groups_SelfShards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SelfShardsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).SelfShards(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_SelfShards_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).SelfShards(ctx, req.(*SelfShardsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Groups_ReleaseShards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseShardsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).ReleaseShards(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_ReleaseShards_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).ReleaseShards(ctx, req.(*ReleaseShardsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Groups_GetShards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetShardsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).GetShards(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_GetShards_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).GetShards(ctx, req.(*GetShardsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Groups_WatchShards_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchShardsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(GroupsServer).WatchShards(m, &grpc.GenericServerStream[WatchShardsRequest, ShardsEvent]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Groups_WatchShardsServer = grpc.ServerStreamingServer[ShardsEvent]
+
 // Groups_ServiceDesc is the grpc.ServiceDesc for Groups service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -862,6 +1052,22 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "ListTerms",
 			Handler:    _Groups_ListTerms_Handler,
 		},
+		{
+			MethodName: "TakeShards",
+			Handler:    _Groups_TakeShards_Handler,
+		},
+		{
+			MethodName: "SelfShards",
+			Handler:    _Groups_SelfShards_Handler,
+		},
+		{
+			MethodName: "ReleaseShards",
+			Handler:    _Groups_ReleaseShards_Handler,
+		},
+		{
+			MethodName: "GetShards",
+			Handler:    _Groups_GetShards_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -872,6 +1078,11 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Watch",
 			Handler:       _Groups_Watch_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "WatchShards",
+			Handler:       _Groups_WatchShards_Handler,
 			ServerStreams: true,
 		},
 	},
@@ -1801,27 +2012,28 @@ var Locks_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Tasks_Submit_FullMethodName         = "/coterie.v1.Tasks/Submit"
-	Tasks_Wait_FullMethodName           = "/coterie.v1.Tasks/Wait"
-	Tasks_Consume_FullMethodName        = "/coterie.v1.Tasks/Consume"
-	Tasks_Drain_FullMethodName          = "/coterie.v1.Tasks/Drain"
-	Tasks_Start_FullMethodName          = "/coterie.v1.Tasks/Start"
-	Tasks_Heartbeat_FullMethodName      = "/coterie.v1.Tasks/Heartbeat"
-	Tasks_Ack_FullMethodName            = "/coterie.v1.Tasks/Ack"
-	Tasks_Fail_FullMethodName           = "/coterie.v1.Tasks/Fail"
-	Tasks_Requeue_FullMethodName        = "/coterie.v1.Tasks/Requeue"
-	Tasks_Extend_FullMethodName         = "/coterie.v1.Tasks/Extend"
-	Tasks_Get_FullMethodName            = "/coterie.v1.Tasks/Get"
-	Tasks_ListQueues_FullMethodName     = "/coterie.v1.Tasks/ListQueues"
-	Tasks_ListDead_FullMethodName       = "/coterie.v1.Tasks/ListDead"
-	Tasks_Redrive_FullMethodName        = "/coterie.v1.Tasks/Redrive"
-	Tasks_Purge_FullMethodName          = "/coterie.v1.Tasks/Purge"
-	Tasks_ListWaiting_FullMethodName    = "/coterie.v1.Tasks/ListWaiting"
-	Tasks_CancelTask_FullMethodName     = "/coterie.v1.Tasks/CancelTask"
-	Tasks_PurgeWaiting_FullMethodName   = "/coterie.v1.Tasks/PurgeWaiting"
-	Tasks_SetSchedule_FullMethodName    = "/coterie.v1.Tasks/SetSchedule"
-	Tasks_DeleteSchedule_FullMethodName = "/coterie.v1.Tasks/DeleteSchedule"
-	Tasks_ListSchedules_FullMethodName  = "/coterie.v1.Tasks/ListSchedules"
+	Tasks_Submit_FullMethodName           = "/coterie.v1.Tasks/Submit"
+	Tasks_SubmitInSequence_FullMethodName = "/coterie.v1.Tasks/SubmitInSequence"
+	Tasks_Wait_FullMethodName             = "/coterie.v1.Tasks/Wait"
+	Tasks_Consume_FullMethodName          = "/coterie.v1.Tasks/Consume"
+	Tasks_Drain_FullMethodName            = "/coterie.v1.Tasks/Drain"
+	Tasks_Start_FullMethodName            = "/coterie.v1.Tasks/Start"
+	Tasks_Heartbeat_FullMethodName        = "/coterie.v1.Tasks/Heartbeat"
+	Tasks_Ack_FullMethodName              = "/coterie.v1.Tasks/Ack"
+	Tasks_Fail_FullMethodName             = "/coterie.v1.Tasks/Fail"
+	Tasks_Requeue_FullMethodName          = "/coterie.v1.Tasks/Requeue"
+	Tasks_Extend_FullMethodName           = "/coterie.v1.Tasks/Extend"
+	Tasks_Get_FullMethodName              = "/coterie.v1.Tasks/Get"
+	Tasks_ListQueues_FullMethodName       = "/coterie.v1.Tasks/ListQueues"
+	Tasks_ListDead_FullMethodName         = "/coterie.v1.Tasks/ListDead"
+	Tasks_Redrive_FullMethodName          = "/coterie.v1.Tasks/Redrive"
+	Tasks_Purge_FullMethodName            = "/coterie.v1.Tasks/Purge"
+	Tasks_ListWaiting_FullMethodName      = "/coterie.v1.Tasks/ListWaiting"
+	Tasks_CancelTask_FullMethodName       = "/coterie.v1.Tasks/CancelTask"
+	Tasks_PurgeWaiting_FullMethodName     = "/coterie.v1.Tasks/PurgeWaiting"
+	Tasks_SetSchedule_FullMethodName      = "/coterie.v1.Tasks/SetSchedule"
+	Tasks_DeleteSchedule_FullMethodName   = "/coterie.v1.Tasks/DeleteSchedule"
+	Tasks_ListSchedules_FullMethodName    = "/coterie.v1.Tasks/ListSchedules"
 )
 
 // TasksClient is the client API for Tasks service.
@@ -1834,6 +2046,9 @@ type TasksClient interface {
 	// Adds a task and waits for the stage that `complete_when` names. The call returns before its deadline in any case.
 	// If the task has not finished by then, continue with Wait.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*TaskState, error)
+	// Adds a task to a sequence. It is the same as Submit, except that a sidecar without sequences rejects it instead of
+	// ignoring `sequence`.
+	SubmitInSequence(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*TaskState, error)
 	// Waits until a submitted task finishes, at most until the deadline. Any sidecar can serve the call.
 	Wait(ctx context.Context, in *WaitTaskRequest, opts ...grpc.CallOption) (*TaskState, error)
 	// Delivers tasks for as long as the stream is open. At most `credit` tasks are unsettled at once. When the stream
@@ -1896,6 +2111,16 @@ func (c *tasksClient) Submit(ctx context.Context, in *SubmitRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TaskState)
 	err := c.cc.Invoke(ctx, Tasks_Submit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tasksClient) SubmitInSequence(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*TaskState, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TaskState)
+	err := c.cc.Invoke(ctx, Tasks_SubmitInSequence_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -2121,6 +2346,9 @@ type TasksServer interface {
 	// Adds a task and waits for the stage that `complete_when` names. The call returns before its deadline in any case.
 	// If the task has not finished by then, continue with Wait.
 	Submit(context.Context, *SubmitRequest) (*TaskState, error)
+	// Adds a task to a sequence. It is the same as Submit, except that a sidecar without sequences rejects it instead of
+	// ignoring `sequence`.
+	SubmitInSequence(context.Context, *SubmitRequest) (*TaskState, error)
 	// Waits until a submitted task finishes, at most until the deadline. Any sidecar can serve the call.
 	Wait(context.Context, *WaitTaskRequest) (*TaskState, error)
 	// Delivers tasks for as long as the stream is open. At most `credit` tasks are unsettled at once. When the stream
@@ -2181,6 +2409,9 @@ type UnimplementedTasksServer struct{}
 
 func (UnimplementedTasksServer) Submit(context.Context, *SubmitRequest) (*TaskState, error) {
 	return nil, status.Error(codes.Unimplemented, "method Submit not implemented")
+}
+func (UnimplementedTasksServer) SubmitInSequence(context.Context, *SubmitRequest) (*TaskState, error) {
+	return nil, status.Error(codes.Unimplemented, "method SubmitInSequence not implemented")
 }
 func (UnimplementedTasksServer) Wait(context.Context, *WaitTaskRequest) (*TaskState, error) {
 	return nil, status.Error(codes.Unimplemented, "method Wait not implemented")
@@ -2277,6 +2508,24 @@ func _Tasks_Submit_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TasksServer).Submit(ctx, req.(*SubmitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Tasks_SubmitInSequence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SubmitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).SubmitInSequence(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_SubmitInSequence_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).SubmitInSequence(ctx, req.(*SubmitRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2646,6 +2895,10 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Tasks_Submit_Handler,
 		},
 		{
+			MethodName: "SubmitInSequence",
+			Handler:    _Tasks_SubmitInSequence_Handler,
+		},
+		{
 			MethodName: "Wait",
 			Handler:    _Tasks_Wait_Handler,
 		},
@@ -2733,9 +2986,10 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Messages_Send_FullMethodName    = "/coterie.v1.Messages/Send"
-	Messages_Receive_FullMethodName = "/coterie.v1.Messages/Receive"
-	Messages_Reply_FullMethodName   = "/coterie.v1.Messages/Reply"
+	Messages_Send_FullMethodName        = "/coterie.v1.Messages/Send"
+	Messages_SendToOwner_FullMethodName = "/coterie.v1.Messages/SendToOwner"
+	Messages_Receive_FullMethodName     = "/coterie.v1.Messages/Receive"
+	Messages_Reply_FullMethodName       = "/coterie.v1.Messages/Reply"
 )
 
 // MessagesClient is the client API for Messages service.
@@ -2749,6 +3003,9 @@ type MessagesClient interface {
 	// receiver under this connection name. `unknown` means that the message may have been delivered. Messages are not
 	// deduplicated.
 	Send(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
+	// Sends a message to the member that owns a key's shard, and returns the reply. The message waits while the shard has
+	// no owner or is being released, and then goes to the next owner. It fails as Send does.
+	SendToOwner(ctx context.Context, in *SendToOwnerRequest, opts ...grpc.CallOption) (*SendResponse, error)
 	// Delivers the messages for a member and a connection name while the stream is open. The member must have joined
 	// through this sidecar. A second stream replaces the first.
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReceiveResponse], error)
@@ -2768,6 +3025,16 @@ func (c *messagesClient) Send(ctx context.Context, in *SendRequest, opts ...grpc
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SendResponse)
 	err := c.cc.Invoke(ctx, Messages_Send_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *messagesClient) SendToOwner(ctx context.Context, in *SendToOwnerRequest, opts ...grpc.CallOption) (*SendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SendResponse)
+	err := c.cc.Invoke(ctx, Messages_SendToOwner_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -2814,6 +3081,9 @@ type MessagesServer interface {
 	// receiver under this connection name. `unknown` means that the message may have been delivered. Messages are not
 	// deduplicated.
 	Send(context.Context, *SendRequest) (*SendResponse, error)
+	// Sends a message to the member that owns a key's shard, and returns the reply. The message waits while the shard has
+	// no owner or is being released, and then goes to the next owner. It fails as Send does.
+	SendToOwner(context.Context, *SendToOwnerRequest) (*SendResponse, error)
 	// Delivers the messages for a member and a connection name while the stream is open. The member must have joined
 	// through this sidecar. A second stream replaces the first.
 	Receive(*ReceiveRequest, grpc.ServerStreamingServer[ReceiveResponse]) error
@@ -2831,6 +3101,9 @@ type UnimplementedMessagesServer struct{}
 
 func (UnimplementedMessagesServer) Send(context.Context, *SendRequest) (*SendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Send not implemented")
+}
+func (UnimplementedMessagesServer) SendToOwner(context.Context, *SendToOwnerRequest) (*SendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SendToOwner not implemented")
 }
 func (UnimplementedMessagesServer) Receive(*ReceiveRequest, grpc.ServerStreamingServer[ReceiveResponse]) error {
 	return status.Error(codes.Unimplemented, "method Receive not implemented")
@@ -2877,6 +3150,24 @@ func _Messages_Send_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Messages_SendToOwner_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SendToOwnerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MessagesServer).SendToOwner(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Messages_SendToOwner_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MessagesServer).SendToOwner(ctx, req.(*SendToOwnerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Messages_Receive_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ReceiveRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -2916,6 +3207,10 @@ var Messages_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Send",
 			Handler:    _Messages_Send_Handler,
+		},
+		{
+			MethodName: "SendToOwner",
+			Handler:    _Messages_SendToOwner_Handler,
 		},
 		{
 			MethodName: "Reply",

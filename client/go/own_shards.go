@@ -1,0 +1,207 @@
+package coterie
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"coterie.dev/client/go/internal/wire"
+)
+
+const (
+	// shardsMax is the most shards that a group can have.
+	shardsMax = 4096
+	// rerunPause is how long a shard's work pauses after it has ended by itself.
+	rerunPause = time.Second
+)
+
+// ShardOptions holds the options of [Group.OwnShards].
+type ShardOptions struct {
+	// MaxShards is how many shards this member owns at most. Zero means no limit.
+	MaxShards int
+	// RebalanceDelay sets, for the whole group, how long a new member waits before shards are taken from living owners
+	// for it. Nil keeps the group's delay, which is 30 s at first.
+	RebalanceDelay *time.Duration
+	// Metadata is application data that [Group.Owner] returns. At most 16 KiB.
+	Metadata map[string]string
+	// Receivers has the handlers for [Messages.SendToOwner], by connection name.
+	Receivers map[string]ShardHandler
+}
+
+// OwnShards joins the group, and runs work in a goroutine for each shard that this member owns. The group has count
+// shards, 1 to 4,096. The first call fixes that number until the group is deleted.
+//
+// If the member is asked to release a shard, loses it or cannot confirm it, work's context is cancelled with the cause
+// [ErrOwnershipEnded]. The shard is released after work has returned, or at the group's release timeout. So work can
+// write a last checkpoint, with [context.WithoutCancel]. Two runs for one shard never overlap within this call. Work
+// that returns or panics while the shard is owned runs again after a second. Errors are logged with [slog.Default].
+//
+// When ctx ends, OwnShards cancels all work, hands each shard over as its work returns, leaves, and returns nil. Like
+// [Group.Lead], it joins again whenever the membership ends, and fails only if no retry can help.
+func (g *Group) OwnShards(
+	ctx context.Context, count int, options ShardOptions, work func(ctx context.Context, shard *Shard) error,
+) error {
+	if err := options.check(count); err != nil {
+		return err
+	}
+
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	end, ok := g.client.work.begin(stop)
+	if !ok {
+		return clientClosed()
+	}
+	defer end()
+
+	runner := &shardRunner{
+		group: g, count: count, options: options, work: work,
+		values: context.WithoutCancel(ctx), latest: map[int]<-chan struct{}{},
+	}
+	defer runner.runs.Wait()
+	for running.Err() == nil {
+		switch err := runner.ownAsNewMember(running); {
+		case err == nil, running.Err() != nil:
+		case joinMayPass(err), errors.Is(err, ErrMemberUnknown), errors.Is(err, ErrGroupUnknown):
+			g.pauseAfterFailedJoin(running, err)
+		default:
+			return err
+		}
+	}
+
+	if ctx.Err() == nil {
+		return clientClosed()
+	}
+	return nil
+}
+
+func (o ShardOptions) check(count int) error {
+	switch {
+	case count < 1 || count > shardsMax:
+		return invalidArgument("count: is %d; choose 1 to %d shards", count, shardsMax)
+	case o.MaxShards < 0:
+		return invalidArgument("MaxShards: is %d; choose a positive number, or 0 for no limit", o.MaxShards)
+	case o.RebalanceDelay != nil && *o.RebalanceDelay < 0:
+		return invalidArgument("RebalanceDelay: is %v; choose 0 or more", *o.RebalanceDelay)
+	default:
+		return nil
+	}
+}
+
+// shardRunner is one call of [Group.OwnShards]. It outlasts its memberships, as their work may.
+type shardRunner struct {
+	group   *Group
+	count   int
+	options ShardOptions
+	work    func(context.Context, *Shard) error
+	values  context.Context // has the caller's values, and never ends
+	runs    waitGroup
+	// latest is closed when the shard's latest run, and so every earlier one, has returned. The mutex of the present
+	// membership guards it.
+	latest map[int]<-chan struct{}
+}
+
+// ownAsNewMember owns shards until the membership or the context ends. It fails only before it has begun to.
+func (r *shardRunner) ownAsNewMember(ctx context.Context) error {
+	joining, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	member, err := r.group.Join(joining, JoinOptions{Metadata: r.options.Metadata, Declines: true})
+	if err != nil {
+		return err
+	}
+	// The membership ends with its stream even if the call fails.
+	defer func() { _ = member.Leave(r.values) }()
+
+	owned := newOwnedShards(r, member)
+	defer owned.end()
+	for connection, handler := range r.options.Receivers {
+		if err := owned.openReceiver(joining, connection, handler); err != nil {
+			return err
+		}
+	}
+	if err := r.take(joining, member, min(cmp.Or(r.options.MaxShards, r.count), r.count), r.options.RebalanceDelay); err != nil {
+		return err
+	}
+
+	member.tasks.Go(owned.monitor)
+	if waitFor(ctx, member.Done()); ctx.Err() != nil {
+		r.drain(owned)
+	}
+	return nil
+}
+
+// drain stops all work. The sidecar asks for each shard, so that slow work delays no other. Without a quorum it cannot,
+// and the end of the membership frees them all.
+func (r *shardRunner) drain(owned *ownedShards) {
+	member := owned.member
+	asking, done := context.WithTimeout(member.lifetime, confirmTimeout)
+	member.tasks.Go(func() {
+		defer done()
+		_ = repeatUntilDecided(member.lifetime, func(ctx context.Context) error { return r.take(ctx, member, 0, nil) })
+	})
+
+	owned.stopWork()
+	r.runs.Wait()
+
+	// Until the sidecar has asked, it delivers messages, which must return to their senders.
+	<-asking.Done()
+	owned.deliveries.stop(confirmTimeout)
+}
+
+func (r *shardRunner) take(ctx context.Context, member *Member, most int, delay *time.Duration) error {
+	maxShards := uint32(most)
+	request := &wire.TakeShardsRequest{
+		Group: r.group.name, PartitionGroup: r.group.partitionGroup, Member: uint64(member.ID()),
+		Shards: uint32(r.count), MaxShards: &maxShards,
+	}
+	if delay != nil {
+		delayMs := wireMilliseconds(*delay)
+		request.RebalanceDelayMs = &delayMs
+	}
+
+	_, err := r.group.client.groups.TakeShards(ctx, request)
+	return nameFeature("shards", err)
+}
+
+// shardRun is a shard's work and handlers during one unbroken period of validity.
+type shardRun struct {
+	held, working context.Context // of the handlers, and of the work
+	abort, stop   context.CancelCauseFunc
+	started       chan struct{} // closed once the shard's earlier runs have returned
+	returned      chan struct{}
+	handlers      waitGroup
+}
+
+func (r *shardRunner) start(shard *Shard) *shardRun {
+	run := &shardRun{started: make(chan struct{}), returned: make(chan struct{})}
+	run.held, run.abort = context.WithCancelCause(r.values)
+	run.working, run.stop = context.WithCancelCause(run.held)
+	earlier := r.latest[shard.index]
+	r.latest[shard.index] = run.returned
+
+	r.runs.Go(func() {
+		defer close(run.returned)
+		if earlier != nil {
+			<-earlier
+		}
+		close(run.started)
+
+		for ; run.working.Err() == nil; sleep(run.working, rerunPause) {
+			if shard.IsHeld() {
+				r.call(run.working, "work", shard, func() error { return r.work(run.working, shard) })
+			}
+		}
+		run.handlers.Wait()
+	})
+	return run
+}
+
+// call runs a function of the application, and logs its failure unless that is its cancellation.
+func (r *shardRunner) call(ctx context.Context, what string, shard *Shard, function func() error) {
+	err := contain(function)
+	isCancellation := ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, ErrOwnershipEnded))
+	if err != nil && !isCancellation {
+		slog.WarnContext(ctx, "coterie: shard "+what+" failed", "group", r.group.name, "shard", shard.index, "error", err)
+	}
+}
