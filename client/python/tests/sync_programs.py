@@ -90,6 +90,21 @@ def terminated() -> None:
     print(submitted.end())
 
 
+def sharded() -> None:
+    def work(shard: sync.Shard) -> None:
+        try:
+            signal.pthread_kill(main_thread, signal.SIGTERM)
+            sync.sleep(60)
+        finally:
+            with sync.shield():
+                sync.sleep(1.2)  # longer than other interrupted calls wait for their cleanup
+                print(client.map(NAME).fenced(shard.fence()).counter("count").add())
+
+    main_thread = threading.get_ident()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    group.own_shards(1, work)
+
+
 kept: list[object] = []
 
 

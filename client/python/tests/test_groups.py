@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from contextlib import suppress
 
 import pytest
@@ -120,3 +121,44 @@ async def test_an_isolated_leader_stops_its_work(proxy: FaultProxy, name: str) -
         await stopped.wait()
         assert (member.guard(), member.session) == (None, SessionState.SUSPENDED)
         leading.cancel()
+
+
+@pytest.mark.parametrize("on_another_loop", [False, True])
+async def test_a_close_waits_for_the_last_write_of_a_leader(
+    clients: list[Client], name: str, on_another_loop: bool
+) -> None:
+    client, started = clients[0], asyncio.Event()
+
+    async def work(_: Term) -> None:
+        started.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await client.map(name).put("last", "")
+
+    leading = asyncio.create_task(client.group(name).lead(work))
+    await started.wait()
+    await (asyncio.to_thread(asyncio.run, client.close()) if on_another_loop else client.close())
+    assert await clients[1].map(name).get("last") is not None
+    with pytest.raises(Error, match="closed"):
+        await leading
+
+
+async def test_work_that_closes_its_client_does_not_wait_for_itself(clients: list[Client], name: str) -> None:
+    async def work(_: Term) -> str:
+        await clients[0].close()
+        return "done"
+
+    assert await clients[0].group(name).lead(work) == "done"
+
+
+async def test_work_that_returns_on_a_failed_guard_runs_again(clients: list[Client], name: str) -> None:
+    async with clients[0].group(name).join() as member:
+        first = await member.elected()
+
+        async def work(term: Term) -> Term:
+            while member.guard() == first:
+                time.sleep(0.01)  # noqa: ASYNC251 (the blocked loop cannot confirm the term)
+            return term
+
+        assert await member.lead(work) > first

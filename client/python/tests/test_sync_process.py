@@ -22,6 +22,7 @@ PROGRAMS = [sys.executable, str(Path(__file__).with_name("sync_programs.py"))]
         pytest.param("prefork", "1 3 False forked 4 5", id="children use the client, but not what the parent holds"),
         pytest.param("fork_beside_threads", "True " * 5, id="a fork loses no call of other threads"),
         pytest.param("terminated", "7", id="a signal handler stops a worker gracefully"),
+        pytest.param("sharded", "1", id="an exit waits for the last checkpoint of a shard"),
         pytest.param("untidy", "1", id="the exit waits for nothing that is open or stuck"),
     ],
 )

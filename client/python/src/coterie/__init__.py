@@ -10,6 +10,7 @@ sidecar.
 | connect to the sidecar | `Client` |
 | join or read a group | `Group`, `GroupInfo`, `MemberInfo` |
 | act as leader | `Member`, `Leadership`, `SessionState` |
+| divide work among the members | `Group.own_shards`, `Shard`, `Shards`, `shard_of` |
 | wait for members, or for a new leader | `Barrier`, `Group.on_leader` |
 | follow changes | `Watch` and `coterie.group_event`; `MapWatch` and `coterie.map_event` |
 | run tasks with retries, replies and dead letters | `Queue`, `Submitted`, `Consumer`, `Task`, `DeadLetter` |
@@ -46,6 +47,8 @@ from coterie._request_id import RequestId
 from coterie._retry import RetryPolicy, retry
 from coterie._schedule import Schedule
 from coterie._semaphore import ReadWriteLock, Semaphore
+from coterie._shard_run import Shard
+from coterie._shards import OwningMember, ShardOwner, Shards, ShardWatch, shard_of
 from coterie._subscription import Subscription
 from coterie._transaction import Change, ChangeResult, Condition, TransactionResult
 from coterie._typed_queue import TypedQueue, TypedSubmitted
@@ -102,6 +105,7 @@ __all__ = [
     "MemberInfo",
     "Message",
     "Messages",
+    "OwningMember",
     "PermanentError",
     "Queue",
     "QueueInfo",
@@ -117,6 +121,10 @@ __all__ = [
     "Schedule",
     "Semaphore",
     "SessionState",
+    "Shard",
+    "ShardOwner",
+    "ShardWatch",
+    "Shards",
     "Share",
     "Submitted",
     "Subscription",
@@ -133,4 +141,5 @@ __all__ = [
     "json_codec",
     "map_event",
     "retry",
+    "shard_of",
 ]

@@ -140,7 +140,11 @@ class Client:
             message.after = page.next_after
 
     async def close(self) -> None:
-        """Closes the connections, which ends the client's streams, memberships and locks."""
+        """Closes the connections, which ends the client's streams, memberships and locks.
+
+        It first cancels the work of leaders and shard owners, and waits for that up to the client's timeout, so that no
+        successor starts beside it.
+        """
         await self._connection.close()
 
     async def __aenter__(self) -> Self:

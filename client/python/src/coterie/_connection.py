@@ -26,6 +26,7 @@ from coterie._retry import CALL_BACKOFF, STREAM_BACKOFF, pauses
 from coterie._stream import Stream, detach
 from coterie._traces import UNTRACED, Span, start_span
 from coterie._transport import parse_endpoint
+from coterie._work import RunningWork
 
 if TYPE_CHECKING:
     from opentelemetry.trace import TracerProvider
@@ -70,6 +71,7 @@ class Connection:
         """Ends the current calls with `closed`, and starts a new generation that calls this sidecar."""
         self.generation += 1
         self._closed = False
+        self.work = RunningWork()
         self._connect = partial(Channel, endpoint, parse_endpoint(endpoint), self._credentials)
         self.endpoint = endpoint
         _close_soon(self._links)
@@ -90,11 +92,12 @@ class Connection:
         return Link(self._links, self._connect)
 
     async def close(self) -> None:
-        """Ends all calls and streams of this process permanently. Pending cleanups get one timeout to finish."""
+        """Ends all calls and streams of this process permanently. Work and cleanups get one timeout to finish."""
         loop = asyncio.get_running_loop()
         try:
-            if cleanups := [cleanup for cleanup in tuple(self._cleanups) if cleanup.get_loop() is loop]:
-                await asyncio.wait(cleanups, timeout=self.timeout)
+            cleanups = [cleanup for cleanup in tuple(self._cleanups) if cleanup.get_loop() is loop]
+            if pending := [*self.work.stop(), *cleanups]:
+                await asyncio.wait(pending, timeout=self.timeout)
         finally:
             self._closed = True
             for link in tuple(self._links.values()):

@@ -58,6 +58,11 @@ FEATURES = {
     "Tasks/SetSchedule": "schedules",
     "Tasks/DeleteSchedule": "schedules",
     "Tasks/ListSchedules": "schedules",
+    "Tasks/SubmitInSequence": "sequences",
+    "Groups/TakeShards": "shards",
+    "Groups/GetShards": "shards",
+    "Groups/WatchShards": "shards",
+    "Messages/SendToOwner": "shards",
 }
 """What an application cannot use beside a sidecar that lacks the method."""
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from contextvars import Context, copy_context
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -12,10 +12,13 @@ from coterie._barrier import Barrier
 from coterie._block import block
 from coterie._error import Error
 from coterie._handle import Handle
-from coterie._member import Member
+from coterie._member import Member, pause_after_failed_join
 from coterie._message import Messages
+from coterie._own_shards import ShardRunner
 from coterie._queue import Queue
 from coterie._resume import ResumingWatch
+from coterie._shard_run import ShardHandler, ShardWork
+from coterie._shards import ShardOwner, Shards, ShardWatch, shards_from_wire
 from coterie._stream import Stream
 from coterie._subscription import LeaderCallback, Subscription
 from coterie._types import (
@@ -32,16 +35,12 @@ from coterie._types import (
     group_from_wire,
     member_from_wire,
 )
+from coterie._value import check_text
 from coterie._worker import GRACE_DEFAULT, Worker
 from coterie.group_event import Connection, Deleted, Event, from_wire
 from coterie.v1 import coterie_pb2 as v1
 
 T = TypeVar("T")
-
-FAILED_JOIN_PAUSE = 1.0
-"""Seconds that `Group.lead` waits after a failed join."""
-
-log = logging.getLogger("coterie")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -160,11 +159,80 @@ class Group(Handle):
                         if error.code != "member_unknown" or member.session is not SessionState.LOST:
                             raise
             except Error as error:
-                if member is not None or (error.retry == "never" and error.code != "partition_group_unknown"):
+                if member is not None:
                     raise
-                log.warning("join of %r failed, retrying: %s", self.name, error)
-                await asyncio.sleep(FAILED_JOIN_PAUSE)
+                await pause_after_failed_join(self.name, error)
         raise Error("closed", "the test that began to lead has ended")
+
+    async def own_shards(  # noqa: PLR0913
+        self,
+        count: int,
+        work: ShardWork,
+        *,
+        max_shards: int | None = None,
+        rebalance_delay: float | None = None,
+        metadata: Mapping[str, str] | None = None,
+        receivers: Mapping[str, ShardHandler] | None = None,
+    ) -> None:
+        """Joins the group, and runs `work(shard)` in a task for each shard that this member owns.
+
+        The work is cancelled if the member is asked to release the shard, loses it or cannot confirm it. The shard is
+        released after the work has returned, or at the group's release timeout. So a `finally` block can write a last
+        checkpoint. Two runs for one shard never overlap within this call. Work that ends while the shard is owned runs
+        again after a second, and its exception is logged.
+
+        Cancel this call to stop: it cancels all work, hands each shard over as its work returns, and leaves. Like
+        `lead`, it joins again whenever the membership ends, and fails only if no retry can help.
+
+        - `count`: the group's number of shards, 1 to 4,096. The first call fixes it until the group is deleted.
+        - `max_shards`: how many this member owns at most. `None`: no limit.
+        - `rebalance_delay`: sets, for the whole group, how many seconds a new member waits before shards are taken from
+          living owners for it. `None` keeps the group's delay, which is 30 at first.
+        - `metadata`: application data that `owner` returns, at most 16 KiB.
+        - `receivers`: the handlers for `Messages.send_to_owner`, by name. Each `handler(shard, message)` runs in a task
+          and replies to the message; an exception is logged. A release waits for it, so it is cancelled only when the
+          shard is lost or cannot be confirmed. It may outlast the shard's work: store its changes before you reply.
+        """
+        runner = ShardRunner(self, count, work, max_shards, rebalance_delay, metadata, dict(receivers or {}))
+        if self.connection.work.is_closing:
+            raise Error("closed", "this client was closed")
+
+        # Its requests would extend the caller's trace without end.
+        running = self.connection.work.start(runner.run(), Context() if self.connection.tracer else copy_context())
+        try:
+            await asyncio.wait((running.task,))
+        except asyncio.CancelledError:
+            running.cancel()
+            await asyncio.wait((running.task,))
+            raise
+
+        if not running.task.cancelled():
+            running.task.result()
+        raise Error("closed", "this client was closed")
+
+    async def shards(self) -> Shards:
+        """Reads the owners of all shards."""
+        return await self._read_shards(None)
+
+    async def owner(self, key: str) -> ShardOwner:
+        """Reads who owns the shard of a key. Fails with `member_unreachable` if no member has taken shards yet."""
+        check_text("key", key)
+        owners = (await self._read_shards(key)).owners
+        if not owners:
+            raise Error("member_unreachable", f"no member of {self.name!r} has taken shards yet", "later")
+        return owners[0]
+
+    async def _read_shards(self, key: str | None) -> Shards:
+        message = v1.GetShardsRequest(group=self.name, partition_group=self.partition_group, key=key)
+        return shards_from_wire(await self.connection.read("Groups/GetShards", message, v1.Shards))
+
+    def watch_shards(self) -> ShardWatch:
+        """Watches the owners: first those of all shards, then those that change.
+
+        After a broken connection it yields all again; see `Shards.whole`. It may lag, so only `Shard.is_held` says who
+        may act.
+        """
+        return ShardWatch(self)
 
     def watch(self, *, after: str = "", brief: bool = False) -> Watch:
         """Watches the group: first its current state, then every change in order.

@@ -35,13 +35,13 @@ PAGE = 1_000
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Fence:
-    """A fencing token for map writes: it identifies the writer as a leader, or as the holder of a lock or a task.
+    """A fencing token for map writes: the writer is a leader, or holds a shard, a lock or a task.
 
-    Get one from `Member.fence`, `LockGuard.fence` or `Task.fence`, and pass it to `Map.fenced`.
+    Get one from `Member.fence`, `Shard.fence`, `LockGuard.fence` or `Task.fence`, and pass it to `Map.fenced`.
     """
 
     group: str = ""
-    """The group of a leader or a task. Set either this or `lock`."""
+    """The group of a leader, a shard or a task. Set either this or `lock`."""
     lock: str = ""
     """The held lock."""
     partition_group: str = ""
@@ -53,7 +53,13 @@ class Fence:
     an empty value instead of deleting a key.
     """
     token: int
-    """The leader's term, the lock's token or the task's attempt."""
+    """The leader's term, the token of the shard, lock or sequence, or the task's attempt."""
+    shard: int | None = None
+    """The index of the owned shard."""
+    queue: str = ""
+    """The queue of `sequence`."""
+    sequence: str = ""
+    """The held task's sequence, in place of `task`. An entry then also rejects the earlier tasks of that sequence."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,6 +280,9 @@ class Map(Handle):
             partition_group=fence.partition_group,
             task=fence.task,
             token=fence.token,
+            shard=fence.shard,
+            queue=fence.queue,
+            sequence=fence.sequence,
         )
 
     def _get(self, key: str, consistency: Consistency) -> Awaitable[v1.GetEntryResponse]:

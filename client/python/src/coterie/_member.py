@@ -11,8 +11,10 @@ process was paused, so a push never grants leadership: it only triggers a Self c
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Coroutine
 from contextlib import closing, suppress
+from contextvars import copy_context
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
@@ -35,6 +37,10 @@ RETRY_DELAY = 0.25
 """The delay before a failed Self call is retried."""
 CALL_TIMEOUT = 1.0
 """The timeout of a Self call or a leave."""
+FAILED_JOIN_PAUSE = 1.0
+"""Seconds that `Group.lead` and `Group.own_shards` wait after a failed join."""
+
+log = logging.getLogger("coterie")
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +72,10 @@ class Member:
         self._session = SessionState.LIVE
         # The highest released term. The member must not act in it, even if the sidecar still reports it as leader.
         self._released = 0
+        self._failed_guards = 0
         self._changed = asyncio.Event()
         self._query_now = asyncio.Event()
+        self._shards_changed = asyncio.Event()
         self._expiry: asyncio.TimerHandle | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self.info: MemberInfo
@@ -125,6 +133,12 @@ class Member:
         While this returns a term, no other member becomes leader, provided that clocks run at about the same rate. If
         your process is paused *after* the check, only the term protects the resource, so use it as a fencing token.
         """
+        term = self._valid_term()
+        if term is None:
+            self._failed_guards += 1
+        return term
+
+    def _valid_term(self) -> Term | None:
         if not self._stream.call.is_open():
             return None
         current = self._leadership
@@ -144,7 +158,7 @@ class Member:
         while True:
             if self._session is SessionState.LOST:
                 raise Error("member_unknown", "the membership has ended; join again")
-            term = self.guard()
+            term = self._valid_term()
             if term is not None and not self._leadership.releasing:
                 return term
             await self._changed.wait()
@@ -154,23 +168,33 @@ class Member:
 
         If leadership is lost or the member is asked to release it, `work` is cancelled and its outcome is discarded.
         Leadership is released after `work` has stopped, so that the next member can lead. When this member is elected
-        again, `work` restarts with a higher term.
+        again, `work` restarts with a higher term. The same holds for work that ends because `guard` or `fence` failed.
 
         Fails with `member_unknown` if the membership has ended. `Group.lead` joins again instead.
         """
         while True:
             term = await self.elected()
-            working = asyncio.create_task(work(term))
+            if self._connection.work.is_closing:
+                await self.ended()
+                continue
+
+            failed_guards = self._failed_guards
+            working = self._connection.work.start(work(term), copy_context())
             ending = asyncio.create_task(self._leadership_ended(term))
             try:
-                await asyncio.wait((working, ending), return_when=asyncio.FIRST_COMPLETED)
-                returned = working.done() and not (_failed_as_not_leader(working) and self.guard() != term)
+                await asyncio.wait((working.task, ending), return_when=asyncio.FIRST_COMPLETED)
+                # The work may notice the end before it can be cancelled. Work that has only blocked the event loop
+                # beyond its validity has finished, and would never do so if it ran again.
+                noticed_the_end = self._failed_guards != failed_guards
+                returned = working.task.done() and not working.is_cancelled and not noticed_the_end
             finally:
                 ending.cancel()
                 working.cancel()
-                await self._connection.shield(self._release_after(working, term))
+                await self._connection.shield(self._release_after(working.task, term))
+
             if returned:
-                return working.result()
+                return working.task.result()
+            _report_discarded(working.task)
 
     async def _release_after(self, working: asyncio.Task[T], term: Term) -> None:
         await asyncio.wait((working,))
@@ -182,9 +206,14 @@ class Member:
     async def release(self, term: Term) -> None:
         """Releases the leadership of `term`. From this call on, `guard` never returns that term.
 
-        The member stays in the group and moves to the end of the election order.
+        The member stays in the group and moves to the end of the election order. A term that has not begun is ignored.
         """
         self._check_process()
+        if term > self._leadership.term:
+            read = v1.GetGroupRequest(group=self._group, partition_group=self._partition_group)
+            if term > (await self._connection.read("Groups/Get", read, v1.Group)).term:
+                return
+
         self._released = max(self._released, term)
         self._set(self._leadership)
         message = v1.ReleaseRequest(group=self._group, partition_group=self._partition_group, term=term)
@@ -226,6 +255,8 @@ class Member:
                     match response.WhichOneof("kind"):
                         case "self":
                             self._on_push(response.self)
+                        case "owned_shards":
+                            self._shards_changed.set()
                         case "session":
                             state = session_state(response.session)
                             if state is SessionState.LOST:
@@ -271,7 +302,7 @@ class Member:
         if leads and state.term <= self._released:
             with suppress(Error):
                 await self.release(Term(state.term))
-        return min(max(granted / 3, RETRY_DELAY), LEADER_INTERVAL_MAX) if leads else FOLLOWER_INTERVAL
+        return confirmation_interval(granted) if leads else FOLLOWER_INTERVAL
 
     def _on_push(self, state: v1.SelfState) -> None:
         """Applies a pushed state. A push can end leadership at once, but only a Self call can start or extend it."""
@@ -318,7 +349,21 @@ class Member:
         self._changed = asyncio.Event()
 
 
-def _failed_as_not_leader(working: asyncio.Task[T]) -> bool:
-    """Returns whether the work noticed the end of its leadership before it could be cancelled."""
+def confirmation_interval(granted: float) -> float:
+    """Returns the seconds until a validity of this length is confirmed again."""
+    return min(max(granted / 3, RETRY_DELAY), LEADER_INTERVAL_MAX)
+
+
+async def pause_after_failed_join(group: str, error: Error) -> None:
+    """Waits until the next join is due. Raises the error if another join cannot help."""
+    if error.retry == "never" and error.code not in ("partition_group_unknown", "member_unknown", "group_unknown"):
+        raise error
+    log.warning("join of %r failed, retrying: %s", group, error)
+    await asyncio.sleep(FAILED_JOIN_PAUSE)
+
+
+def _report_discarded(working: asyncio.Task[T]) -> None:
+    """Logs the exception of work whose leadership has ended, unless it only says that."""
     error = None if working.cancelled() else working.exception()
-    return isinstance(error, Error) and error.code == "not_leader"
+    if error is not None and not (isinstance(error, Error) and error.code == "not_leader"):
+        log.warning("leader's work failed after its leadership ended", exc_info=error)

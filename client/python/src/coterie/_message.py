@@ -12,7 +12,7 @@ from coterie._handle import Handle
 from coterie._resume import ReconnectingIterator
 from coterie._stream import Stream
 from coterie._types import MemberId
-from coterie._value import Value, to_bytes
+from coterie._value import Value, check_text, to_bytes
 from coterie.v1 import coterie_pb2 as v1
 
 
@@ -39,6 +39,18 @@ class Messages(Handle):
     async def send_to_leader(self, value: Value) -> bytes | None:
         """Sends a message to the leader, like `send`. If the group has no leader, waits for one."""
         return await self._send(0, to_bytes(value))
+
+    async def send_to_owner(self, key: str, value: Value) -> bytes | None:
+        """Sends a message to the owner of a key's shard, like `send`. Waits while the shard has no owner or moves.
+
+        The owner handles it through the `receivers` of `Group.own_shards`.
+        """
+        check_text("key", key)
+        message = v1.SendToOwnerRequest(
+            group=self.group, partition_group=self.partition_group, key=key, connection=self.name, value=to_bytes(value)
+        )
+        response = await self.connection.once("Messages/SendToOwner", message, v1.SendResponse)
+        return response.reply if response.HasField("reply") else None
 
     async def send_to_all(self, value: Value) -> dict[MemberId, bytes | None | Error]:
         """Sends a message to every member, at most 256 at a time. Returns each reply or error, in join order."""
@@ -85,6 +97,10 @@ class Message:
     """The message's payload."""
     _id: int = field(repr=False)
     _connection: Connection = field(repr=False)
+    key: str = ""
+    """The key of a message from `Messages.send_to_owner`; empty for any other."""
+    _shard: int = field(default=0, repr=False)
+    _token: int = field(default=0, repr=False)
 
     async def reply(self, value: Value | None) -> None:
         """Sends a reply. You may keep the message and reply later. `None` is the same as `ack`."""
@@ -112,6 +128,12 @@ class Receiver(ReconnectingIterator[v1.ReceiveResponse, Message]):
         self._messages = messages
         self._member = member
 
+    async def _register(self) -> None:
+        """Registers the receiver ahead of the first wait, in one attempt."""
+        stream = self._stream = self._open()
+        if not await stream.opened():
+            await stream.next()
+
     def _open(self) -> Stream[v1.ReceiveResponse]:
         messages = self._messages
         message = v1.ReceiveRequest(
@@ -124,6 +146,7 @@ class Receiver(ReconnectingIterator[v1.ReceiveResponse, Message]):
 
     def _decode(self, response: v1.ReceiveResponse) -> Iterable[Message]:
         if response.WhichOneof("kind") == "message":
-            yield Message(response.message.value, response.message.message, self._connection)
+            sent = response.message
+            yield Message(sent.value, sent.message, self._connection, sent.key, sent.shard, sent.token)
         else:
             self._done = True

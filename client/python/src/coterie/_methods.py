@@ -13,13 +13,17 @@ METHODS: dict[str, tuple[str, Lane]] = {
     "Groups/Delete": ("delete_group", "calls"),
     "Groups/Evict": ("evict", "calls"),
     "Groups/Get": ("get_group", "calls"),
+    "Groups/GetShards": ("get_shards", "calls"),
     "Groups/Leave": ("leave", "upkeep"),
     "Groups/List": ("list_groups", "calls"),
     "Groups/Promote": ("promote", "calls"),
     "Groups/Release": ("release", "upkeep"),
+    "Groups/ReleaseShards": ("release_shards", "settlements"),
     "Groups/Self": ("self_state", "upkeep"),
+    "Groups/SelfShards": ("self_shards", "upkeep"),
     "Groups/SetCandidate": ("set_candidate", "calls"),
     "Groups/StepDown": ("step_down", "calls"),
+    "Groups/TakeShards": ("take_shards", "upkeep"),
     "Groups/WaitForMembers": ("wait_for_members", "waits"),
     "Locks/Acquire": ("acquire", "waits"),
     "Locks/Get": ("get_lock", "calls"),
@@ -39,6 +43,7 @@ METHODS: dict[str, tuple[str, Lane]] = {
     "Maps/WaitForNumber": ("wait_for_number", "waits"),
     "Messages/Reply": ("reply", "settlements"),
     "Messages/Send": ("send", "waits"),
+    "Messages/SendToOwner": ("send_to_owner", "waits"),
     "Tasks/Ack": ("ack", "settlements"),
     "Tasks/CancelTask": ("cancel_task", "calls"),
     "Tasks/DeleteSchedule": ("delete_schedule", "calls"),
@@ -58,6 +63,10 @@ METHODS: dict[str, tuple[str, Lane]] = {
     "Tasks/SetSchedule": ("set_schedule", "calls"),
     "Tasks/Start": ("start", "settlements"),
     "Tasks/Submit": ("submit", "calls"),
+    "Tasks/SubmitInSequence": ("submit_in_sequence", "calls"),
     "Tasks/Wait": ("wait_task", "waits"),
 }
 """The field of `Operation` and `Result`, and the lane. A method that is missing here is a unary call."""
+
+RESULT_FIELDS = {"send_to_owner": "send", "submit_in_sequence": "submit"}
+"""The field of `Result`, where it differs."""

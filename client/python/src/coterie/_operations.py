@@ -19,7 +19,7 @@ from google.protobuf.message import DecodeError, Message
 
 from coterie._error import Error, for_request, from_failure, no_response
 from coterie._http2 import WIDE_WINDOW, Channel
-from coterie._methods import METHODS
+from coterie._methods import METHODS, RESULT_FIELDS
 from coterie._request_id import WriteId
 from coterie.v1 import coterie_pb2 as v1
 
@@ -162,8 +162,9 @@ class OperationStream:
             self._room_bytes += operation.size
             if operation.result.done():
                 continue
-            if result.HasField(operation.field):
-                operation.result.set_result(getattr(result, operation.field))
+            field = RESULT_FIELDS.get(operation.field, operation.field)
+            if result.HasField(field):
+                operation.result.set_result(getattr(result, field))
             elif result.HasField("failure"):
                 _fail(operation, from_failure(result.failure, self.call.channel.endpoint, operation.method))
             else:

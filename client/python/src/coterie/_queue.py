@@ -57,6 +57,8 @@ class QueueInfo:
     consumers: int
     oldest: float | None
     """When the oldest ready task was submitted, in Unix seconds; `None` if no task is ready."""
+    blocked: int = 0
+    """The number of tasks that wait for an earlier task of their sequence. They are not ready."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,11 +78,13 @@ class DeadLetter:
     """Why the task failed."""
     member: MemberId | None
     """The member that the task was for; `None`: any consumer."""
+    sequence: str = ""
+    """The task's sequence; empty if it has none."""
 
 
 @dataclass(frozen=True, slots=True)
 class WaitingTask:
-    """A task that is ready or delayed."""
+    """A task that is ready, delayed or blocked."""
 
     id: int
     """The task's ID within its queue."""
@@ -95,6 +99,10 @@ class WaitingTask:
     """The member that the task is for; `None`: any consumer."""
     submitted: float
     """When the task was submitted, in Unix seconds."""
+    sequence: str = ""
+    """The task's sequence; empty if it has none."""
+    blocked: bool = False
+    """Whether the task waits for an earlier task of its sequence."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -119,6 +127,7 @@ class Queue(Handle):
         hold: float | None = None,
         member: MemberId | None = None,
         everyone: bool = False,
+        sequence: str = "",
     ) -> Submitted:
         """Submits a task of at most 1 MiB, and returns once the cluster has committed it.
 
@@ -139,11 +148,14 @@ class Queue(Handle):
           leaves.
         - `everyone`: every member that is in the group at submission gets a copy. `Submitted.ends` returns the
           outcomes.
+        - `sequence`: a name of up to 253 bytes, such as a customer's. The tasks of a sequence start one at a time, in
+          the order in which the queue accepted them.
 
         Durations are in seconds, take effect to within a tenth of a second, and are limited to 366 days. `None` means
         no limit.
         """
         _check_max_attempts(max_attempts)
+        check_text("sequence", sequence)
         message = v1.SubmitRequest(
             group=self.group,
             partition_group=self.partition_group,
@@ -159,8 +171,12 @@ class Queue(Handle):
             hold_ms=limit_to_wire(hold),
             member=member or 0,
             everyone=everyone,
+            sequence=sequence,
         )
-        state = await self.connection.write("Tasks/Submit", message, v1.TaskState, self.request)
+
+        # An older sidecar would ignore the field.
+        method = "Tasks/SubmitInSequence" if sequence else "Tasks/Submit"
+        state = await self.connection.write(method, message, v1.TaskState, self.request)
         return Submitted(self, state.task, state if _has_ended(state) else None)
 
     def submitted(self, task: int) -> Submitted:
@@ -197,7 +213,15 @@ class Queue(Handle):
             for item in page.tasks:
                 delayed, member = item.status == v1.TASK_STATUS_DELAYED, MemberId(item.member) if item.member else None
                 yield WaitingTask(
-                    item.task, item.value, delayed, item.priority, item.attempts, member, item.submitted_ms / 1_000
+                    item.task,
+                    item.value,
+                    delayed,
+                    item.priority,
+                    item.attempts,
+                    member,
+                    item.submitted_ms / 1_000,
+                    item.sequence,
+                    item.blocked,
                 )
             if not page.more:
                 return
@@ -232,7 +256,7 @@ class Queue(Handle):
             page = await self.connection.read("Tasks/ListDead", message, v1.ListDeadResponse)
             for item in page.letters:
                 member = MemberId(item.member) if item.member else None
-                yield DeadLetter(item.task, item.value, item.attempts, item.reason, member)
+                yield DeadLetter(item.task, item.value, item.attempts, item.reason, member, item.sequence)
             if not page.more:
                 return
             after = page.letters[-1].task
@@ -394,7 +418,7 @@ class Submitted:
 
 def queue_from_wire(queue: v1.Queue) -> QueueInfo:
     oldest = queue.oldest_ms / 1_000 if queue.oldest_ms else None
-    return QueueInfo(queue.ready, queue.delayed, queue.held, queue.dead, queue.consumers, oldest)
+    return QueueInfo(queue.ready, queue.delayed, queue.held, queue.dead, queue.consumers, oldest, queue.blocked)
 
 
 def _check_max_attempts(max_attempts: int | None) -> None:
@@ -441,10 +465,22 @@ class Task:
     max_attempts: int = 0
     """How many attempts are allowed; 0 with an older sidecar or cluster."""
     _heartbeat_timeout: float = field(default=0, repr=False)
+    sequence: str = ""
+    """The task's sequence; empty if it has none."""
+    sequence_token: int = 0
+    """A fencing token that rises with every delivery in the sequence; 0 without one."""
 
     def fence(self) -> Fence:
-        """Returns the fence of this attempt, for `Map.fenced`."""
+        """Returns the fence of this attempt, for `Map.fenced`. In a sequence, it also fences the earlier tasks."""
         queue = self._queue
+        if self.sequence:
+            return Fence(
+                group=queue.group,
+                partition_group=queue.partition_group,
+                queue=queue.name,
+                sequence=self.sequence,
+                token=self.sequence_token,
+            )
         return Fence(group=queue.group, partition_group=queue.partition_group, task=self.id, token=self.attempt)
 
     async def start(self) -> None:
@@ -552,4 +588,6 @@ class Consumer(ReconnectingIterator[v1.ConsumeResponse, Task]):
                 task.attempts_used,
                 task.max_attempts,
                 task.heartbeat_timeout_ms / 1000,
+                task.sequence,
+                task.sequence_token,
             )

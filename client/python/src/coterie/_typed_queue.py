@@ -28,6 +28,7 @@ class SubmitOptions(TypedDict, total=False):
     hold: float | None
     member: MemberId | None
     everyone: bool
+    sequence: str
 
 
 class ScheduleOptions(TypedDict, total=False):

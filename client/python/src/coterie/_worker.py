@@ -73,9 +73,13 @@ class Job(Generic[T]):
     """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
     max_attempts: int = 0
     """How many attempts the producer and the handler's `retry` allow; 0 with an older sidecar or cluster."""
+    sequence: str = ""
+    """The task's sequence; empty if it has none."""
+    sequence_token: int = 0
+    """A fencing token that rises with every delivery in the sequence; 0 without one."""
 
     def fence(self) -> Fence:
-        """Returns the fence of this attempt, for `Map.fenced`."""
+        """Returns the fence of this attempt, for `Map.fenced`. In a sequence, it also fences the earlier tasks."""
         return self._fence
 
 
@@ -273,7 +277,9 @@ class _QueueRunner(Generic[T, R]):
             raise PermanentError(f"cannot decode the value: {text_of(error)}") from error
         allowed = self.retry.attempts if self.retry is not None else None
         counts = task.attempts_used, min(task.max_attempts, allowed or task.max_attempts)
-        called = self.handler(Job(value, task.id, task.attempt, task.schedule, task.due, task.fence(), *counts))
+        sequence = task.sequence, task.sequence_token
+        job = Job(value, task.id, task.attempt, task.schedule, task.due, task.fence(), *counts, *sequence)
+        called = self.handler(job)
         if not inspect.isawaitable(called):
             # Another attempt would only repeat what the function has done.
             raise PermanentError("the handler returned no awaitable; make it `async def`, or use coterie.sync")

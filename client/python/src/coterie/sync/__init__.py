@@ -13,6 +13,7 @@ a call blocks only its greenlet.
 | `asyncio.timeout` | `timeout` |
 | cancelling a task | Ctrl-C, or any exception from a signal handler, cancels the call that blocks. |
 | `CancelledError` in a leader's work or a handler | `Cancelled` from blocking calls and `sleep`; `is_cancelled` |
+| an `await` in the `finally` of cancelled work | a call inside `with shield():` |
 | `aclose` | `close` |
 
 A forked child can use its parent's client, and gets a connection of its own. What the parent holds stays the parent's:
@@ -44,6 +45,7 @@ from coterie import (
     MemberEnd,
     MemberId,
     MemberInfo,
+    OwningMember,
     PermanentError,
     QueueInfo,
     QueueSummary,
@@ -54,6 +56,9 @@ from coterie import (
     Revision,
     Schedule,
     SessionState,
+    Shard,
+    ShardOwner,
+    Shards,
     Term,
     Token,
     TransactionResult,
@@ -61,10 +66,11 @@ from coterie import (
     group_event,
     json_codec,
     map_event,
+    shard_of,
 )
-from coterie.sync._call import Cancelled, is_cancelled, sleep, timeout
+from coterie.sync._call import Cancelled, is_cancelled, shield, sleep, timeout
 from coterie.sync._client import Client
-from coterie.sync._group import Barrier, Group, Member, Subscription, Watch
+from coterie.sync._group import Barrier, Group, Member, ShardWatch, Subscription, Watch
 from coterie.sync._lock import Lock, LockGuard, ReadWriteLock, Semaphore, Share
 from coterie.sync._map import Counter, Latch, Map, MapWatch, RateLimiter
 from coterie.sync._message import Message, Messages, Receiver
@@ -111,6 +117,7 @@ __all__ = [
     "MemberInfo",
     "Message",
     "Messages",
+    "OwningMember",
     "PermanentError",
     "Queue",
     "QueueInfo",
@@ -126,6 +133,10 @@ __all__ = [
     "Schedule",
     "Semaphore",
     "SessionState",
+    "Shard",
+    "ShardOwner",
+    "ShardWatch",
+    "Shards",
     "Share",
     "Submitted",
     "Subscription",
@@ -143,6 +154,8 @@ __all__ = [
     "json_codec",
     "map_event",
     "retry",
+    "shard_of",
+    "shield",
     "sleep",
     "timeout",
 ]

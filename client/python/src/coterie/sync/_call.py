@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
+import logging
 import math
 import os
 import threading
@@ -82,6 +83,16 @@ def timeout(seconds: float | None) -> Iterator[None]:
         _deadline.reset(token)
 
 
+@contextmanager
+def shield() -> Iterator[None]:
+    """Lets the blocking calls in a `with` block run although their callback is cancelled, as for a last checkpoint."""
+    token = _scope.set(None)
+    try:
+        yield
+    finally:
+        _scope.reset(token)
+
+
 def is_cancelled() -> bool:
     """Returns whether the callback that calls this was cancelled. Check it between steps that do not call the SDK."""
     scope = _scope.get()
@@ -109,6 +120,11 @@ def run_cleanup(work: Callable[[], Awaitable[T]]) -> T:
     return _Call(work, None, max(_deadline.get(), time.monotonic() + INTERRUPT_WAIT), None).run()
 
 
+def run_to_its_end(work: Callable[[], Awaitable[T]]) -> T:
+    """Runs `work()` like `run`. After an interrupt, it waits for the whole cleanup, or for a second interrupt."""
+    return _Call(work, _scope.get(), _deadline.get(), None).run(interrupt_wait=None)
+
+
 class _Call(Generic[T]):
     def __init__(
         self,
@@ -127,7 +143,7 @@ class _Call(Generic[T]):
         self.callbacks: set[_Callback[Any]] = set()
         """The callbacks that wait for the caller's thread, or run in it."""
 
-    def run(self) -> T:
+    def run(self, interrupt_wait: float | None = INTERRUPT_WAIT) -> T:
         thread = _loop.current()
         try:
             thread.loop.call_soon_threadsafe(self._start, thread)
@@ -136,7 +152,7 @@ class _Call(Generic[T]):
                 if not thread.is_own():
                     raise Error("forked", "this process was forked inside a callback, whose call is the parent's")
         except BaseException:
-            self._interrupt(thread)
+            self._interrupt(thread, interrupt_wait)
             raise
         task = self._task
         self._forget()
@@ -181,14 +197,14 @@ class _Call(Generic[T]):
         """Lets go of the caller's objects. Background tasks that the call has started keep it in their context."""
         self._task = self._work = self._undo = None
 
-    def _interrupt(self, thread: _loop.LoopThread) -> None:
+    def _interrupt(self, thread: _loop.LoopThread, wait: float | None) -> None:
         if not thread.is_own() or not _loop.is_usable():
             return
         finished: Inbox[object] = new_inbox()
         thread.loop.call_soon_threadsafe(lambda: thread.spawn(self._abandon()).add_done_callback(finished.put))
         if time.monotonic() < self._deadline:
             with suppress(Empty):
-                finished.get(timeout=INTERRUPT_WAIT)
+                finished.get(timeout=wait)
 
     async def _abandon(self) -> None:
         if (task := self._task) is None:
@@ -244,14 +260,14 @@ class _Callback(Generic[T]):
         """Ends the wait for a function that was interrupted or will never run."""
         self._ended.set()
 
-    async def outcome(self) -> T:
+    async def outcome(self, *, reports_late_errors: bool = False) -> T:
         """Waits for the function. A cancellation is passed on to it, and completes only once it has returned."""
         while not self._ended.is_set():
             try:
                 await self._ended.wait()
             except asyncio.CancelledError:
                 self._scope.cancel()
-        if self._error is not None and not self._scope.is_cancelled:
+        if self._error is not None and (reports_late_errors or not self._scope.is_cancelled):
             raise self._error
         if self._scope.is_cancelled or not self._result:
             raise asyncio.CancelledError
@@ -276,28 +292,36 @@ class ThreadPool:
 
     The thread that was idle last runs the next callback, because a framework keeps connections per thread. They are
     daemons: the exit of the process waits for those of `ThreadPoolExecutor`, however long they block.
+
+    In a pool that `grows`, the last idle thread starts another before it runs its callback.
     """
 
-    def __init__(self, name: str, size: int) -> None:
+    def __init__(self, name: str, size: int, *, grows: bool = False) -> None:
+        self._name = name
+        self._grows = grows
         self._thread = _loop.current()
         self._idle: asyncio.LifoQueue[Inbox[_Callback[Any] | None]] = asyncio.LifoQueue()
         self._is_closed = False
         try:
             for _ in range(size):
-                threading.Thread(target=self._serve, name=name, daemon=True).start()
+                self._add_thread()
         except BaseException:
             self.close()
             raise
 
-    async def run(self, function: Callable[[], T]) -> T:
+    async def run(self, function: Callable[[], T], *, reports_late_errors: bool = False) -> T:
+        """With `reports_late_errors`, an exception after a cancellation is raised in place of that."""
         callback = _Callback(function)
         (await self._idle.get()).put(callback)
-        return await callback.outcome()
+        return await callback.outcome(reports_late_errors=reports_late_errors)
 
     def close(self) -> None:
         """Ends each thread once it is idle."""
         if self._thread.is_own():
             self._thread.loop.call_soon_threadsafe(self._close)
+
+    def _add_thread(self) -> None:
+        threading.Thread(target=self._serve, name=self._name, daemon=True).start()
 
     def _close(self) -> None:
         self._is_closed = True
@@ -317,5 +341,11 @@ class ThreadPool:
             self._thread.loop.call_soon_threadsafe(self._on_idle, inbox)
             if (callback := inbox.get()) is None:
                 return
+
+            if self._grows and self._idle.empty():
+                try:
+                    self._add_thread()
+                except RuntimeError as error:
+                    logging.getLogger("coterie").error("no thread for further work pool=%s error=%s", self._name, error)
             callback.run(in_pool=True)
             del callback

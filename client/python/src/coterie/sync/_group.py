@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import closing
+from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar
 
 import coterie as aio
 from coterie.group_event import Event
 from coterie.sync import _loop
-from coterie.sync._call import ThreadPool, check_plain, in_caller, run, run_cleanup
-from coterie.sync._message import Messages
+from coterie.sync._call import ThreadPool, check_plain, in_caller, run, run_cleanup, run_to_its_end
+from coterie.sync._message import Message, Messages
 from coterie.sync._queue import Queue
 from coterie.sync._worker import Worker
 from coterie.sync._wrap import Field, Handle, Owned, StreamIterator, Wrapper, block, blocking, cleanup, direct, handle
@@ -48,6 +50,10 @@ class Member(Owned[aio.Member]):
 
 class Watch(StreamIterator[aio.Watch, Event]):
     """An iterator over a group's events; see `coterie.Watch`."""
+
+
+class ShardWatch(StreamIterator[aio.ShardWatch, aio.Shards]):
+    """An iterator over the owners of shards; see `coterie.ShardWatch`."""
 
 
 class Barrier(Wrapper[aio.Barrier]):
@@ -92,6 +98,9 @@ class Group(Handle[aio.Group]):
     set_candidate = blocking(aio.Group.set_candidate)
     join = block(aio.Group.join, Member)
     watch = handle(aio.Group.watch, Watch)
+    shards = blocking(aio.Group.shards)
+    owner = blocking(aio.Group.owner)
+    watch_shards = handle(aio.Group.watch_shards, ShardWatch)
     queue = handle(aio.Group.queue, Queue)
     messages = handle(aio.Group.messages, Messages)
     barrier = handle(aio.Group.barrier, Barrier)
@@ -102,6 +111,43 @@ class Group(Handle[aio.Group]):
         check_plain("work", work)
         group = self._unwrap()
         return run(lambda: group.lead(lambda term: in_caller(lambda: work(term)), metadata, zone=zone))
+
+    def own_shards(  # noqa: PLR0913
+        self,
+        count: int,
+        work: Callable[[aio.Shard], object],
+        *,
+        max_shards: int | None = None,
+        rebalance_delay: float | None = None,
+        metadata: Mapping[str, str] | None = None,
+        receivers: Mapping[str, Callable[[aio.Shard, Message], object]] | None = None,
+    ) -> None:
+        """Runs `work(shard)` in a thread for each owned shard; see `coterie.Group.own_shards`.
+
+        In cancelled work, blocking calls raise `Cancelled`, so write a last checkpoint inside `with shield():`. Ctrl-C,
+        an exception from a signal handler and `Client.close` stop this call gracefully.
+        """
+        check_plain("work", work)
+        for handler in (receivers or {}).values():
+            check_plain("receivers", handler)
+
+        async def run_work(shard: aio.Shard) -> None:
+            await pool.run(partial(work, shard), reports_late_errors=True)
+
+        async def run_handler(handler: Callable[..., object], shard: aio.Shard, message: aio.Message) -> None:
+            await pool.run(partial(handler, shard, Message(message)))
+
+        own = partial(
+            self._inner.own_shards,
+            count,
+            run_work,
+            max_shards=max_shards,
+            rebalance_delay=rebalance_delay,
+            metadata=metadata,
+            receivers={name: partial(run_handler, handler) for name, handler in (receivers or {}).items()},
+        )
+        with closing(ThreadPool(f"coterie-{self.name}", 1, grows=True)) as pool:
+            run_to_its_end(own)
 
     def on_leader(self, callback: Callable[[aio.MemberId | None, aio.Term], object]) -> Subscription:
         """Calls `callback(leader, term)` in another thread at each change; see `coterie.Group.on_leader`."""

@@ -10,6 +10,7 @@ class Message(Wrapper[aio.Message]):
     """A received message. Its sender waits until you call `reply` or `ack`; see `coterie.Message`."""
 
     value = Field[bytes]()
+    key = Field[str]()
     reply = blocking(aio.Message.reply)
     ack = blocking(aio.Message.ack)
 
@@ -27,5 +28,6 @@ class Messages(Handle[aio.Messages]):
     group = Field[str]()
     send = blocking(aio.Messages.send)
     send_to_leader = blocking(aio.Messages.send_to_leader)
+    send_to_owner = blocking(aio.Messages.send_to_owner)
     send_to_all = blocking(aio.Messages.send_to_all)
     receive = handle(aio.Messages.receive, Receiver)

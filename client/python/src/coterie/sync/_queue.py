@@ -42,6 +42,8 @@ class Task(Wrapper[aio.Task]):
     due = Field[float | None]()
     attempts_used = Field[int]()
     max_attempts = Field[int]()
+    sequence = Field[str]()
+    sequence_token = Field[int]()
     fence = direct(aio.Task.fence)
     start = blocking(aio.Task.start)
     ack = blocking(aio.Task.ack)

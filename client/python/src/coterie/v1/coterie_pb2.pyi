@@ -222,7 +222,7 @@ class DeleteGroupResponse(_message.Message):
     def __init__(self, revision: _Optional[int] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "metadata", "zone", "ttl_ms", "candidate", "brief")
+    __slots__ = ("group", "partition_group", "metadata", "zone", "ttl_ms", "candidate", "brief", "shards", "max_shards", "rebalance_delay_ms")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -237,6 +237,9 @@ class JoinRequest(_message.Message):
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     CANDIDATE_FIELD_NUMBER: _ClassVar[int]
     BRIEF_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    REBALANCE_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     metadata: _containers.ScalarMap[str, str]
@@ -244,7 +247,10 @@ class JoinRequest(_message.Message):
     ttl_ms: int
     candidate: bool
     brief: bool
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., zone: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., candidate: bool = ..., brief: bool = ...) -> None: ...
+    shards: int
+    max_shards: int
+    rebalance_delay_ms: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., zone: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., candidate: bool = ..., brief: bool = ..., shards: _Optional[int] = ..., max_shards: _Optional[int] = ..., rebalance_delay_ms: _Optional[int] = ...) -> None: ...
 
 class JoinResponse(_message.Message):
     __slots__ = ("member", "group", "ttl_ms")
@@ -257,16 +263,18 @@ class JoinResponse(_message.Message):
     def __init__(self, member: _Optional[_Union[Member, _Mapping]] = ..., group: _Optional[_Union[Group, _Mapping]] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
 
 class JoinStreamResponse(_message.Message):
-    __slots__ = ("joined", "event", "session", "self")
+    __slots__ = ("joined", "event", "session", "self", "owned_shards")
     JOINED_FIELD_NUMBER: _ClassVar[int]
     EVENT_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
     SELF_FIELD_NUMBER: _ClassVar[int]
+    OWNED_SHARDS_FIELD_NUMBER: _ClassVar[int]
     joined: JoinResponse
     event: GroupEvent
     session: SessionState
     self: SelfState
-    def __init__(self_, joined: _Optional[_Union[JoinResponse, _Mapping]] = ..., event: _Optional[_Union[GroupEvent, _Mapping]] = ..., session: _Optional[_Union[SessionState, str]] = ..., self: _Optional[_Union[SelfState, _Mapping]] = ...) -> None: ...
+    owned_shards: OwnedShards
+    def __init__(self_, joined: _Optional[_Union[JoinResponse, _Mapping]] = ..., event: _Optional[_Union[GroupEvent, _Mapping]] = ..., session: _Optional[_Union[SessionState, str]] = ..., self: _Optional[_Union[SelfState, _Mapping]] = ..., owned_shards: _Optional[_Union[OwnedShards, _Mapping]] = ...) -> None: ...
 
 class RenewRequest(_message.Message):
     __slots__ = ("group", "partition_group", "member")
@@ -581,6 +589,171 @@ class TermRecord(_message.Message):
     reason: str
     def __init__(self, term: _Optional[int] = ..., leader: _Optional[int] = ..., sidecar: _Optional[str] = ..., elected_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., cause: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
+class TakeShardsRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "member", "shards", "max_shards", "rebalance_delay_ms")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    REBALANCE_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    member: int
+    shards: int
+    max_shards: int
+    rebalance_delay_ms: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., shards: _Optional[int] = ..., max_shards: _Optional[int] = ..., rebalance_delay_ms: _Optional[int] = ...) -> None: ...
+
+class TakeShardsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class SelfShardsRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "member", "after")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    member: int
+    after: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., after: _Optional[int] = ...) -> None: ...
+
+class OwnedShards(_message.Message):
+    __slots__ = ("cursor", "whole", "shards", "lost", "valid_ms", "session")
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    WHOLE_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    VALID_MS_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    cursor: int
+    whole: bool
+    shards: _containers.RepeatedCompositeFieldContainer[OwnedShard]
+    lost: _containers.RepeatedScalarFieldContainer[int]
+    valid_ms: int
+    session: SessionState
+    def __init__(self, cursor: _Optional[int] = ..., whole: bool = ..., shards: _Optional[_Iterable[_Union[OwnedShard, _Mapping]]] = ..., lost: _Optional[_Iterable[int]] = ..., valid_ms: _Optional[int] = ..., session: _Optional[_Union[SessionState, str]] = ...) -> None: ...
+
+class OwnedShard(_message.Message):
+    __slots__ = ("shard", "token", "releasing", "release_ms")
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    RELEASING_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_MS_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    token: int
+    releasing: bool
+    release_ms: int
+    def __init__(self, shard: _Optional[int] = ..., token: _Optional[int] = ..., releasing: bool = ..., release_ms: _Optional[int] = ...) -> None: ...
+
+class ReleaseShardsRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "member", "shards")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    member: int
+    shards: _containers.RepeatedCompositeFieldContainer[ShardToken]
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardToken, _Mapping]]] = ...) -> None: ...
+
+class ShardToken(_message.Message):
+    __slots__ = ("shard", "token")
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    token: int
+    def __init__(self, shard: _Optional[int] = ..., token: _Optional[int] = ...) -> None: ...
+
+class ReleaseShardsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetShardsRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "key", "consistency")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    key: str
+    consistency: Consistency
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
+
+class Shards(_message.Message):
+    __slots__ = ("count", "rebalance_delay_ms", "whole", "owners", "members", "revision", "stale_ms")
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    REBALANCE_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    WHOLE_FIELD_NUMBER: _ClassVar[int]
+    OWNERS_FIELD_NUMBER: _ClassVar[int]
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    STALE_MS_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    rebalance_delay_ms: int
+    whole: bool
+    owners: _containers.RepeatedCompositeFieldContainer[ShardOwner]
+    members: _containers.RepeatedCompositeFieldContainer[OwningMember]
+    revision: int
+    stale_ms: int
+    def __init__(self, count: _Optional[int] = ..., rebalance_delay_ms: _Optional[int] = ..., whole: bool = ..., owners: _Optional[_Iterable[_Union[ShardOwner, _Mapping]]] = ..., members: _Optional[_Iterable[_Union[OwningMember, _Mapping]]] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ...) -> None: ...
+
+class ShardOwner(_message.Message):
+    __slots__ = ("shard", "member", "token", "releasing")
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    RELEASING_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    member: int
+    token: int
+    releasing: bool
+    def __init__(self, shard: _Optional[int] = ..., member: _Optional[int] = ..., token: _Optional[int] = ..., releasing: bool = ...) -> None: ...
+
+class OwningMember(_message.Message):
+    __slots__ = ("id", "sidecar", "metadata")
+    class MetadataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    ID_FIELD_NUMBER: _ClassVar[int]
+    SIDECAR_FIELD_NUMBER: _ClassVar[int]
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    sidecar: str
+    metadata: _containers.ScalarMap[str, str]
+    def __init__(self, id: _Optional[int] = ..., sidecar: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class WatchShardsRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "member")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    member: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ...) -> None: ...
+
+class ShardsEvent(_message.Message):
+    __slots__ = ("shards", "connection", "deleted", "owned_shards")
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
+    CONNECTION_FIELD_NUMBER: _ClassVar[int]
+    DELETED_FIELD_NUMBER: _ClassVar[int]
+    OWNED_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    shards: Shards
+    connection: Connection
+    deleted: Deleted
+    owned_shards: OwnedShards
+    def __init__(self, shards: _Optional[_Union[Shards, _Mapping]] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., deleted: _Optional[_Union[Deleted, _Mapping]] = ..., owned_shards: _Optional[_Union[OwnedShards, _Mapping]] = ...) -> None: ...
+
 class StatusRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
@@ -710,18 +883,24 @@ class Entry(_message.Message):
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class Fence(_message.Message):
-    __slots__ = ("group", "lock", "partition_group", "token", "task")
+    __slots__ = ("group", "lock", "partition_group", "token", "task", "shard", "queue", "sequence")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     LOCK_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     group: str
     lock: str
     partition_group: str
     token: int
     task: int
-    def __init__(self, group: _Optional[str] = ..., lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ..., task: _Optional[int] = ...) -> None: ...
+    shard: int
+    queue: str
+    sequence: str
+    def __init__(self, group: _Optional[str] = ..., lock: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ..., task: _Optional[int] = ..., shard: _Optional[int] = ..., queue: _Optional[str] = ..., sequence: _Optional[str] = ...) -> None: ...
 
 class Replication(_message.Message):
     __slots__ = ("backups", "mode")
@@ -1256,7 +1435,7 @@ class Lock(_message.Message):
     def __init__(self, name: _Optional[str] = ..., partition_group: _Optional[str] = ..., token: _Optional[int] = ..., sidecar: _Optional[str] = ..., waiting: _Optional[int] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ..., shares: _Optional[int] = ..., permits: _Optional[int] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "queue", "value", "complete_when", "max_attempts", "priority", "detached", "delay_ms", "retention_ms", "hold_ms", "key", "member", "everyone")
+    __slots__ = ("group", "partition_group", "queue", "value", "complete_when", "max_attempts", "priority", "detached", "delay_ms", "retention_ms", "hold_ms", "key", "member", "everyone", "sequence")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
@@ -1271,6 +1450,7 @@ class SubmitRequest(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     EVERYONE_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     queue: str
@@ -1285,7 +1465,8 @@ class SubmitRequest(_message.Message):
     key: str
     member: int
     everyone: bool
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., value: _Optional[bytes] = ..., complete_when: _Optional[_Union[CompleteWhen, str]] = ..., max_attempts: _Optional[int] = ..., priority: _Optional[int] = ..., detached: bool = ..., delay_ms: _Optional[int] = ..., retention_ms: _Optional[int] = ..., hold_ms: _Optional[int] = ..., key: _Optional[str] = ..., member: _Optional[int] = ..., everyone: bool = ...) -> None: ...
+    sequence: str
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., value: _Optional[bytes] = ..., complete_when: _Optional[_Union[CompleteWhen, str]] = ..., max_attempts: _Optional[int] = ..., priority: _Optional[int] = ..., detached: bool = ..., delay_ms: _Optional[int] = ..., retention_ms: _Optional[int] = ..., hold_ms: _Optional[int] = ..., key: _Optional[str] = ..., member: _Optional[int] = ..., everyone: bool = ..., sequence: _Optional[str] = ...) -> None: ...
 
 class TaskState(_message.Message):
     __slots__ = ("task", "status", "reply", "reason", "members")
@@ -1362,7 +1543,7 @@ class ConsumeResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., session: _Optional[_Union[SessionState, str]] = ...) -> None: ...
 
 class Task(_message.Message):
-    __slots__ = ("task", "attempt", "value", "schedule", "due_ms", "attempts_used", "max_attempts", "hold_ms", "heartbeat_timeout_ms")
+    __slots__ = ("task", "attempt", "value", "schedule", "due_ms", "attempts_used", "max_attempts", "hold_ms", "heartbeat_timeout_ms", "sequence", "sequence_token")
     TASK_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -1372,6 +1553,8 @@ class Task(_message.Message):
     MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     HOLD_MS_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     task: int
     attempt: int
     value: bytes
@@ -1381,7 +1564,9 @@ class Task(_message.Message):
     max_attempts: int
     hold_ms: int
     heartbeat_timeout_ms: int
-    def __init__(self, task: _Optional[int] = ..., attempt: _Optional[int] = ..., value: _Optional[bytes] = ..., schedule: _Optional[str] = ..., due_ms: _Optional[int] = ..., attempts_used: _Optional[int] = ..., max_attempts: _Optional[int] = ..., hold_ms: _Optional[int] = ..., heartbeat_timeout_ms: _Optional[int] = ...) -> None: ...
+    sequence: str
+    sequence_token: int
+    def __init__(self, task: _Optional[int] = ..., attempt: _Optional[int] = ..., value: _Optional[bytes] = ..., schedule: _Optional[str] = ..., due_ms: _Optional[int] = ..., attempts_used: _Optional[int] = ..., max_attempts: _Optional[int] = ..., hold_ms: _Optional[int] = ..., heartbeat_timeout_ms: _Optional[int] = ..., sequence: _Optional[str] = ..., sequence_token: _Optional[int] = ...) -> None: ...
 
 class StartRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task", "attempt")
@@ -1554,7 +1739,7 @@ class ListQueuesResponse(_message.Message):
     def __init__(self, queues: _Optional[_Iterable[_Union[Queue, _Mapping]]] = ..., more: bool = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class Queue(_message.Message):
-    __slots__ = ("name", "group", "partition_group", "ready", "held", "dead", "consumers", "oldest_ms", "revision", "stale_ms", "delayed")
+    __slots__ = ("name", "group", "partition_group", "ready", "held", "dead", "consumers", "oldest_ms", "revision", "stale_ms", "delayed", "blocked")
     NAME_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -1566,6 +1751,7 @@ class Queue(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     STALE_MS_FIELD_NUMBER: _ClassVar[int]
     DELAYED_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
     name: str
     group: str
     partition_group: str
@@ -1577,7 +1763,8 @@ class Queue(_message.Message):
     revision: int
     stale_ms: int
     delayed: int
-    def __init__(self, name: _Optional[str] = ..., group: _Optional[str] = ..., partition_group: _Optional[str] = ..., ready: _Optional[int] = ..., held: _Optional[int] = ..., dead: _Optional[int] = ..., consumers: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ..., delayed: _Optional[int] = ...) -> None: ...
+    blocked: int
+    def __init__(self, name: _Optional[str] = ..., group: _Optional[str] = ..., partition_group: _Optional[str] = ..., ready: _Optional[int] = ..., held: _Optional[int] = ..., dead: _Optional[int] = ..., consumers: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ..., delayed: _Optional[int] = ..., blocked: _Optional[int] = ...) -> None: ...
 
 class ListDeadRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "after", "limit")
@@ -1602,18 +1789,20 @@ class ListDeadResponse(_message.Message):
     def __init__(self, letters: _Optional[_Iterable[_Union[DeadLetter, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class DeadLetter(_message.Message):
-    __slots__ = ("task", "value", "attempts", "reason", "member")
+    __slots__ = ("task", "value", "attempts", "reason", "member", "sequence")
     TASK_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     task: int
     value: bytes
     attempts: int
     reason: str
     member: int
-    def __init__(self, task: _Optional[int] = ..., value: _Optional[bytes] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., member: _Optional[int] = ...) -> None: ...
+    sequence: str
+    def __init__(self, task: _Optional[int] = ..., value: _Optional[bytes] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., member: _Optional[int] = ..., sequence: _Optional[str] = ...) -> None: ...
 
 class DeadRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task")
@@ -1656,7 +1845,7 @@ class ListWaitingResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[WaitingTask, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class WaitingTask(_message.Message):
-    __slots__ = ("task", "value", "status", "priority", "attempts", "member", "submitted_ms")
+    __slots__ = ("task", "value", "status", "priority", "attempts", "member", "submitted_ms", "sequence", "blocked")
     TASK_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
@@ -1664,6 +1853,8 @@ class WaitingTask(_message.Message):
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     SUBMITTED_MS_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
     task: int
     value: bytes
     status: TaskStatus
@@ -1671,7 +1862,9 @@ class WaitingTask(_message.Message):
     attempts: int
     member: int
     submitted_ms: int
-    def __init__(self, task: _Optional[int] = ..., value: _Optional[bytes] = ..., status: _Optional[_Union[TaskStatus, str]] = ..., priority: _Optional[int] = ..., attempts: _Optional[int] = ..., member: _Optional[int] = ..., submitted_ms: _Optional[int] = ...) -> None: ...
+    sequence: str
+    blocked: bool
+    def __init__(self, task: _Optional[int] = ..., value: _Optional[bytes] = ..., status: _Optional[_Union[TaskStatus, str]] = ..., priority: _Optional[int] = ..., attempts: _Optional[int] = ..., member: _Optional[int] = ..., submitted_ms: _Optional[int] = ..., sequence: _Optional[str] = ..., blocked: bool = ...) -> None: ...
 
 class CancelTaskRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task")
@@ -1812,7 +2005,7 @@ class OperationBatch(_message.Message):
     def __init__(self, operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ...) -> None: ...
 
 class Operation(_message.Message):
-    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "traceparent", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members", "list_terms")
+    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "traceparent", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members", "list_terms", "take_shards", "self_shards", "release_shards", "get_shards", "watch_shards", "send_to_owner", "submit_in_sequence")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -1879,6 +2072,13 @@ class Operation(_message.Message):
     WAIT_FOR_NUMBER_FIELD_NUMBER: _ClassVar[int]
     WAIT_FOR_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     LIST_TERMS_FIELD_NUMBER: _ClassVar[int]
+    TAKE_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    SELF_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    GET_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    WATCH_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    SEND_TO_OWNER_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_IN_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     id: int
     timeout_ms: int
     client_id: bytes
@@ -1945,7 +2145,14 @@ class Operation(_message.Message):
     wait_for_number: WaitForNumberRequest
     wait_for_members: WaitForMembersRequest
     list_terms: ListTermsRequest
-    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., traceparent: _Optional[str] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ..., add: _Optional[_Union[AddRequest, _Mapping]] = ..., transact: _Optional[_Union[TransactRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleRequest, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesRequest, _Mapping]] = ..., drain: _Optional[_Union[DrainRequest, _Mapping]] = ..., start: _Optional[_Union[StartRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatRequest, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsRequest, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberRequest, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersRequest, _Mapping]] = ..., list_terms: _Optional[_Union[ListTermsRequest, _Mapping]] = ...) -> None: ...
+    take_shards: TakeShardsRequest
+    self_shards: SelfShardsRequest
+    release_shards: ReleaseShardsRequest
+    get_shards: GetShardsRequest
+    watch_shards: WatchShardsRequest
+    send_to_owner: SendToOwnerRequest
+    submit_in_sequence: SubmitRequest
+    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., traceparent: _Optional[str] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ..., add: _Optional[_Union[AddRequest, _Mapping]] = ..., transact: _Optional[_Union[TransactRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleRequest, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesRequest, _Mapping]] = ..., drain: _Optional[_Union[DrainRequest, _Mapping]] = ..., start: _Optional[_Union[StartRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatRequest, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsRequest, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberRequest, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersRequest, _Mapping]] = ..., list_terms: _Optional[_Union[ListTermsRequest, _Mapping]] = ..., take_shards: _Optional[_Union[TakeShardsRequest, _Mapping]] = ..., self_shards: _Optional[_Union[SelfShardsRequest, _Mapping]] = ..., release_shards: _Optional[_Union[ReleaseShardsRequest, _Mapping]] = ..., get_shards: _Optional[_Union[GetShardsRequest, _Mapping]] = ..., watch_shards: _Optional[_Union[WatchShardsRequest, _Mapping]] = ..., send_to_owner: _Optional[_Union[SendToOwnerRequest, _Mapping]] = ..., submit_in_sequence: _Optional[_Union[SubmitRequest, _Mapping]] = ...) -> None: ...
 
 class Cancel(_message.Message):
     __slots__ = ()
@@ -1958,7 +2165,7 @@ class ResultBatch(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members", "list_terms")
+    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members", "list_terms", "take_shards", "self_shards", "release_shards", "get_shards", "watch_shards")
     ID_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     PUT_FIELD_NUMBER: _ClassVar[int]
@@ -2023,6 +2230,11 @@ class Result(_message.Message):
     WAIT_FOR_NUMBER_FIELD_NUMBER: _ClassVar[int]
     WAIT_FOR_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     LIST_TERMS_FIELD_NUMBER: _ClassVar[int]
+    TAKE_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    SELF_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    GET_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    WATCH_SHARDS_FIELD_NUMBER: _ClassVar[int]
     id: int
     failure: Failure
     put: PutResponse
@@ -2087,7 +2299,12 @@ class Result(_message.Message):
     wait_for_number: WaitForNumberResponse
     wait_for_members: WaitForMembersResponse
     list_terms: ListTermsResponse
-    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ..., touch: _Optional[_Union[TouchResponse, _Mapping]] = ..., add: _Optional[_Union[AddResponse, _Mapping]] = ..., transact: _Optional[_Union[TransactResponse, _Mapping]] = ..., set_schedule: _Optional[_Union[Schedule, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleResponse, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesResponse, _Mapping]] = ..., drain: _Optional[_Union[DrainResponse, _Mapping]] = ..., start: _Optional[_Union[StartResponse, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatResponse, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsResponse, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberResponse, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersResponse, _Mapping]] = ..., list_terms: _Optional[_Union[ListTermsResponse, _Mapping]] = ...) -> None: ...
+    take_shards: TakeShardsResponse
+    self_shards: OwnedShards
+    release_shards: ReleaseShardsResponse
+    get_shards: Shards
+    watch_shards: ShardsEvent
+    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ..., touch: _Optional[_Union[TouchResponse, _Mapping]] = ..., add: _Optional[_Union[AddResponse, _Mapping]] = ..., transact: _Optional[_Union[TransactResponse, _Mapping]] = ..., set_schedule: _Optional[_Union[Schedule, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleResponse, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesResponse, _Mapping]] = ..., drain: _Optional[_Union[DrainResponse, _Mapping]] = ..., start: _Optional[_Union[StartResponse, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatResponse, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsResponse, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberResponse, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersResponse, _Mapping]] = ..., list_terms: _Optional[_Union[ListTermsResponse, _Mapping]] = ..., take_shards: _Optional[_Union[TakeShardsResponse, _Mapping]] = ..., self_shards: _Optional[_Union[OwnedShards, _Mapping]] = ..., release_shards: _Optional[_Union[ReleaseShardsResponse, _Mapping]] = ..., get_shards: _Optional[_Union[Shards, _Mapping]] = ..., watch_shards: _Optional[_Union[ShardsEvent, _Mapping]] = ...) -> None: ...
 
 class Begun(_message.Message):
     __slots__ = ()
@@ -2121,6 +2338,20 @@ class SendRequest(_message.Message):
     value: bytes
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., connection: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
 
+class SendToOwnerRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "key", "connection", "value")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    CONNECTION_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    key: str
+    connection: str
+    value: bytes
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., connection: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+
 class SendResponse(_message.Message):
     __slots__ = ("member", "reply")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
@@ -2150,20 +2381,28 @@ class ReceiveResponse(_message.Message):
     def __init__(self, message: _Optional[_Union[DirectMessage, _Mapping]] = ..., session: _Optional[_Union[SessionState, str]] = ...) -> None: ...
 
 class DirectMessage(_message.Message):
-    __slots__ = ("message", "value")
+    __slots__ = ("message", "value", "key", "shard", "token")
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
     message: int
     value: bytes
-    def __init__(self, message: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
+    key: str
+    shard: int
+    token: int
+    def __init__(self, message: _Optional[int] = ..., value: _Optional[bytes] = ..., key: _Optional[str] = ..., shard: _Optional[int] = ..., token: _Optional[int] = ...) -> None: ...
 
 class ReplyRequest(_message.Message):
-    __slots__ = ("message", "value")
+    __slots__ = ("message", "value", "not_owner")
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    NOT_OWNER_FIELD_NUMBER: _ClassVar[int]
     message: int
     value: bytes
-    def __init__(self, message: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
+    not_owner: bool
+    def __init__(self, message: _Optional[int] = ..., value: _Optional[bytes] = ..., not_owner: bool = ...) -> None: ...
 
 class ReplyResponse(_message.Message):
     __slots__ = ()
