@@ -34,6 +34,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.config.getoption("released") and item.get_closest_marker("unreleased"):
         pytest.skip("a released sidecar lacks this")
+    if not item.config.getoption("released") and item.get_closest_marker("released"):
+        pytest.skip("only a released sidecar refuses this")
 
 
 @pytest.fixture(scope="session")

@@ -158,8 +158,9 @@ class Stream(Call[Json], Generic[E]):
 class Callback:
     """A call of the SDK to the application: a handler, a leader's work or a retried operation. The scenario ends it."""
 
-    def __init__(self, driver: Driver, event: Json) -> None:
+    def __init__(self, driver: Driver, event: Json, *, lingers: bool = False) -> None:
         self.event = event
+        self._lingers = lingers
         self.position = driver.position
         """The number of the driver's line that reported its start."""
         self.cancelled_position = 0
@@ -167,6 +168,8 @@ class Callback:
         self._driver = driver
         self._cancelled = asyncio.Event()
         driver.callbacks[event["callback"]] = self
+        if lingers and driver.is_resetting:
+            self.returns()
 
     def __getitem__(self, field: str) -> Json:
         return self.event[field]
@@ -192,6 +195,8 @@ class Callback:
     def mark_cancelled(self, position: int) -> None:
         self.cancelled_position = position
         self._cancelled.set()
+        if not self._lingers:
+            del self._driver.callbacks[self["callback"]]
 
     async def cancelled(self) -> None:
         """Waits until the SDK has cancelled it."""
@@ -211,6 +216,7 @@ class Driver:
         """The running callbacks."""
         self.held: dict[int, Callable[[], Call[None]]] = {}
         """What ends each client, member and guard that is still open, by its handle."""
+        self.is_resetting = False
         self._process = process
         self._ids = itertools.count(1)
         self._calls: dict[int, Call[Any]] = {}
@@ -252,7 +258,7 @@ class Driver:
             line = json.loads(text)
             self.position += 1
             if "cancelled" in line:
-                if callback := self.callbacks.pop(line["cancelled"], None):
+                if callback := self.callbacks.get(line["cancelled"]):
                     callback.mark_cancelled(self.position)
             # A callback of the SDK may report an event after its call has ended.
             elif call := self._calls.get(line["id"]):
@@ -278,6 +284,7 @@ class Driver:
 
     async def reset(self) -> None:
         """Ends all that a scenario has left running or open. It may have failed or be lost already."""
+        self.is_resetting = True
         ending = [call.cancel() for call in self._calls.values()]
         ending += [callback.returns() for callback in list(self.callbacks.values())]
         for call in ending:
@@ -287,6 +294,7 @@ class Driver:
             with suppress(Failure):
                 await self.held.popitem()[1]()
         self.log = ""
+        self.is_resetting = False
 
     def pause(self) -> None:
         self._process.send_signal(signal.SIGSTOP)

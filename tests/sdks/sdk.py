@@ -103,9 +103,28 @@ class Client(Handle):
         """Returns `name` and `ready`."""
         return self._call("client.queues", group=group)
 
+    def shard_of(self, key: str, count: int) -> Call[int]:
+        return self._call("shard.of", key=key, count=count)
+
     def retry(self, policy: Policy) -> Stream[Callback]:
         """Runs a callback under a retry policy, and ends with the last attempt."""
         return self._callbacks("policy.run", retry=policy)
+
+
+class ShardOptions(TypedDict, total=False):
+    max_shards: int
+    rebalance_delay_ms: int
+    metadata: dict[str, str]
+
+
+class ShardCallback(Callback):
+    """Has `index`, `token`, `fence` and the shard's `handle`. A handler also has `key` and `value`."""
+
+    def is_held(self) -> Call[bool]:
+        return self._driver.call("shard.is_held", unchanged, handle=self["handle"])
+
+    def contains(self, key: str) -> Call[bool]:
+        return self._driver.call("shard.contains", unchanged, handle=self["handle"], key=key)
 
 
 class Group(Handle):
@@ -155,6 +174,32 @@ class Group(Handle):
     def lead(self) -> Stream[Callback]:
         """Joins, and works as `Member.lead` does."""
         return self._callbacks("group.lead", candidate=True)
+
+    def own_shards(
+        self, count: int, *, receiver: str | None = None, lingers: bool = False, **options: Unpack[ShardOptions]
+    ) -> Stream[ShardCallback]:
+        """Reports each work, and each handler of the receiver, whose result is the reply.
+
+        Work that `lingers` goes on after its cancellation, until the scenario ends it. Cancelling this call begins the
+        graceful stop, after which it returns null.
+        """
+
+        def started(event: Json) -> ShardCallback:
+            return ShardCallback(self.driver, event, lingers=lingers or "key" in event)
+
+        return self._stream("group.own_shards", started, count=count, name=receiver, lingers=lingers, **options)
+
+    def shards(self) -> Call[Json]:
+        """Returns `count`, `rebalance_delay_ms` and `owners`."""
+        return self._call("group.shards")
+
+    def owner(self, key: str) -> Call[Json]:
+        """Returns `shard`, `member`, `token`, `releasing` and `metadata`."""
+        return self._call("group.owner", key=key)
+
+    def watch_shards(self) -> Stream[Json]:
+        """An event has `whole`, and the fields of `shards`."""
+        return self._stream("group.watch_shards")
 
     def enter_barrier(self, count: int) -> Call[Member]:
         return self._call("barrier.enter", self._object(Member), count=count, candidate=False)
@@ -229,6 +274,9 @@ class Messages(Handle):
 
     def send_to_leader(self, value: str) -> Call[str | None]:
         return self._call("messages.send_to_leader", value=value)
+
+    def send_to_owner(self, key: str, value: str) -> Call[str | None]:
+        return self._call("messages.send_to_owner", key=key, value=value)
 
     def send_to_all(self, value: str) -> Call[list[Json]]:
         """Returns `member` with `reply` or `error`."""
@@ -387,6 +435,7 @@ class SubmitOptions(TaskOptions, total=False):
     delay_ms: int
     member: int
     everyone: bool
+    sequence: str
 
 
 class ScheduleOptions(TaskOptions, total=False):
@@ -404,23 +453,23 @@ class Queue(Handle):
     def submitted(self, task: int) -> Call[Submitted]:
         return self._call("queue.submitted", self._object(Submitted), task=task)
 
-    def call(self, argument: Json) -> Call[Json]:
+    def call(self, argument: Json, *, sequence: str | None = None) -> Call[Json]:
         """Submits JSON through the typed queue, and returns the decoded reply."""
-        return self._call("queue.call", argument=argument)
+        return self._call("queue.call", argument=argument, sequence=sequence)
 
     def get(self) -> Call[Json]:
-        """Returns `ready`, `delayed`, `held`, `dead`, `consumers` and `oldest_ms`."""
+        """Returns `ready`, `delayed`, `blocked`, `held`, `dead`, `consumers` and `oldest_ms`."""
         return self._call("queue.get")
 
     def consume(self, credit: int = 1, *, member: int | None = None) -> Stream[Task]:
         return self._stream("queue.consume", self._object(Task), count=credit, member=member)
 
     def dead_letters(self) -> Call[list[Json]]:
-        """Returns `id`, `value`, `attempts` and `reason`."""
+        """Returns `id`, `value`, `attempts`, `reason` and `sequence`."""
         return self._call("queue.dead_letters")
 
     def waiting_tasks(self) -> Call[list[Json]]:
-        """Returns `id`, `value`, `attempts` and `delayed`."""
+        """Returns `id`, `value`, `attempts`, `delayed`, `sequence` and `blocked`."""
         return self._call("queue.waiting_tasks")
 
     def redrive(self, task: int | None = None) -> Call[int]:
@@ -458,7 +507,10 @@ class Submitted(Object):
 
 
 class Task(Object):
-    """Has `id`, `value`, `attempt`, `attempts_used`, `max_attempts`, `schedule`, `due_ms` and `fence`."""
+    """Has `id`, `value`, `attempt`, `attempts_used`, `max_attempts`, `schedule`, `due_ms` and `fence`.
+
+    Its `sequence` is empty if it has none, and its `sequence_token` 0.
+    """
 
     def start(self) -> Call[None]:
         return self._call("task.start")

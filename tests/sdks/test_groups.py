@@ -96,6 +96,14 @@ async def test_work_stops_before_the_next_leader_starts_and_restarts_on_reelecti
     assert await second.elected() == work["term"] + 3
 
 
+async def test_the_release_of_a_term_that_has_not_begun_is_ignored(here: Client, there: Client, name: str) -> None:
+    first, second = await here.group(name).join(), await there.group(name).join()
+    term = await first.elected()
+    await second.release(term + 1)
+    await first.leave()
+    assert await second.elected() == term + 1
+
+
 async def test_lead_fails_with_its_work_and_releases_leadership(here: Client, name: str) -> None:
     first, second = await here.group(name).join(), await here.group(name).join()
     terms = []

@@ -152,7 +152,7 @@ async def test_dead_letters_are_listed_redriven_and_purged(queue: Queue) -> None
     assert await queue.get() == Like(oldest_ms=pytest.approx(time.time() * 1_000, abs=HOUR_MS))
     consumer = queue.consume(credit=len(ids))
     await asyncio.gather(*(task.fail("no such address") for task in await consumer.take(len(ids))))
-    dead = [{"id": task, "value": "letter", "attempts": 1, "reason": "no such address"} for task in ids]
+    dead = [{"id": task, "value": "letter", "attempts": 1, "reason": "no such address", "sequence": ""} for task in ids]
     assert await queue.dead_letters() == dead
 
     assert await queue.redrive(ids[0]) == 1
@@ -169,8 +169,8 @@ async def test_waiting_tasks_are_listed_cancelled_and_purged(queue: Queue) -> No
     await (await consumer.next()).requeue(delay_ms=HOUR_MS)
     assert (await consumer.next())["id"] == held
     assert await queue.waiting_tasks() == [
-        {"id": delayed, "value": "letter", "attempts": 1, "delayed": True},
-        *({"id": task, "value": "letter", "attempts": 0, "delayed": False} for task in ready),
+        {"id": delayed, "value": "letter", "attempts": 1, "delayed": True, "sequence": "", "blocked": False},
+        *(Like(id=task, value="letter", attempts=0, delayed=False) for task in ready),
     ]
 
     assert (await queue.cancel(delayed), await queue.cancel(held)) == (True, False)

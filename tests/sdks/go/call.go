@@ -18,9 +18,10 @@ import (
 type request struct {
 	ID, Client, Handle, Fence, Task                     uint64
 	Call, Endpoint, Group, Name, Zone, After, Kind, Key string
-	Prefix, Schedule, Cron, Missed                      string
+	Prefix, Schedule, Cron, Missed, Sequence            string
 	Value, Reason, Error                                *string
 	Candidate, Ephemeral, Everyone, Permanent, Panics   bool
+	Lingers                                             bool
 	Count, Limit, Permits                               int
 	By                                                  int64
 	Min, Max                                            *int64
@@ -36,6 +37,8 @@ type request struct {
 
 	IfRevision       *coterie.Revision `json:"if_revision"`
 	MaxMembers       uint32            `json:"max_members"`
+	MaxShards        int               `json:"max_shards"`
+	RebalanceDelayMs *int64            `json:"rebalance_delay_ms"`
 	MaxAttempts      uint32            `json:"max_attempts"`
 	CompleteWhen     string            `json:"complete_when"`
 	TimeZone         string            `json:"time_zone"`
@@ -109,6 +112,9 @@ func (c *call) callBack(ctx context.Context, event object) (request, error) {
 		return answer, nil
 	case <-ctx.Done():
 		c.send("cancelled", event["callback"])
+		if c.Lingers {
+			return <-answers, nil
+		}
 		return request{}, ctx.Err()
 	}
 }

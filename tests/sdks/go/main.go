@@ -15,7 +15,7 @@ import (
 )
 
 // calls has the function of each call, by name.
-var calls = merge(clientCalls, groupCalls, mapCalls, lockCalls, queueCalls)
+var calls = merge(clientCalls, groupCalls, shardCalls, mapCalls, lockCalls, queueCalls)
 
 type table map[string]func(*call) (any, error)
 

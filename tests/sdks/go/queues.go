@@ -19,7 +19,7 @@ func (c *call) queue() *coterie.Queue {
 		MaxAttempts: c.MaxAttempts, Priority: c.Priority, CompleteWhen: completeWhen[c.CompleteWhen],
 		Delay: duration(c.DelayMs), Retention: duration(c.RetentionMs), Hold: duration(c.HoldMs),
 		Member: c.Member, Everyone: c.Everyone,
-	})
+	}).InSequence(c.Sequence)
 }
 
 func (c *call) typed() *coterie.TypedQueue[any, any] {
@@ -40,7 +40,7 @@ var queueCalls = table{
 		info, err := c.queue().Get(c.timed())
 		return object{
 			"ready": info.Ready, "delayed": info.Delayed, "held": info.Held, "dead": info.Dead,
-			"consumers": info.Consumers, "oldest_ms": unixMs(info.Oldest),
+			"consumers": info.Consumers, "oldest_ms": unixMs(info.Oldest), "blocked": info.Blocked,
 		}, err
 	},
 	"queue.consume": func(c *call) (any, error) {
@@ -56,12 +56,17 @@ var queueCalls = table{
 	},
 	"queue.dead_letters": func(c *call) (any, error) {
 		return collect(c.queue().DeadLetters(c.timed()), func(dead coterie.DeadLetter) object {
-			return object{"id": dead.ID, "value": string(dead.Value), "attempts": dead.Attempts, "reason": dead.Reason}
+			return object{
+				"id": dead.ID, "value": string(dead.Value), "attempts": dead.Attempts, "reason": dead.Reason, "sequence": dead.Sequence,
+			}
 		})
 	},
 	"queue.waiting_tasks": func(c *call) (any, error) {
 		return collect(c.queue().WaitingTasks(c.timed()), func(task coterie.WaitingTask) object {
-			return object{"id": task.ID, "value": string(task.Value), "attempts": task.Attempts, "delayed": task.Delayed}
+			return object{
+				"id": task.ID, "value": string(task.Value), "attempts": task.Attempts, "delayed": task.Delayed,
+				"sequence": task.Sequence, "blocked": task.Blocked,
+			}
 		})
 	},
 	"queue.redrive":       func(c *call) (any, error) { return c.queue().Redrive(c.timed(), c.Task) },
@@ -140,7 +145,7 @@ func delivery(task *coterie.Task, value any) object {
 	return object{
 		"id": task.ID(), "value": value, "attempt": task.Attempt(), "attempts_used": task.AttemptsUsed(),
 		"max_attempts": task.MaxAttempts(), "schedule": task.Schedule(), "due_ms": unixMs(task.Due()),
-		"fence": keep(task.Fence()),
+		"fence": keep(task.Fence()), "sequence": task.Sequence(), "sequence_token": task.SequenceToken(),
 	}
 }
 

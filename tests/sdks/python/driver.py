@@ -14,7 +14,7 @@ import logging
 import sys
 import traceback
 from collections.abc import AsyncIterator, Awaitable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, TypeVar
 
 import coterie
@@ -77,9 +77,11 @@ class Call:
         answer: asyncio.Future[Json] = asyncio.get_running_loop().create_future()
         self.send("event", {**event, "callback": (handle := keep(answer))})
         try:
-            return await answer
+            return await (asyncio.shield(answer) if self["lingers"] else answer)
         except asyncio.CancelledError:
             self.send("cancelled", handle)
+            if self["lingers"]:
+                return await answer
             raise
 
     def callback_return(self) -> None:
@@ -243,6 +245,46 @@ class Call:
         message: coterie.Message = objects[self["handle"]]
         await (message.ack() if self["value"] is None else message.reply(self["value"]))
 
+    # Shards.
+
+    async def group_own_shards(self) -> None:
+        async def work(shard: coterie.Shard) -> None:
+            answer = await self.call_back(**ownership(shard))
+            if answer["error"] is not None:
+                raise (Panic if answer["panics"] else OSError)(answer["error"])
+
+        async def handle(shard: coterie.Shard, message: coterie.Message) -> None:
+            answer = await self.call_back(**ownership(shard), key=message.key, value=text(message.value))
+            await message.reply(answer["result"])
+
+        options = self.options("max_shards", "rebalance_delay", "metadata")
+        receivers = {} if self["name"] is None else {self["name"]: handle}
+        with suppress(asyncio.CancelledError):
+            await self.group.own_shards(self["count"], work, receivers=receivers, **options)
+
+    async def group_shards(self) -> Json:
+        return shards(await self.group.shards())
+
+    async def group_owner(self) -> Json:
+        return shard_owner(await self.group.owner(self["key"]))
+
+    async def group_watch_shards(self) -> AsyncIterator[Json]:
+        async with self.group.watch_shards() as watch:
+            async for changed in watch:
+                yield shards(changed)
+
+    def shard_is_held(self) -> Json:
+        return objects[self["handle"]].is_held()
+
+    def shard_contains(self) -> Json:
+        return objects[self["handle"]].contains(self["key"])
+
+    def shard_of(self) -> Json:
+        return coterie.shard_of(self["key"], self["count"])
+
+    async def messages_send_to_owner(self) -> Json:
+        return text(await self.messages.send_to_owner(self["key"], self["value"]))
+
     # Maps, counters, rate limiters and latches.
 
     @property
@@ -373,18 +415,19 @@ class Call:
 
     async def queue_submit(self) -> Json:
         names = ("key", "max_attempts", "priority", "complete_when", "delay", "retention", "hold", "member", "everyone")
-        submitted = await self.queue.submit(self["value"], **self.options(*names))
+        submitted = await self.queue.submit(self["value"], **self.options(*names, "sequence"))
         return {"id": submitted.id, "handle": keep(submitted)}
 
     def queue_submitted(self) -> Json:
         return {"id": self["task"], "handle": keep(self.queue.submitted(self["task"]))}
 
     async def queue_call(self) -> Json:
-        return await self.queue.typed().call(self["argument"])
+        return await self.queue.typed().call(self["argument"], **self.options("sequence"))
 
     async def queue_get(self) -> Json:
         info = await self.queue.get()
-        return {**fields(info, "ready", "delayed", "held", "dead", "consumers"), "oldest_ms": milliseconds(info.oldest)}
+        counts = fields(info, "ready", "delayed", "blocked", "held", "dead", "consumers")
+        return {**counts, "oldest_ms": milliseconds(info.oldest)}
 
     async def queue_consume(self) -> AsyncIterator[Json]:
         async with self.queue.consume(self["count"], member=self["member"]) as consumer:
@@ -393,11 +436,17 @@ class Call:
 
     async def queue_dead_letters(self) -> Json:
         letters = self.queue.dead_letters()
-        return [{**fields(dead, "id", "attempts", "reason"), "value": text(dead.value)} async for dead in letters]
+        return [
+            {**fields(dead, "id", "attempts", "reason", "sequence"), "value": text(dead.value)}
+            async for dead in letters
+        ]
 
     async def queue_waiting_tasks(self) -> Json:
         tasks = self.queue.waiting_tasks()
-        return [{**fields(task, "id", "attempts", "delayed"), "value": text(task.value)} async for task in tasks]
+        return [
+            {**fields(task, "id", "attempts", "delayed", "sequence", "blocked"), "value": text(task.value)}
+            async for task in tasks
+        ]
 
     async def queue_redrive(self) -> Json:
         return await self.queue.redrive(self["task"])
@@ -527,6 +576,23 @@ def group_change(kind: group_event.Kind) -> Json:
             )
 
 
+def ownership(shard: coterie.Shard) -> dict[str, Json]:
+    return {**fields(shard, "index", "token"), "fence": keep(shard.fence()), "handle": keep(shard)}
+
+
+def shards(found: coterie.Shards) -> Json:
+    return {
+        **fields(found, "count", "whole"),
+        "rebalance_delay_ms": milliseconds(found.rebalance_delay),
+        "owners": list(map(shard_owner, found.owners)),
+    }
+
+
+def shard_owner(owner: coterie.ShardOwner) -> Json:
+    member, metadata = (owner.member.id, owner.member.metadata) if owner.member else (0, {})
+    return {**fields(owner, "shard", "token", "releasing"), "member": member, "metadata": metadata}
+
+
 def entry(found: coterie.Entry) -> Json:
     return {"key": found.key, "value": text(found.value), "revision": found.revision}
 
@@ -572,7 +638,7 @@ def lock(name: str, info: coterie.LockInfo) -> Json:
 
 
 def delivery(task: coterie.Task | coterie.Job[Json]) -> dict[str, Json]:
-    counts = fields(task, "id", "attempt", "attempts_used", "max_attempts", "schedule")
+    counts = fields(task, "id", "attempt", "attempts_used", "max_attempts", "schedule", "sequence", "sequence_token")
     return {**counts, "due_ms": milliseconds(task.due), "fence": keep(task.fence())}
 
 

@@ -1,0 +1,59 @@
+"""Tasks in order for each key."""
+
+from __future__ import annotations
+
+import pytest
+
+from protocol import Like, fails
+from sdk import Client, Queue
+
+pytestmark = pytest.mark.unreleased
+
+
+async def test_a_sequence_keeps_its_order_through_a_retry_and_delays_no_other(queue: Queue) -> None:
+    first, second = [(await queue.submit(sequence="ada"))["id"] for _ in range(2)]
+    assert await queue.get() == Like(ready=1, blocked=1)
+    assert await queue.waiting_tasks() == [
+        Like(id=first, sequence="ada", blocked=False),
+        Like(id=second, sequence="ada", blocked=True),
+    ]
+
+    consumer = queue.consume(credit=4)
+    stuck = await consumer.next()
+    await queue.submit(sequence="bob")
+    assert (await consumer.next())["sequence"] == "bob"
+    await queue.submit()
+    assert (await consumer.next()).fields == Like(sequence="", sequence_token=0)
+
+    await stuck.requeue(delay_ms=1)
+    again = await consumer.next()
+    await again.fail("no such address")
+    following = await consumer.next()
+    assert [task["id"] for task in (stuck, again, following)] == [first, first, second]
+    assert 0 < stuck["sequence_token"] < again["sequence_token"] < following["sequence_token"]
+    assert await queue.dead_letters() == [Like(id=first, sequence="ada")]
+
+
+async def test_a_handlers_fence_rejects_the_earlier_tasks_of_its_sequence(
+    queue: Queue, there: Client, name: str
+) -> None:
+    worker, calling = there.group(name).work(concurrency=2), queue.call(1, sequence="ada")
+    first = await worker.next()
+    await queue.submit("2", sequence="ada")
+    await there.map(name).fenced(first["fence"]).put("ada", "1")
+    assert await queue.get() == Like(held=1, blocked=1)
+    await first.returns("done")
+    assert await calling == "done"
+
+    second = await worker.next()
+    assert second.event == Like(value=2, sequence="ada") and second["sequence_token"] > first["sequence_token"]
+    await there.map(name).fenced(second["fence"]).put("ada", "2")
+    with fails("stale_term"):
+        await there.map(name).fenced(first["fence"]).put("ada", "late")
+
+
+async def test_a_wrong_sequence_is_refused(queue: Queue) -> None:
+    with fails("invalid_argument", "sequence"):
+        await queue.submit(sequence="two\nlines")
+    with fails("invalid_argument", "sequence"):
+        await queue.submit(sequence="ada", everyone=True)
