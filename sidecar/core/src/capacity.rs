@@ -48,7 +48,7 @@ impl WriteClass {
             },
             Command::Schedule { .. } if command.submits_scheduled_task() => Self::Data,
             Command::Queue { id: _, op } => match op {
-                QueueOp::Submit(_) => Self::Data,
+                QueueOp::Submit(_) | QueueOp::SubmitInSequence(..) => Self::Data,
                 // The reply takes more space than its task frees.
                 QueueOp::Settle { settlement: Settlement::Done(Some(_)), .. } => Self::Coordination,
                 QueueOp::Consume { .. }

@@ -33,6 +33,8 @@ mod registry;
 mod restore;
 mod schedule;
 mod scope;
+mod sequence;
+mod shards;
 mod terms;
 mod transaction;
 
@@ -41,7 +43,7 @@ pub use entries::{Condition, Entries, Entry};
 pub use event::{Event, EventKind, PrimitiveView};
 pub(crate) use fence::attempt_of;
 pub use fence::{Fence, FenceSource, attempt_token};
-pub use group::{GroupConfig, GroupEvent, GroupOp, GroupView, LeaveReason, MemberView, Presence};
+pub use group::{GroupConfig, GroupEvent, GroupOp, GroupView, LeaveReason, MemberView, Presence, ShardOp};
 pub use lock::{
     LeaveReason as LockLeaveReason, LockEvent, LockHolder, LockHolders, LockOp, LockRequestState, LockRequestView,
     LockView, Share,
@@ -51,13 +53,15 @@ pub use query::{NameUsage, Query, QueryResult};
 pub use queue::{
     Addressee, AttemptError, AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DeliveryDetails,
     DueTime, MemberResult, QueueEvent, QueueOp, QueueStatus, QueueView, RetryPolicy, Settlement, Submission,
-    TaskResult, TaskStatus, TaskTimes, WaitingTask, WaitingTaskPage,
+    TaskResult, TaskSequence, TaskStatus, TaskTimes, WaitingTask, WaitingTaskPage,
 };
 pub use refusal::Refusal;
 pub use registry::{RegistryOp, ReplicaMove};
 pub use restore::{RestoreOp, RestorePlan};
 pub use schedule::{MissedPolicy, Recurrence, Schedule, ScheduleOp, SchedulePage, ScheduleSpec, ScheduleStep};
 pub use scope::WatchScope;
+pub use sequence::{SequenceField, SequenceFields};
+pub use shards::{ShardChange, ShardEvent, ShardRelease, ShardSelection, ShardView, ShardsView, shard_of};
 pub use terms::{Absence, TermEnd, TermRecord};
 pub use transaction::{ChangeResult, EntryChange, Expectation, Lifetime, Transaction, TransactionResult, number_in};
 
@@ -165,7 +169,8 @@ impl Command {
         match self {
             Self::Group { name: _, op } => op.version(),
             Self::Registry(op) => op.version(),
-            Self::Map { name: _, op } | Self::FencedMap { name: _, fence: _, op } => op.version(),
+            Self::Map { name: _, op } => op.version(),
+            Self::FencedMap { name: _, fence, op } => op.version().max(fence.version()),
             Self::Lock { name: _, op } => op.version(),
             Self::Queue { id: _, op } => op.version(),
             Self::Schedule { queue: _, name: _, op } => op.version(),

@@ -7,8 +7,8 @@
 
 /// The size of one gRPC or HTTP request. Coordination needs an order of magnitude less. Exceeded: `too_large`.
 pub const REQUEST_BYTES_MAX: usize = 1024 * 1024;
-/// The length of a name, a zone, a reason or a task's key. It fits a URL, a label and a log line. Exceeded:
-/// `invalid_argument`.
+/// The length of a name, a zone, a reason, a sequence's name or a task's key. It fits a URL, a label and a log line.
+/// Exceeded: `invalid_argument`.
 pub const NAME_BYTES_MAX: usize = 253;
 /// The deadline of a request that states none.
 pub const DEADLINE_MS_DEFAULT: u64 = 5_000;
@@ -44,6 +44,19 @@ pub const METADATA_BYTES_MAX: usize = 16 * 1024;
 /// The longest release timeout of a group. Exceeded: `invalid_argument`.
 pub const RELEASE_TIMEOUT_MS_MAX: u64 = 3_600_000;
 
+// ## Shards
+
+/// The shards of one group. One event can report them all. Exceeded: `invalid_argument`.
+pub const SHARDS_MAX: u32 = 4_096;
+/// The shards of all groups of one partition. The end of one session may move them all. Exceeded: `limit_reached`.
+pub const SHARDS_OF_PARTITION_MAX: u64 = 100_000;
+/// The rebalance delay of a group that states none. A step of a rollout usually takes less.
+pub const REBALANCE_DELAY_MS_DEFAULT: u64 = 30_000;
+/// The longest rebalance delay. Exceeded: `invalid_argument`.
+pub const REBALANCE_DELAY_MS_MAX: u64 = 3_600_000;
+/// The tokens of shards that all maps of one partition remember. Exceeded: `limit_reached`.
+pub const SHARD_FENCES_MAX: usize = 1_000_000;
+
 // ## Maps
 
 /// The length of a key. It fits a URL, and a page of keys fits a message. Exceeded: `invalid_argument`.
@@ -58,7 +71,7 @@ pub const ENTRIES_MAX: usize = 1_000_000;
 /// The keys and values of all maps of one partition. A whole snapshot stays below a gigabyte. Exceeded:
 /// `limit_reached`.
 pub const ENTRIES_BYTES_MAX: usize = 768 * 1024 * 1024;
-/// The groups and locks that fence one map. Exceeded: `limit_reached`.
+/// The groups and locks that fence one map. A group counts once with all its shards. Exceeded: `limit_reached`.
 pub const FENCES_OF_MAP_MAX: usize = 16;
 /// The fences of all maps of one partition. Exceeded: `limit_reached`.
 pub const FENCES_MAX: usize = 100_000;

@@ -12,7 +12,7 @@ use std::iter::Sum;
 
 use crate::capacity::WriteClass;
 use crate::code::{ErrorCode, Rejection};
-use crate::command::{Command, GroupOp, LockOp, QueueOp, ScheduleOp};
+use crate::command::{Command, GroupOp, LockOp, QueueOp, ScheduleOp, ShardOp};
 use crate::ids::PartitionGroupName;
 use crate::limits::{QUOTA_RESULTS_BYTES_MIN, QUOTA_UNUSED_NAMES_MIN};
 use crate::machine::{Breakdown, Footprint, Machine};
@@ -105,12 +105,15 @@ fn adds_coordination(command: &Command, machine: &Machine) -> bool {
             GroupOp::Create { config } => config.is_some() && machine.last_event(&name.into()).is_none(),
             GroupOp::Configure { .. } | GroupOp::Join { .. } | GroupOp::JoinBrief { .. } => true,
             GroupOp::SetMetadata { metadata, .. } => !metadata.is_empty(),
+            // A member is charged at its join, and all shards when the first is taken.
+            GroupOp::Shards(ShardOp::Take { .. }) => !machine.has_shards(name),
             GroupOp::Delete
             | GroupOp::Leave(_)
             | GroupOp::LeaveAbsent { .. }
             | GroupOp::Evict { .. }
             | GroupOp::Release(_)
             | GroupOp::ReleaseTimedOut(_)
+            | GroupOp::Shards(ShardOp::Release { .. } | ShardOp::Rebalance)
             | GroupOp::StepDown { .. }
             | GroupOp::StepDownOwn { .. }
             | GroupOp::Promote { .. }

@@ -14,8 +14,8 @@ use crate::command::{AttemptError, GroupConfig, Recurrence, ScheduleSpec, Share,
 use crate::ids::PrimitiveKind;
 use crate::limits::{
     ATTEMPTS_MAX, GRACE_MS_MAX, GROUP_MEMBERS_DEFAULT, GROUP_MEMBERS_MAX, HOLD_MS_MIN, INTERVAL_MS_MIN, KEY_BYTES_MAX,
-    METADATA_BYTES_MAX, NAME_BYTES_MAX, PAGE_ENTRIES_MAX, RELEASE_TIMEOUT_MS_MAX, SCHEDULE_VALUE_BYTES_MAX,
-    SESSION_TTL_MS_MAX, SESSION_TTL_MS_MIN, TASK_TIME_MS_MAX, VALUE_BYTES_MAX,
+    METADATA_BYTES_MAX, NAME_BYTES_MAX, PAGE_ENTRIES_MAX, REBALANCE_DELAY_MS_MAX, RELEASE_TIMEOUT_MS_MAX,
+    SCHEDULE_VALUE_BYTES_MAX, SESSION_TTL_MS_MAX, SESSION_TTL_MS_MIN, SHARDS_MAX, TASK_TIME_MS_MAX, VALUE_BYTES_MAX,
 };
 use crate::registry::{PartitionGroupRecord, PartitionSet, PrimitiveAddress, Protocol, ReplicationOptions};
 use crate::timeline::Timeline;
@@ -82,6 +82,20 @@ pub fn name(field: &str, text: &str) -> Result<(), Rejection> {
 /// `invalid_argument`, naming `field`.
 pub fn label(field: &str, text: &str) -> Result<(), Rejection> {
     printable(field, text, NAME_BYTES_MAX)
+}
+
+/// Checks the name of a sequence: a [`label`] that is not empty and has no space at either end.
+///
+/// # Errors
+/// `invalid_argument`, naming `field`.
+pub fn sequence(field: &str, text: &str) -> Result<(), Rejection> {
+    if text.is_empty() || text.trim() != text {
+        return Err(invalid(
+            field,
+            "is blank, or begins or ends with a space; give the sequence's name without spaces around it",
+        ));
+    }
+    label(field, text)
 }
 
 /// Checks the timeout of a session or lease: [`SESSION_TTL_MS_MIN`] to [`SESSION_TTL_MS_MAX`] milliseconds.
@@ -233,6 +247,16 @@ pub fn config(config: &GroupConfig, machine_version: u32) -> Result<(), Rejectio
     let highest =
         if machine_version >= crate::version::LARGE_GROUPS { GROUP_MEMBERS_MAX } else { GROUP_MEMBERS_DEFAULT };
     in_range("config.max_members", *max_members, 1..=highest, "")
+}
+
+/// Checks the numbers with which a member takes shards.
+///
+/// # Errors
+/// `invalid_argument`, naming the field.
+pub fn shards(count: u32, max: Option<u32>, rebalance_delay_ms: Option<u64>) -> Result<(), Rejection> {
+    in_range("shards", count, 1..=SHARDS_MAX, "")?;
+    in_range("max_shards", max.unwrap_or(0), 0..=SHARDS_MAX, ", or leave it out for no limit")?;
+    in_range("rebalance_delay_ms", rebalance_delay_ms.unwrap_or(0), 0..=REBALANCE_DELAY_MS_MAX, " milliseconds")
 }
 
 /// Checks a primitive's replication options, and returns the partition set that they select.

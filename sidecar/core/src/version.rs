@@ -17,7 +17,7 @@
 use crate::code::{ErrorCode, Rejection};
 
 /// The newest machine version that this binary supports.
-pub const MACHINE_VERSION: u32 = 11;
+pub const MACHINE_VERSION: u32 = 12;
 
 /// The version that every machine starts with.
 pub const FIRST: u32 = 1;
@@ -92,11 +92,16 @@ pub const OVERDUE_ENTRIES: u32 = 10;
 /// Partition groups have rules and quotas, which every member enforces, and the registry records who a client sidecar is.
 pub const TENANTS: u32 = 11;
 
+/// Groups have shards, whose tokens fence maps.
+pub const SHARDS: u32 = 12;
+/// Tasks can name a sequence, whose tokens fence entries.
+pub const SEQUENCES: u32 = 12;
+
 /// The oldest version of a client sidecar that members accept, up to [`OLDEST_CLIENT_ACCEPTED_UNTIL`]. It has no replica,
 /// and those versions send it nothing that it cannot read.
 pub const OLDEST_CLIENT: u32 = 7;
 /// See [`OLDEST_CLIENT`].
-const OLDEST_CLIENT_ACCEPTED_UNTIL: u32 = 11;
+const OLDEST_CLIENT_ACCEPTED_UNTIL: u32 = 12;
 
 /// The state has an active machine version that this binary does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

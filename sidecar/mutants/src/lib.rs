@@ -117,6 +117,26 @@ pub enum Mutant {
     LetReaderWrite,
     /// A replica that loads a snapshot drops the rules in it.
     ForgetRulesInSnapshot,
+    /// A shard moves without waiting for its release.
+    GrantBeforeRelease,
+    /// A shard's new owner gets the token of the former one.
+    ReuseShardToken,
+    /// A release frees a shard without checking its owner and token.
+    AcceptLateShardRelease,
+    /// A map accepts writes from the former owner of a shard.
+    IgnoreShardFence,
+    /// No owner is asked to release a shard for a member that has fewer.
+    SkipRebalance,
+    /// A sidecar releases a shard at its timeout, although its promise lasts.
+    ReleaseShardEarly,
+    /// A sidecar promises a shard that it has released.
+    PromiseReleasedShard,
+    /// Some tasks do not wait for the earlier ones of their sequence.
+    IgnoreSequence,
+    /// A requeued task loses its place in its sequence.
+    RequeueToEndOfSequence,
+    /// All deliveries of a task have the same sequence token.
+    RepeatSequenceToken,
 }
 
 impl Mutant {
@@ -154,7 +174,7 @@ impl Mutant {
         [Self::EndWithdrawnSession, Self::ConfirmDeniedKeepAlive, Self::LetReaderWrite, Self::ForgetRulesInSnapshot];
 
     /// Bugs that the simulator detects.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 48] = [
         Self::AcknowledgeBeforeFlush,
         Self::SkipFence,
         Self::SkipCondition,
@@ -193,6 +213,16 @@ impl Mutant {
         Self::ConfirmDeniedKeepAlive,
         Self::LetReaderWrite,
         Self::ForgetRulesInSnapshot,
+        Self::GrantBeforeRelease,
+        Self::ReuseShardToken,
+        Self::AcceptLateShardRelease,
+        Self::IgnoreShardFence,
+        Self::SkipRebalance,
+        Self::ReleaseShardEarly,
+        Self::PromiseReleasedShard,
+        Self::IgnoreSequence,
+        Self::RequeueToEndOfSequence,
+        Self::RepeatSequenceToken,
     ];
 }
 

@@ -3,14 +3,14 @@
 use coterie_core::command::{
     Addressee, AwaitMode, Command, Condition, DeadLetterSelection, EntryChange, Envelope, Expectation, Fence,
     FenceSource, GroupConfig, GroupOp, LockOp, MapOp, MissedPolicy, Presence, QueueOp, Recurrence, RegistryOp,
-    ScheduleOp, ScheduleSpec, ScheduleStep, Settlement, Share, Submission, TaskTimes, Transaction,
+    ScheduleOp, ScheduleSpec, ScheduleStep, Settlement, ShardOp, Share, Submission, TaskTimes, Transaction,
 };
 use coterie_core::registry::{
     MemberKind, MemberRecord, PartitionGroupRecord, PartitionRecord, PrimitiveAddress, Protocol, ReplicationOptions,
 };
 use coterie_core::{
-    ConsumerId, MemberId, NodeId, Primitive, PrimitiveKind, QueueId, RequestId, Revision, SessionId, TaskId, Term,
-    Token, version,
+    ConsumerId, MemberId, NodeId, Primitive, PrimitiveKind, QueueId, RequestId, Revision, SessionId, TERM_BITS, TaskId,
+    Term, Token, version,
 };
 
 /// Returns a log of one partition that exercises the primitives, with two sessions. Most commands succeed. The first
@@ -162,6 +162,31 @@ pub fn version_7_envelopes() -> Vec<Envelope> {
         Command::ExpireEntries,
         schedule("often", ScheduleOp::Delete),
         Command::CloseSession(session),
+    ];
+    requests(commands.into_iter())
+}
+
+/// Returns a log that ends amid a move of shards. The first command has revision 1, in generation 1.
+pub fn shard_envelopes() -> Vec<Envelope> {
+    let group = |op| Command::Group { name: "g".into(), op };
+    let (session, metadata, zone) = (SessionId(2), [].into(), String::new());
+    let join = group(GroupOp::JoinBrief { session, metadata, zone, presence: Presence::Stream, candidate: true });
+    let (first, second) = (MemberId(3), MemberId(4));
+    let take = |member, max| ShardOp::Take { member, count: 6, max, rebalance_delay_ms: Some(0) };
+    let fence = Fence { source: FenceSource::of_shard("data".into(), &"g".into(), 1), token: 5 };
+    let put = MapOp::Put { key: "key".into(), value: "7".into(), condition: Condition::Always };
+
+    let commands = [
+        Command::RaiseVersion(version::SHARDS),
+        Command::OpenSession { member: "pod-1".into(), incarnation: 1, ttl_ms: 5_000 },
+        join.clone(),
+        join,
+        group(GroupOp::Shards(take(first, None))),
+        group(GroupOp::Shards(take(second, Some(2)))),
+        group(GroupOp::Shards(ShardOp::Release { member: first, shards: vec![(5, Token(1 << TERM_BITS | 5))] })),
+        group(GroupOp::Shards(ShardOp::Rebalance)),
+        group(GroupOp::Evict { member: first, reason: "r".to_owned() }),
+        Command::FencedMap { name: "m".into(), fence, op: put },
     ];
     requests(commands.into_iter())
 }

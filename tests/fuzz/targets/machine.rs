@@ -70,6 +70,7 @@ fn seeds() -> Vec<Vec<u8>> {
         [role].into_iter().chain(parts).collect::<Vec<u8>>()
     };
     let alone = coterie_fuzz::envelopes().into_iter().map(|envelope| log(2, vec![envelope]));
-    let primitives = [coterie_fuzz::envelopes(), coterie_fuzz::version_7_envelopes()].map(|whole| log(2, whole));
+    let primitives = [coterie_fuzz::envelopes(), coterie_fuzz::version_7_envelopes(), coterie_fuzz::shard_envelopes()];
+    let primitives = primitives.map(|whole| log(2, whole));
     alone.chain(primitives).chain([log(1, coterie_fuzz::registry_commands())]).collect()
 }

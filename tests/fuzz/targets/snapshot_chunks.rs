@@ -51,6 +51,7 @@ fn seeds() -> Vec<Vec<u8>> {
     vec![
         of(Machine::new(3), Vec::new()),
         of(Machine::new(3), version_7),
+        of(Machine::new(1), coterie_fuzz::shard_envelopes()),
         of(Machine::new(3), coterie_fuzz::envelopes()),
         of(Machine::management(), coterie_fuzz::registry_commands()),
     ]

@@ -9,6 +9,7 @@ use super::group::{GroupEvent, GroupView};
 use super::lock::{LockEvent, LockView};
 use super::map::{MapEvent, MapView};
 use super::queue::{QueueEvent, QueueView};
+use super::shards::{ShardEvent, ShardsView};
 use crate::ids::{EventId, Primitive, Revision};
 
 /// The state of a primitive at one revision. A watch starts with it.
@@ -22,6 +23,8 @@ pub enum PrimitiveView {
     Lock(LockView),
     /// A task queue.
     Queue(QueueView),
+    /// Shards of a group.
+    Shards(ShardsView),
 }
 
 impl PrimitiveView {
@@ -32,6 +35,7 @@ impl PrimitiveView {
             Self::Map(view) => view.revision,
             Self::Lock(view) => view.revision,
             Self::Queue(view) => view.revision,
+            Self::Shards(view) => view.revision,
         }
     }
 
@@ -40,7 +44,7 @@ impl PrimitiveView {
         let at = EventId { revision: self.revision(), ordinal: u32::MAX };
         match self {
             Self::Group(view) => view.last_event.max(at),
-            Self::Map(_) | Self::Lock(_) | Self::Queue(_) => at,
+            Self::Map(_) | Self::Lock(_) | Self::Queue(_) | Self::Shards(_) => at,
         }
     }
 }
@@ -79,6 +83,11 @@ impl Event {
                 | QueueEvent::DeliveredOnSchedule(delivery, _)
                 | QueueEvent::DeliveredWithDetails(delivery, _),
             ) => delivery.value.len(),
+            EventKind::Shards(event) => {
+                let metadata = event.members.iter().flat_map(|member| &member.metadata);
+                let metadata_bytes: usize = metadata.map(|(key, value)| key.len() + value.len()).sum();
+                size_of_val(&event.changes[..]) + size_of_val(&event.members[..]) + metadata_bytes
+            }
             EventKind::Queue(QueueEvent::Settled { task: _, result }) => result.bytes(),
             EventKind::Group(_) | EventKind::Map(MapEvent::Dropped) | EventKind::Lock(_) | EventKind::Queue(_) => 0,
         };
@@ -97,4 +106,6 @@ pub enum EventKind {
     Lock(LockEvent),
     /// In a task queue.
     Queue(QueueEvent),
+    /// In the shards of a group. Only their own scopes include it, so no earlier release receives it.
+    Shards(Box<ShardEvent>),
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::terms::Absence;
-use crate::ids::{EventId, GroupName, MemberId, MemberName, Revision, SessionId, Term};
+use crate::ids::{EventId, GroupName, MemberId, MemberName, Revision, SessionId, Term, Token};
 use crate::version;
 
 /// A change of one group.
@@ -71,7 +71,7 @@ pub enum GroupOp {
         /// Reported in the event.
         reason: String,
     },
-    /// Removes a member. A leader is asked to release first (D16), and is removed when it has.
+    /// Removes a member. A leader or an owner of shards is asked to release first (D16), and is removed when it has.
     Evict {
         /// The group member.
         member: MemberId,
@@ -112,12 +112,15 @@ pub enum GroupOp {
         /// The reason in the event.
         reason: String,
     },
+    /// Changes the group's shards.
+    Shards(ShardOp),
 }
 
 impl GroupOp {
     /// Returns the machine version that introduced this operation.
     pub(super) fn version(&self) -> u32 {
         match self {
+            Self::Shards(ShardOp::Take { .. } | ShardOp::Release { .. } | ShardOp::Rebalance) => version::SHARDS,
             Self::StepDownOwn { .. } => version::TENANTS,
             Self::LeaveAbsent { .. } => version::TERM_HISTORY,
             Self::JoinBrief { .. } => version::BRIEF_JOINS,
@@ -135,6 +138,31 @@ impl GroupOp {
             | Self::SetCandidate { .. } => version::FIRST,
         }
     }
+}
+
+/// A change of a group's shards.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ShardOp {
+    /// Lets a member take shards, or changes its maximum.
+    Take {
+        /// The group member.
+        member: MemberId,
+        /// The number of the group's shards. The first command fixes it; another is `exists_differently`.
+        count: u32,
+        /// The most shards that the member accepts. It is asked to release those beyond.
+        max: Option<u32>,
+        /// Replaces the group's rebalance delay.
+        rebalance_delay_ms: Option<u64>,
+    },
+    /// Reports that a member has stopped acting on shards, and grants them anew. Ignores those that it does not own.
+    Release {
+        /// The group member.
+        member: MemberId,
+        /// The shards, each with the token of its grant.
+        shards: Vec<(u32, Token)>,
+    },
+    /// Requests shards for the members whose rebalance delay has passed. The partition's leader proposes it.
+    Rebalance,
 }
 
 /// How a sidecar detects that a group member's application is alive (D20).

@@ -11,6 +11,7 @@ use super::lock::LockView;
 use super::map::EntryPage;
 use super::queue::{DeadLetterPage, Delivery, DeliveryDetails, DueTime, QueueStatus, TaskStatus, WaitingTaskPage};
 use super::schedule::SchedulePage;
+use super::shards::{ShardSelection, ShardsView};
 use super::terms::TermRecord;
 use super::transaction::Lifetime;
 use crate::ids::{
@@ -117,6 +118,13 @@ pub enum Query {
     NonCanonicalNames,
     /// The recent terms of a group; `group_unknown` if there is none. Needs machine version 10.
     Terms(GroupName),
+    /// Shards of a group; `group_unknown` if there is no such group. Needs machine version 12.
+    Shards {
+        /// The group.
+        group: GroupName,
+        /// The shards to read.
+        selection: ShardSelection,
+    },
 }
 
 /// The result of a query.
@@ -168,6 +176,8 @@ pub enum QueryResult {
     HeldTasksWithDetails(Vec<(Delivery, DeliveryDetails)>),
     /// The recent terms of a group, the oldest first.
     Terms(Vec<TermRecord>),
+    /// Shards of a group.
+    Shards(Box<ShardsView>),
 }
 
 impl QueryResult {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{ConsumerId, EventId, MemberId, Revision, SessionId, TaskId};
+use crate::ids::{ConsumerId, EventId, MemberId, Revision, SessionId, TaskId, Token};
 use crate::version;
 
 /// A change of one task queue.
@@ -77,6 +77,8 @@ pub enum QueueOp {
         /// Each task with its attempt number.
         attempts: BTreeSet<(TaskId, u32)>,
     },
+    /// Like [`QueueOp::Submit`], at the end of the sequence with this name.
+    SubmitInSequence(Box<Submission>, Arc<str>),
 }
 
 impl QueueOp {
@@ -87,6 +89,7 @@ impl QueueOp {
             | Self::ConsumeWithDetails { .. }
             | Self::Working { .. } => version::DELIVERY_DETAILS,
             Self::Settle { settlement: Settlement::Delayed { .. }, .. } | Self::Disconnect(_) => version::BEGUN_TASKS,
+            Self::SubmitInSequence(..) => version::SEQUENCES,
             Self::Cancel(_) => version::CANCELLED_TASKS,
             Self::MarkRead(_) => version::UNREAD_RESULTS,
             Self::Submit(_)
@@ -291,6 +294,20 @@ pub struct Delivery {
     pub attempt: u32,
     /// The payload.
     pub value: Bytes,
+    /// The task's sequence. It is one of the [`super::SequenceFields`].
+    #[serde(skip)]
+    pub sequence: Option<Arc<TaskSequence>>,
+}
+
+/// The sequence of a task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskSequence {
+    /// The name of the sequence.
+    pub name: Arc<str>,
+    /// The fencing token of the task's last delivery; 0 before the first. It rises with every delivery in the sequence.
+    pub token: Token,
+    /// Whether an earlier task of the sequence has not ended.
+    pub is_blocked: bool,
 }
 
 /// What a consumer learns beside a [`Delivery`]. The numbers are 0 for a consumer of [`QueueOp::Consume`].
@@ -371,8 +388,11 @@ pub struct QueueStatus {
     pub dead: u64,
     /// Consumers.
     pub consumers: u64,
-    /// When the oldest ready task was submitted, by the leader's clock, in Unix milliseconds; 0 if none is ready.
+    /// When the longest-ready task was submitted, by the leader's clock, in Unix milliseconds; 0 if none is ready.
     pub oldest_ms: u64,
+    /// Tasks that wait only for an earlier task of their sequence. It is one of the [`super::SequenceFields`].
+    #[serde(skip)]
+    pub blocked: u64,
 }
 
 /// The status of a task.
@@ -403,6 +423,9 @@ pub struct DeadLetter {
     pub reason: String,
     /// The group member that it was addressed to.
     pub member: Option<MemberId>,
+    /// The task's sequence. It is one of the [`super::SequenceFields`].
+    #[serde(skip)]
+    pub sequence: Option<Arc<TaskSequence>>,
 }
 
 /// One page of a queue's dead letters.
@@ -431,6 +454,9 @@ pub struct WaitingTask {
     pub member: Option<MemberId>,
     /// When it was submitted, by the leader's clock, in Unix milliseconds.
     pub submitted_ms: u64,
+    /// The task's sequence. It is one of the [`super::SequenceFields`].
+    #[serde(skip)]
+    pub sequence: Option<Arc<TaskSequence>>,
 }
 
 /// One page of a queue's waiting tasks.

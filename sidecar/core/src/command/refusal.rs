@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::code::{ErrorCode, Rejection};
-use crate::ids::PartitionGroupName;
+use crate::ids::{GroupName, PartitionGroupName};
 
 /// Why the state machine has rejected a command for good.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,17 +24,73 @@ pub enum Refusal {
         /// The default that it has.
         partition_group: PartitionGroupName,
     },
+    /// A member names another number of shards than its group has.
+    OtherShardCount {
+        /// The group.
+        group: GroupName,
+        /// The member's number.
+        requested: u32,
+        /// The group's number.
+        fixed: u32,
+    },
+    /// A map has seen a newer token of the writer's shard.
+    StaleShard {
+        /// The group.
+        group: GroupName,
+        /// The shard.
+        shard: u32,
+        /// The writer's token.
+        token: u64,
+        /// The newer one.
+        seen: u64,
+    },
+    /// A broadcast task names a sequence.
+    BroadcastInSequence,
+    /// A later delivery in the fence's sequence has written the entry.
+    StaleSequenceToken {
+        /// The entry's key.
+        key: String,
+        /// The token of the fence.
+        token: u64,
+        /// The token in the entry.
+        seen: u64,
+    },
 }
 
 impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
         match refusal {
+            Refusal::OtherShardCount { group, requested, fixed } => {
+                let message = format!(
+                    "shards: is {requested}, and group `{group}` has {fixed}, which is fixed because it decides each key's \
+                     shard; use {fixed}, or stop all members and delete the group"
+                );
+                Self::new(ErrorCode::ExistsDifferently, message)
+            }
+            Refusal::StaleShard { group, shard, token, seen } => {
+                let message = format!(
+                    "fence: carries {token} of shard {shard} of group `{group}`, and the map has seen {seen}: the shard \
+                     has a later owner; stop working on it"
+                );
+                Self::new(ErrorCode::StaleTerm, message)
+            }
             Refusal::SecondDefault { namespace, partition_group } => {
                 let message = format!(
                     "clients: the namespace `{namespace}` has the default partition group `{partition_group}` already; \
                      remove `default` from its rule there first"
                 );
                 Self::new(ErrorCode::ExistsDifferently, message)
+            }
+            Refusal::BroadcastInSequence => Self::new(
+                ErrorCode::InvalidArgument,
+                "sequence: is given together with `everyone`, whose copies run side by side; submit a task for each `member`",
+            ),
+            Refusal::StaleSequenceToken { key, token, seen } => {
+                let message = format!(
+                    "fence: carries {token}, and `{key}` was written with {seen} of the same sequence: a later attempt or \
+                     task has started; stop working on this one"
+                );
+                Self::new(ErrorCode::StaleTerm, message)
             }
             Refusal::DeletionWithTaskFence { key } => {
                 let what = key.map_or("a map".to_owned(), |key| format!("`{key}`"));

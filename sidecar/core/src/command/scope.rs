@@ -3,14 +3,14 @@
 use super::event::{Event, EventKind};
 use super::group::GroupEvent;
 use super::map::MapEvent;
-use crate::ids::{MemberName, Token};
+use crate::ids::{MemberId, MemberName, Token};
 
 /// The part of a primitive that a watch follows. A watcher may be sent more, as members of earlier releases do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WatchScope {
-    /// Everything.
+    /// Everything but a group's shards.
     Whole,
-    /// Everything, from the partition's leader.
+    /// The same, from the partition's leader.
     WholeFromLeader,
     /// Of a map: the keys that start with this text.
     Prefix(String),
@@ -20,6 +20,10 @@ pub enum WatchScope {
     Sidecar(MemberName),
     /// Of a lock: the request with this token.
     Token(Token),
+    /// Of a group: its shards and its deletion.
+    Shards,
+    /// Of a group: the shards of this member, and its deletion.
+    ShardsOf(MemberId),
 }
 
 impl WatchScope {
@@ -32,18 +36,29 @@ impl WatchScope {
     pub fn prefix(&self) -> &str {
         match self {
             Self::Prefix(prefix) => prefix,
-            Self::Whole | Self::WholeFromLeader | Self::Election | Self::Sidecar(_) | Self::Token(_) => "",
+            Self::Whole
+            | Self::WholeFromLeader
+            | Self::Election
+            | Self::Sidecar(_)
+            | Self::Token(_)
+            | Self::Shards
+            | Self::ShardsOf(_) => "",
         }
     }
 
     /// Returns whether the scope is so small or so urgent that its watch should share the connection of the session's keep-alives.
     pub fn prefers_leader(&self) -> bool {
-        matches!(self, Self::WholeFromLeader | Self::Election | Self::Sidecar(_) | Self::Token(_))
+        matches!(self, Self::WholeFromLeader | Self::Election | Self::Sidecar(_) | Self::Token(_) | Self::ShardsOf(_))
     }
 
     /// Returns whether an event may concern this scope. Any event of a group may concern a sidecar: few name one.
     pub fn may_include(&self, event: &Event) -> bool {
         match (self, &event.kind) {
+            (Self::ShardsOf(member), EventKind::Shards(shards)) => {
+                shards.changes.iter().any(|change| change.concerns(*member))
+            }
+            (_, EventKind::Shards(_)) => *self == Self::Shards,
+            (Self::Shards | Self::ShardsOf(_), kind) => *kind == EventKind::Group(GroupEvent::Deleted),
             (Self::Prefix(prefix), EventKind::Map(change)) => {
                 *change == MapEvent::Dropped || change.changes().any(|(key, _)| key.starts_with(prefix))
             }
@@ -56,12 +71,15 @@ impl WatchScope {
         }
     }
 
-    /// Removes the keys outside this scope from an event of several keys.
+    /// Removes the keys or shards outside this scope from an event of several.
     pub fn narrow_event(&self, mut event: Event) -> Event {
         if let EventKind::Map(MapEvent::Changed(changes)) = &mut event.kind {
             changes.retain(|(key, _)| key.starts_with(self.prefix()));
         } else if let EventKind::Map(MapEvent::Expired(keys)) = &mut event.kind {
             keys.retain(|key| key.starts_with(self.prefix()));
+        } else if let (Self::ShardsOf(member), EventKind::Shards(shards)) = (self, &mut event.kind) {
+            shards.changes.retain(|change| change.concerns(*member));
+            shards.members.clear();
         }
         event
     }

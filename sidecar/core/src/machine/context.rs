@@ -1,7 +1,7 @@
 //! The context of the command that is being applied.
 
 use crate::command::{Event, EventKind};
-use crate::ids::{EventId, Primitive, Revision};
+use crate::ids::{EventId, Primitive, Revision, Term};
 
 /// The context of the command that is being applied.
 #[derive(Debug)]
@@ -9,6 +9,8 @@ pub(super) struct ApplyContext {
     /// The machine version whose rules apply.
     pub(super) version: u32,
     pub(super) revision: Revision,
+    /// The partition's term floor, which has the generation of its tokens.
+    pub(super) term_floor: Term,
     /// The latest wall-clock time of any leader, in Unix milliseconds.
     pub(super) now_ms: u64,
     /// The wall-clock time of the leader that proposed the command.

@@ -16,8 +16,12 @@ pub(super) struct Overhead {
 impl Overhead {
     /// An entry of a map or of metadata, or a name in the registry.
     pub(super) const ENTRY: Self = Self { memory_bytes: 200, snapshot_bytes: 16 };
+    /// A shard, or its token in a map.
+    pub(super) const SHARD: Self = Self { memory_bytes: 64, snapshot_bytes: 24 };
     /// The lifetime of a map entry, with its indexes.
     pub(super) const LIFETIME: Self = Self { memory_bytes: 240, snapshot_bytes: 32 };
+    /// The position of a task in its sequence, with its index.
+    pub(super) const SEQUENCE: Self = Self { memory_bytes: 240, snapshot_bytes: 40 };
     /// A task, a result, a session, a fence, or a holder or waiter of a lock.
     pub(super) const RECORD: Self = Self { memory_bytes: 400, snapshot_bytes: 64 };
     /// The stored result of a request. Only later writes remove it, so its memory must not cause their rejection.

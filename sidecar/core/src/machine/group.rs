@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::assignment::Assignment;
 use super::context::ApplyContext;
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
@@ -13,6 +14,7 @@ use crate::ids::{EventId, GroupName, MemberId, Revision, SessionId, Term};
 use crate::validate;
 
 mod commands;
+mod shards;
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +79,9 @@ pub(super) struct Group {
     pub(super) candidates: ChunkedMap<CandidateRank, ()>,
     /// Before the first event, this is ordinal 0 of the revision that created the group.
     pub(super) last_event: EventId,
+    /// Set once a member takes shards. A snapshot stores them as separate parts.
+    #[serde(skip)]
+    pub(super) shards: Option<Box<Assignment>>,
 }
 
 /// Returns `group_unknown`.
@@ -97,12 +102,13 @@ impl Group {
             members: ChunkedMap::default(),
             candidates: ChunkedMap::default(),
             last_event: EventId { revision: context.revision, ordinal: 0 },
+            shards: None,
         }
     }
 
-    /// Returns whether the group has neither members nor settings.
+    /// Returns whether the group has neither members nor settings. The number of its shards is a setting.
     pub(super) fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.config == GroupConfig::default()
+        self.members.is_empty() && self.config == GroupConfig::default() && self.shards.is_none()
     }
 
     /// Returns the group's key in the index of empty groups, if it belongs there.
@@ -155,7 +161,7 @@ impl Group {
         }
     }
 
-    /// Removes members, then elects a new leader if the old one was among them.
+    /// Removes members, then elects a new leader if the old one was among them, and grants their shards.
     pub(super) fn remove(&mut self, context: &mut ApplyContext, leaving: &BTreeSet<MemberId>, reason: &LeaveReason) {
         for member in leaving {
             if let Some(removed) = self.members.remove(member) {
@@ -171,6 +177,7 @@ impl Group {
             self.vacate(context);
             self.elect(context);
         }
+        self.reassign(context, |shards| leaving.iter().for_each(|member| shards.remove(*member)));
     }
 
     pub(super) fn member(&mut self, id: MemberId) -> Result<&mut Member, Rejection> {
@@ -242,6 +249,7 @@ impl Group {
         member.view.metadata.clone_from(metadata);
         let view = member.view.clone();
         self.emit(context, GroupEvent::Updated(view));
+        self.report_owner(context, id);
         Ok(())
     }
 }

@@ -25,6 +25,7 @@ use crate::validate;
 
 mod commands;
 mod lifetimes;
+mod shard_fences;
 mod transactions;
 
 use lifetimes::LifetimeIndex;
@@ -35,6 +36,9 @@ const MAPS_PER_SWEEP: usize = 10_000;
 const SAMPLED_ENTRIES: usize = 1_000;
 
 const _: () = assert!(MAPS_MAX.is_multiple_of(MAPS_PER_SWEEP));
+
+/// The highest token seen of each shard of one group.
+pub(super) type ShardTokens = ChunkedMap<u32, u64>;
 
 /// A map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +51,9 @@ pub(super) struct Map {
     last_event: EventId,
     /// The highest fencing token seen from each source (D19). They are removed only with the map.
     fences: BTreeMap<FenceSource, u64>,
+    /// By group, which is also in `fences`. A snapshot stores them as separate parts.
+    #[serde(skip)]
+    shard_fences: BTreeMap<FenceSource, ShardTokens>,
     /// The lifetimes of the entries that end, kept apart so that other entries cost nothing more. A snapshot stores them
     /// as separate parts.
     #[serde(skip)]
@@ -60,6 +67,7 @@ pub(super) struct Maps {
     entries: usize,
     bytes: usize,
     fences: usize,
+    shard_fences: usize,
     lifetimes: LifetimeIndex,
 }
 
@@ -69,6 +77,7 @@ impl Maps {
         self.entries += map.entries.len();
         self.bytes += bytes(&map.entries);
         self.fences += map.fences.len();
+        self.shard_fences += map.shard_fence_count();
         map.lifetimes.iter().for_each(|(key, lifetime)| self.lifetimes.insert(&map.primitive.name, key, lifetime));
         self.by_name.push(name, map).then_some(())
     }
@@ -76,6 +85,7 @@ impl Maps {
     pub(super) fn measure(&self, total: &mut Footprint) {
         total.add(Overhead::ENTRY, self.entries, self.bytes);
         total.add(Overhead::RECORD, self.fences, 0);
+        total.add(Overhead::SHARD, self.shard_fences, 0);
         total.add(Overhead::LIFETIME, self.lifetimes.len(), 0);
         self.by_name.values().for_each(|map| map.measure_name(total));
     }
@@ -187,6 +197,7 @@ impl Maps {
         self.clear(context, name)?;
         if let Some(map) = self.by_name.remove(name) {
             self.fences -= map.fences.len();
+            self.shard_fences -= map.shard_fence_count();
         }
         Ok(Reply::Done)
     }
@@ -265,7 +276,14 @@ impl MapTotals {
 impl Map {
     fn new(name: &MapName) -> Self {
         let (entries, last_event, fences) = (Entries::default(), EventId::default(), BTreeMap::new());
-        Self { primitive: name.into(), entries, last_event, fences, lifetimes: ChunkedMap::default() }
+        Self {
+            primitive: name.into(),
+            entries,
+            last_event,
+            fences,
+            shard_fences: BTreeMap::new(),
+            lifetimes: ChunkedMap::default(),
+        }
     }
 
     pub(super) fn is_unused(&self) -> bool {
@@ -278,6 +296,7 @@ impl Map {
         let sampled_bytes: usize = self.entries.iter().step_by(step).map(|(key, entry)| entry.bytes(key)).sum();
         total.add(Overhead::ENTRY, self.entries.len(), sampled_bytes * step);
         total.add(Overhead::RECORD, self.fences.len(), 0);
+        total.add(Overhead::SHARD, self.shard_fence_count(), 0);
         total.add(Overhead::LIFETIME, self.lifetimes.len(), 0);
         self.measure_name(total);
     }

@@ -9,6 +9,7 @@
 //!                         │
 //!                         ├─► sessions ── a session ends ──┐
 //!                         ├─► group ◄──────────────────────┘ its group members leave
+//!                         │     ├─► assignment ── the owners of shards
 //!                         │     └─► election ── terms, leaders, releases
 //!                         ├─► lock  ◄── its lock requests are released
 //!                         ├─► queue ◄── the tasks of its consumers are redelivered
@@ -57,6 +58,7 @@ use crate::limits::TIME_LOST_MS_MAX;
 use crate::registry::ClusterRegistry;
 use crate::version::{self, MACHINE_VERSION};
 
+mod assignment;
 mod context;
 mod dedup;
 mod election;
@@ -74,6 +76,7 @@ mod request_fingerprint;
 mod schedules;
 mod scoped_view;
 mod sessions;
+mod shard_index;
 pub mod snapshot;
 mod term_history;
 mod timeline;
@@ -88,6 +91,7 @@ pub use group::PendingRelease;
 pub use ownership::{ClaimRef, Ownership};
 pub use schedules::ScheduleId;
 pub use sessions::SessionView;
+pub use shard_index::ShardStatus;
 pub use timeline::is_attempt_before;
 
 use context::ApplyContext;
@@ -98,6 +102,7 @@ use map::Maps;
 use queue::partition::Queues;
 use schedules::Schedules;
 use sessions::{Session, Sessions};
+use shard_index::ShardIndex;
 use term_history::TermHistories;
 
 /// The result of applying one command.
@@ -139,6 +144,7 @@ pub struct Machine {
     releasing: BTreeMap<GroupName, PendingRelease>,
     /// An index of the groups without members and settings, by their last event; not in a snapshot.
     empty_groups: BTreeSet<(Revision, GroupName)>,
+    shard_index: ShardIndex,
     term_histories: TermHistories,
     maps: Maps,
     locks: ChunkedMap<LockName, Arc<Lock>>,
@@ -193,6 +199,7 @@ impl Machine {
             groups: ChunkedMap::default(),
             releasing: BTreeMap::new(),
             empty_groups: BTreeSet::new(),
+            shard_index: ShardIndex::default(),
             term_histories: TermHistories::default(),
             maps: Maps::default(),
             locks: ChunkedMap::default(),
@@ -249,6 +256,7 @@ impl Machine {
         let mut context = ApplyContext {
             version: self.version,
             revision,
+            term_floor: self.term_floor,
             now_ms: self.now_ms,
             proposed_ms,
             time_ms: self.time_ms,
@@ -391,11 +399,12 @@ impl Machine {
                     group.members.contains_key(member)
                 }
                 GroupOp::Evict { member, reason: _ } => {
-                    group.members.contains_key(member) && group.leader != Some(*member)
+                    group.members.contains_key(member) && group.leader != Some(*member) && !group.owns_shards(*member)
                 }
                 GroupOp::Release(term) | GroupOp::ReleaseTimedOut(term) => {
                     group.term == *term && group.leader.is_some()
                 }
+                GroupOp::Shards(op) => group.gives_up_shards(op),
                 GroupOp::Delete => true,
                 GroupOp::Create { .. }
                 | GroupOp::Configure { .. }

@@ -22,6 +22,7 @@ impl Machine {
             Query::Revision => {}
             Query::Group(_)
             | Query::Terms(_)
+            | Query::Shards { .. }
             | Query::Groups
             | Query::Entry { .. }
             | Query::Entries { .. }
@@ -43,6 +44,10 @@ impl Machine {
                 validate::name("group", name.as_str())?;
                 let view = self.group(name).ok_or_else(|| group::unknown(name))?;
                 Ok(QueryResult::Group(Box::new(view)))
+            }
+            Query::Shards { group, selection } => {
+                let found = self.groups.get(group).ok_or_else(|| group::unknown(group))?;
+                Ok(QueryResult::Shards(Box::new(found.shards_view(selection, self.revision))))
             }
             Query::Terms(name) if !self.groups.contains_key(name) => Err(group::unknown(name)),
             Query::Terms(name) => Ok(QueryResult::Terms(self.recent_terms(name).to_vec())),

@@ -16,6 +16,8 @@
 //! A task may be addressed to one group member, or broadcast to all. Each member then gets a copy, which is an ordinary
 //! task, and the results are published together ([`addressed`]).
 //!
+//! A task may belong to a sequence, and then waits for the earlier tasks of that ([`sequences`]).
+//!
 //! Only a task that its consumer has begun ([`deliveries`]) uses up hold time and [`attempts`]. Its result is published
 //! in an event and kept for its producer ([`results`]).
 
@@ -30,10 +32,10 @@ use super::context::ApplyContext;
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
-    AwaitMode, Delivery, DeliveryDetails, DueTime, EventKind, MemberResult, QueueEvent, QueueStatus, Settlement,
-    TaskResult, TaskStatus, TaskTimes,
+    AwaitMode, Delivery, DeliveryDetails, DueTime, EventKind, MemberResult, QueueEvent, Settlement, TaskResult,
+    TaskStatus, TaskTimes,
 };
-use crate::ids::{ConsumerId, EventId, MemberId, QueueId, TaskId};
+use crate::ids::{ConsumerId, EventId, MemberId, QueueId, Revision, TaskId};
 use crate::limits::{DELIVERIES_PER_COMMAND_MAX, HELD_BYTES_MAX};
 use crate::{validate, version};
 
@@ -48,6 +50,7 @@ mod keys;
 pub(super) mod partition;
 mod progress;
 mod results;
+mod sequences;
 mod timers;
 mod waiting;
 
@@ -57,6 +60,8 @@ pub(super) use deliveries::Deliveries;
 use keys::Keys;
 pub(super) use results::Unread;
 use results::{ResultSizes, Results};
+pub(super) use sequences::SequencePosition;
+use sequences::Sequences;
 
 /// A task that is not complete, or a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,8 +127,8 @@ enum TaskState {
 }
 
 impl Task {
-    fn rank(&self, id: TaskId) -> TaskRank {
-        (self.member, u8::MAX - self.priority, id)
+    fn rank(&self, id: TaskId, turn: Revision) -> TaskRank {
+        (self.member.unwrap_or(ANYONE), u8::MAX - self.priority, turn, id)
     }
 
     fn status(&self) -> TaskStatus {
@@ -186,7 +191,7 @@ pub(super) struct Queue {
     /// The timers of tasks, earliest first.
     #[serde(skip)]
     timers: ChunkedMap<(u64, TaskId), ()>,
-    /// The size of the task values, last errors, dead-letter reasons and partial broadcast results.
+    /// The size of the task values, sequence names, last errors, dead-letter reasons and partial broadcast results.
     #[serde(skip)]
     bytes: usize,
     /// The slots reserved for the results of broadcast copies. Each counts as one task.
@@ -203,10 +208,18 @@ pub(super) struct Queue {
     /// The reason of the last failed attempt, of each task that is retried.
     #[serde(skip)]
     pub(super) last_errors: ChunkedMap<TaskId, String>,
+    #[serde(skip)]
+    pub(super) sequences: Sequences,
+    /// The tasks that are not in `ready` only because of their sequences.
+    #[serde(skip)]
+    blocked: usize,
 }
 
-/// The sort key of a ready task: by addressee, then highest priority first, then in submission order.
-type TaskRank = (Option<MemberId>, u8, TaskId);
+/// The sort key of a ready task: by addressee, then highest priority first, then by its [turn](Sequences::turn).
+type TaskRank = (MemberId, u8, Revision, TaskId);
+
+/// The addressee in the rank of a task for any consumer. No member has this ID.
+const ANYONE: MemberId = MemberId(0);
 
 /// A queue's share of the quantities that are limited per partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -255,7 +268,10 @@ impl Queue {
         let task = self.tasks.get(&task_id).expect("an indexed task exists");
         let (member, is_dead) = (task.member, matches!(task.state, TaskState::Dead(_)));
         match task.state {
-            TaskState::Ready => _ = self.ready.insert(task.rank(task_id), ()),
+            TaskState::Ready => match self.sequences.turn(task_id) {
+                Some(turn) => _ = self.ready.insert(task.rank(task_id, turn), ()),
+                None => self.blocked += 1,
+            },
             TaskState::Dead(ref reason) => {
                 self.bytes += reason.len();
                 self.dead.insert(task_id, ());
@@ -280,7 +296,10 @@ impl Queue {
         let task = self.tasks.get(&task_id).expect("an indexed task exists");
         let member = task.member;
         match task.state {
-            TaskState::Ready => _ = self.ready.remove(&task.rank(task_id)),
+            TaskState::Ready => match self.sequences.turn(task_id) {
+                Some(turn) => _ = self.ready.remove(&task.rank(task_id, turn)),
+                None => self.blocked -= 1,
+            },
             TaskState::Dead(ref reason) => {
                 self.bytes -= reason.len();
                 self.dead.remove(&task_id);
@@ -313,12 +332,13 @@ impl Queue {
         self.index_task(task_id);
     }
 
-    /// Removes a task that no consumer holds.
+    /// Removes a task that no consumer holds, and that has left its sequence.
     fn remove(&mut self, task_id: TaskId) -> Option<Task> {
         self.unindex_task(task_id);
         let task = self.tasks.remove(&task_id)?;
         self.bytes -= task.value.len();
         self.due_times.remove(&task_id);
+        self.forget_sequence(task_id);
         self.forget_last_error(task_id);
         Some(task)
     }
@@ -368,7 +388,7 @@ impl Queue {
             let requeued_by = self.tasks.get(task_id).and_then(|task| task.requeued_by);
             self.available.iter().find(|consumer| Some(*consumer) != requeued_by)
         };
-        let ready = || self.ready.keys().take_while(|(member, ..)| member.is_none()).map(|(.., task_id)| *task_id);
+        let ready = || self.ready.keys().take_while(|(member, ..)| *member == ANYONE).map(|(.., task_id)| *task_id);
         let head = ready().next()?;
         let suited = ready().take(REQUEUE_SCAN_MAX).filter_map(|task_id| Some((task_id, is_for(&task_id)?))).next();
         suited
@@ -389,7 +409,9 @@ impl Queue {
         let task = self.tasks.get_mut(&task_id).expect("a ready task exists");
         task.attempts += 1;
         let bytes = task.value.len();
-        let delivery = Delivery { consumer, task: task_id, attempt: task.attempts, value: task.value.clone() };
+        let sequence = self.sequences.issue_token(context, task_id);
+        let delivery =
+            Delivery { consumer, task: task_id, attempt: task.attempts, value: task.value.clone(), sequence };
         self.set_state(task_id, TaskState::Held { by: consumer, until_ms: 0 });
         self.update_consumer(consumer, |consumer| {
             consumer.held.insert(task_id);
@@ -438,6 +460,7 @@ impl Queue {
     fn dead_letter(&mut self, context: &mut ApplyContext, id: &QueueId, task_id: TaskId, reason: String) {
         self.forget_last_error(task_id);
         self.set_state(task_id, TaskState::Dead(reason.clone()));
+        self.leave_sequence(context, task_id);
         let task = self.tasks.get_mut(&task_id).expect("a dead letter is kept");
         let (awaits, member) = (task.awaits, task.member);
         if task_id.is_copy() {
@@ -510,6 +533,7 @@ impl Queue {
             }
             Settlement::Done(reply) => {
                 self.unassign(context, task_id);
+                self.leave_sequence(context, task_id);
                 if let Some(task) = self.remove(task_id).filter(|task| task.awaits != AwaitMode::Nothing) {
                     self.complete(context, id, task_id, task.member, task.awaits, MemberResult::Done(reply.clone()));
                 }
@@ -539,25 +563,6 @@ impl Queue {
             self.consumers.iter().any(|(id, consumer)| consumer.has_capacity() && suits(id, consumer))
         };
         self.ready.keys().filter_map(|(.., task_id)| self.tasks.get(task_id)).any(could)
-    }
-
-    fn status(&self) -> QueueStatus {
-        let count = |count: usize| count as u64;
-        // Visit the first task of each priority of each addressee.
-        let first = |from: TaskRank| self.ready.iter_from(&from).next().map(|(rank, ())| *rank);
-        let after = |(member, priority, _): &TaskRank| match priority.checked_add(1) {
-            Some(next) => first((*member, next, TaskId(0))),
-            None => first((Some(MemberId(member.map_or(0, |member| member.0).checked_add(1)?)), 0, TaskId(0))),
-        };
-        let oldest = std::iter::successors(first((None, 0, TaskId(0))), after).map(|(.., id)| id).min();
-        QueueStatus {
-            ready: count(self.ready.len()),
-            delayed: count(self.delayed),
-            held: count(self.tasks.len() - self.ready.len() - self.dead.len() - self.delayed),
-            dead: count(self.dead.len()),
-            consumers: count(self.consumers.len()),
-            oldest_ms: oldest.and_then(|id| self.tasks.get(&id)).map_or(0, |task| task.submitted_ms),
-        }
     }
 }
 

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use crate::command::{
     Addressee, AwaitMode, Command, Condition, DeadLetterSelection, EntryChange, Expectation, Fence, GroupOp, LockOp,
     MapOp, MissedPolicy, QueueOp, Recurrence, RegistryOp, ReplicaMove, RestoreOp, ScheduleOp, ScheduleSpec, Settlement,
-    Submission,
+    ShardOp, Submission,
 };
 use crate::hash::{FNV_64_OFFSET_BASIS, FNV_64_PRIME, words};
 use crate::ids::{MemberName, NodeId, PartitionId, Term};
@@ -144,6 +144,14 @@ fn group(hash: Fingerprint, op: &GroupOp) -> Fingerprint {
         GroupOp::Promote { member, reason: _ } => hash.word(10).word(member.0),
         GroupOp::Evict { member, reason: _ } => hash.word(11).word(member.0),
         GroupOp::SetCandidate { member, candidate } => hash.word(12).word(member.0).word((*candidate).into()),
+        GroupOp::Shards(ShardOp::Take { member, count, max, rebalance_delay_ms }) => {
+            let options = [max.map(u64::from), *rebalance_delay_ms].map(|option| option.unwrap_or(u64::MAX));
+            hash.words([13, member.0, (*count).into()]).words(options)
+        }
+        GroupOp::Shards(ShardOp::Release { member, shards }) => {
+            hash.words([14, member.0]).words(shards.iter().flat_map(|(shard, token)| [(*shard).into(), token.0]))
+        }
+        GroupOp::Shards(ShardOp::Rebalance) => hash.word(15),
     }
 }
 
@@ -207,22 +215,26 @@ fn lock(hash: Fingerprint, op: &LockOp) -> Fingerprint {
     }
 }
 
+fn submission(hash: Fingerprint, task: &Submission) -> Fingerprint {
+    let Submission { to, value, priority, attempts_max, awaits, times, key } = task;
+    let to = match to {
+        Addressee::Anyone => 0,
+        Addressee::Member(member) => member.0,
+        Addressee::Everyone => u64::MAX,
+    };
+    let awaits = match awaits {
+        AwaitMode::Nothing => 0,
+        AwaitMode::Completion => 1,
+        AwaitMode::Reply => 2,
+    };
+    let hash = hash.word(1).text(key).word(to).words([times.delay_ms, times.retention_ms, times.hold_ms]);
+    hash.bytes(value).word((*priority).into()).word((*attempts_max).into()).word(awaits)
+}
+
 fn queue(hash: Fingerprint, op: &QueueOp) -> Fingerprint {
     match op {
-        QueueOp::Submit(Submission { to, value, priority, attempts_max, awaits, times, key }) => {
-            let to = match to {
-                Addressee::Anyone => 0,
-                Addressee::Member(member) => member.0,
-                Addressee::Everyone => u64::MAX,
-            };
-            let awaits = match awaits {
-                AwaitMode::Nothing => 0,
-                AwaitMode::Completion => 1,
-                AwaitMode::Reply => 2,
-            };
-            let hash = hash.word(1).text(key).word(to).words([times.delay_ms, times.retention_ms, times.hold_ms]);
-            hash.bytes(value).word((*priority).into()).word((*attempts_max).into()).word(awaits)
-        }
+        QueueOp::Submit(task) => submission(hash, task),
+        QueueOp::SubmitInSequence(task, sequence) => submission(hash.word(14).text(sequence), task),
         QueueOp::Consume { session: _, member } | QueueOp::ConsumeWithDetails { session: _, member } => {
             hash.word(2).word(member.map_or(0, |member| member.0))
         }

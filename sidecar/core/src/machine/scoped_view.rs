@@ -1,16 +1,22 @@
 //! Views of a part of a primitive, whose cost does not depend on the size of the rest.
 
 use super::Machine;
-use crate::command::{PrimitiveView, WatchScope};
+use crate::command::{PrimitiveView, ShardSelection, WatchScope};
 use crate::ids::{GroupName, Primitive};
 
 impl Machine {
     /// Like [`Machine::view`], for a watch of `scope`. A map's view has all its entries, which it shares with the map.
     pub fn scoped_view(&self, primitive: &Primitive, scope: &WatchScope) -> Option<PrimitiveView> {
         let name = &*primitive.name;
+        let shards = |selection| {
+            let group = self.groups.get(&GroupName::from(name))?;
+            Some(PrimitiveView::Shards(group.shards_view(&selection, self.revision)))
+        };
         match scope {
             WatchScope::Whole | WatchScope::WholeFromLeader | WatchScope::Prefix(_) => self.view(primitive),
             WatchScope::Token(token) => Some(PrimitiveView::Lock(self.lock_view_of(&name.into(), *token))),
+            WatchScope::Shards => shards(ShardSelection::All),
+            WatchScope::ShardsOf(member) => shards(ShardSelection::Member(*member)),
             WatchScope::Election => {
                 let Some(group) = self.groups.get(&GroupName::from(name)) else { return self.view(primitive) };
                 let leader = group.leader.and_then(|id| group.members.get(&id));

@@ -27,12 +27,20 @@ impl Machine {
     /// Returns the number of entries whose time to live would have ended by `wall_ms` if the partition had kept running.
     /// With `drop`, it deletes them. Call it only on a backup, before [`Machine::into_restored`].
     pub fn take_overdue_entries(&mut self, wall_ms: u64, drop: bool) -> u64 {
-        let Self { version, revision, now_ms, .. } = *self;
+        let Self { version, revision, term_floor, now_ms, .. } = *self;
         let time_ms = self.time_ms.saturating_add(wall_ms.saturating_sub(now_ms));
         let overdue = self.maps.count_due(time_ms);
         while drop && self.maps.next_deadline_ms().is_some_and(|deadline_ms| deadline_ms < time_ms) {
             let events = Vec::new();
-            self.maps.expire(&mut ApplyContext { version, revision, now_ms, proposed_ms: now_ms, time_ms, events });
+            self.maps.expire(&mut ApplyContext {
+                version,
+                revision,
+                term_floor,
+                now_ms,
+                proposed_ms: now_ms,
+                time_ms,
+                events,
+            });
         }
         overdue
     }
@@ -85,7 +93,15 @@ impl Machine {
             (floor, self.revision) = (Term(generation << TERM_BITS), timeline.first_revision());
         }
         let Self { version, revision, now_ms, time_ms, .. } = self;
-        let mut context = ApplyContext { version, revision, now_ms, proposed_ms: now_ms, time_ms, events: Vec::new() };
+        let mut context = ApplyContext {
+            version,
+            revision,
+            term_floor: floor,
+            now_ms,
+            proposed_ms: now_ms,
+            time_ms,
+            events: Vec::new(),
+        };
         self.fence_lost_history(&mut context, floor, (timeline.0 - former.0) * ATTEMPT_JUMPS);
         self.index_releases(&context.events);
         self.record_terms(&context, TermEnd::Recovered);

@@ -4,7 +4,7 @@
 use super::Action;
 use crate::code::ErrorCode;
 use crate::command::listing::ListKind;
-use crate::command::{Command, GroupOp, LockOp, MapOp, Query, QueueOp, RegistryOp, ScheduleOp};
+use crate::command::{Command, GroupOp, LockOp, MapOp, Query, QueueOp, RegistryOp, ScheduleOp, ShardOp};
 use crate::ids::{ConsumerId, GroupName, PartitionGroupName, QueueId};
 use crate::machine::{ClaimRef, Ownership};
 use crate::registry::{MemberKind, PrimitiveAddress};
@@ -76,6 +76,7 @@ impl<'a> Intent<'a> {
             Query::Group(_)
             | Query::Groups
             | Query::Terms(_)
+            | Query::Shards { .. }
             | Query::Member { .. }
             | Query::Entry { .. }
             | Query::Entries { .. }
@@ -114,17 +115,21 @@ impl<'a> Intent<'a> {
             GroupOp::StepDownOwn { term, .. } => Self::using(of_leader(Some(*term)), Action::DeposeForeignLeader),
             // Only the leader's sidecar knows that the leader has stopped acting.
             GroupOp::Release(term) => Self::ending(of_leader(Some(*term)), Action::ActForSidecar),
+            GroupOp::Shards(ShardOp::Release { member, .. }) => Self::ending(of_member(*member), Action::ActForSidecar),
+            GroupOp::Shards(ShardOp::Take { member, .. }) => Self::using(of_member(*member), Action::ActForSidecar),
             GroupOp::Delete => Action::DeleteGroup.into(),
-            GroupOp::ReleaseTimedOut(_) => Action::Maintain.into(),
+            GroupOp::ReleaseTimedOut(_) | GroupOp::Shards(ShardOp::Rebalance) => Action::Maintain.into(),
         }
     }
 
     fn of_queue(id: &QueueId, op: &QueueOp, owner: impl Fn(ClaimRef<'_>) -> Ownership) -> Self {
         let of_consumer = |consumer: &ConsumerId| owner(ClaimRef::Consumer(id, *consumer));
         match op {
-            QueueOp::Submit(_) | QueueOp::Redrive(_) | QueueOp::MarkRead(_) | QueueOp::Cancel(Some(_)) => {
-                Action::Write.into()
-            }
+            QueueOp::Submit(_)
+            | QueueOp::SubmitInSequence(..)
+            | QueueOp::Redrive(_)
+            | QueueOp::MarkRead(_)
+            | QueueOp::Cancel(Some(_)) => Action::Write.into(),
             QueueOp::Consume { session, .. } | QueueOp::ConsumeWithDetails { session, .. } => {
                 Self::using(owner(ClaimRef::Session(*session)), Action::ActForSidecar)
             }
@@ -232,7 +237,9 @@ pub fn query_target(query: &Query) -> String {
     match query {
         Query::Entry { map, .. } | Query::Entries { map, .. } => format!("map/{map}"),
         Query::Lock(lock) => format!("lock/{lock}"),
-        Query::Group(group) | Query::Terms(group) | Query::Member { group, .. } => format!("group/{group}"),
+        Query::Group(group) | Query::Terms(group) | Query::Member { group, .. } | Query::Shards { group, .. } => {
+            format!("group/{group}")
+        }
         Query::Queue(queue)
         | Query::Task { queue, .. }
         | Query::DeadLetters { queue, .. }

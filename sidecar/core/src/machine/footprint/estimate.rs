@@ -37,6 +37,11 @@ fn measure_group(group: &Group, total: &mut Footprint) {
     }
 
     total.add(Overhead::COLLECTION, 1, group.name.as_str().len());
+    if let Some(shards) = &group.shards {
+        total.add(Overhead::COLLECTION, 2, 0);
+        total.add(Overhead::SHARD, shards.shards().len(), 0);
+        total.add(Overhead::RECORD, group.members.len(), 0);
+    }
     for view in group.members.values().map(|member| &member.view) {
         total.add(Overhead::COLLECTION, 1, view.sidecar.as_str().len() + view.zone.len());
         view.metadata.iter().for_each(|(key, value)| total.add(Overhead::ENTRY, 1, key.len() + value.len()));

@@ -7,7 +7,7 @@ use coterie_mutants::{Mutant, is_on};
 
 use super::{Group, Member, RemovedMember, unknown};
 use crate::code::{ErrorCode, Rejection, limit_reached};
-use crate::command::{GroupConfig, GroupEvent, GroupOp, LeaveReason, MemberView, Outcome, Presence, Reply};
+use crate::command::{GroupConfig, GroupEvent, GroupOp, LeaveReason, MemberView, Outcome, Presence, Reply, ShardOp};
 use crate::ids::{GroupName, MemberId, SessionId};
 use crate::limits::GROUPS_MAX;
 use crate::machine::Machine;
@@ -35,14 +35,15 @@ impl Machine {
         self.check_holds_primitives()?;
         validate::name("group", name.as_str())?;
 
-        let empty_key = |machine: &Self| machine.groups.get(name).and_then(|group| group.empty_key());
-        let (before, count) = (empty_key(self), self.groups.len());
+        let (before, count) = (self.groups.get(name).and_then(|group| group.empty_key()), self.groups.len());
         let reply = self.apply_to_group(context, name, op)?;
 
         if let Some(before) = before {
             self.empty_groups.remove(&before);
         }
-        self.empty_groups.extend(empty_key(self));
+        let group = self.groups.get(name);
+        self.empty_groups.extend(group.and_then(|group| group.empty_key()));
+        self.shard_index.update(name, group.and_then(|group| group.shards.as_deref()));
         if self.groups.len() > count {
             self.evict_empty_group(context);
         }
@@ -52,6 +53,7 @@ impl Machine {
     fn apply_to_group(&mut self, context: &mut ApplyContext, name: &GroupName, op: &GroupOp) -> Outcome {
         match op {
             GroupOp::Create { config } => self.create_group(context, name, *config),
+            GroupOp::Shards(op) => self.change_shards(context, name, op),
             GroupOp::Delete => self.delete_group(context, name),
             GroupOp::Join { session, metadata, zone, presence, candidate }
             | GroupOp::JoinBrief { session, metadata, zone, presence, candidate } => {
@@ -92,7 +94,7 @@ impl Machine {
             }),
             GroupOp::Evict { member, reason } => self.with_group_removing(context, name, |group, context| {
                 validate::label("reason", reason)?;
-                group.evict(context, *member, reason)
+                group.evict_after_shards(context, *member, reason)
             }),
             GroupOp::SetCandidate { member, candidate } => {
                 self.with_group(context, name, |group, context| group.set_candidate(context, *member, *candidate))
@@ -112,11 +114,31 @@ impl Machine {
             removed = change(group, context)?;
             Ok(())
         });
+        self.forget_member(name, removed);
+        reply
+    }
+
+    fn forget_member(&mut self, name: &GroupName, removed: Option<RemovedMember>) {
         if let Some((member, session)) = removed {
             self.sessions.detach(session, SessionResource::Member(name.clone(), member));
             self.members_left(name, std::iter::once(member));
         }
-        reply
+    }
+
+    fn change_shards(&mut self, context: &mut ApplyContext, name: &GroupName, op: &ShardOp) -> Outcome {
+        match (op, self.groups.get_mut(name).map(Arc::make_mut)) {
+            (&ShardOp::Take { member, count, max, rebalance_delay_ms }, group) => {
+                let group = group.ok_or_else(|| unknown(name))?;
+                return group.take_shards(context, member, (count, max), rebalance_delay_ms, self.shard_index.total());
+            }
+            (ShardOp::Release { member, shards }, Some(group)) => {
+                let evicted = group.release_shards(context, *member, shards)?;
+                self.forget_member(name, evicted);
+            }
+            (ShardOp::Rebalance, Some(group)) => group.reassign(context, |_| ()),
+            (ShardOp::Release { .. } | ShardOp::Rebalance, None) => {}
+        }
+        Ok(Reply::Done)
     }
 
     /// Changes a group that must exist, and replies with its new view.

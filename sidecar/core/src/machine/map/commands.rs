@@ -17,8 +17,22 @@ impl Machine {
     ) -> Outcome {
         self.check_holds_primitives()?;
         validate::name("map", name.as_str())?;
+        if let Some(shard) = fence.source.shard() {
+            return self.change_map_as_owner(context, name, fence, shard, op);
+        }
+
         let FenceSource { partition_group, primitive, task } = &fence.source;
         validate::name("fence", partition_group.as_str())?;
+        if let Some([group, queue, sequence]) = fence.source.sequence() {
+            validate::name("fence", group)?;
+            validate::name("fence", queue)?;
+            validate::sequence("fence", sequence)?;
+            return match self.refuse_stale_sequence_token(name, fence, op) {
+                Some(refusal) => Ok(Reply::Refused(refusal)),
+                None => self.change_map(context, name, op, Some(fence)),
+            };
+        }
+
         validate::name("fence", &primitive.name)?;
         if !matches!(primitive.kind, PrimitiveKind::Group | PrimitiveKind::Lock) {
             return Err(validate::invalid("fence", format_args!("is of {primitive}, which nobody leads or holds")));
@@ -34,12 +48,35 @@ impl Machine {
             return self.change_map(context, name, op, Some(fence));
         }
         self.maps.check_fence(name, fence)?;
-        let outcome = match op {
-            MapOp::Drop => self.maps.clear(context, name),
-            MapOp::Put { .. } | MapOp::Delete { .. } | MapOp::Transact(_) => self.change_map(context, name, op, None),
-        };
+        let outcome = self.change_map_keeping_fences(context, name, op);
         self.maps.record_fence(name, fence);
         outcome
+    }
+
+    pub(super) fn change_map_keeping_fences(
+        &mut self,
+        context: &mut ApplyContext,
+        name: &MapName,
+        op: &MapOp,
+    ) -> Outcome {
+        match op {
+            MapOp::Drop => self.maps.clear(context, name),
+            MapOp::Put { .. } | MapOp::Delete { .. } | MapOp::Transact(_) => self.change_map(context, name, op, None),
+        }
+    }
+
+    /// Returns the refusal of a write to an entry that a later delivery in the fence's sequence has written.
+    fn refuse_stale_sequence_token(&self, name: &MapName, fence: &Fence, op: &MapOp) -> Option<Refusal> {
+        let refuse = |key: &str| {
+            let seen = self.maps.entry(name, key)?.task?;
+            let is_stale = seen.source == fence.source && fence.token < seen.token;
+            is_stale.then(|| Refusal::StaleSequenceToken { key: key.to_owned(), token: fence.token, seen: seen.token })
+        };
+        match op {
+            MapOp::Put { key, .. } => refuse(key),
+            MapOp::Transact(transaction) => transaction.changes.iter().find_map(|(key, _)| refuse(key)),
+            MapOp::Delete { .. } | MapOp::Drop => None,
+        }
     }
 
     /// Applies a map operation. `task` is the fence of the task that the writer holds.

@@ -9,7 +9,7 @@ use super::partition::Queues;
 use super::{Broadcast, Queue, Task, TaskRank};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{AwaitMode, MemberResult, Settlement, TaskResult, TaskStatus};
-use crate::ids::{ConsumerId, MemberId, QueueId, TaskId};
+use crate::ids::{ConsumerId, MemberId, QueueId, Revision, TaskId};
 use crate::limits::{TASKS_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::machine::context::ApplyContext;
 
@@ -107,9 +107,9 @@ impl Queue {
     }
 
     fn waiting_for(&self, member: MemberId) -> Option<TaskId> {
-        let first: TaskRank = (Some(member), 0, TaskId(0));
-        let ((of, _, task_id), ()) = self.ready.iter_from(&first).next()?;
-        (*of == Some(member)).then_some(*task_id)
+        let first: TaskRank = (member, 0, Revision(0), TaskId(0));
+        let ((of, .., task_id), ()) = self.ready.iter_from(&first).next()?;
+        (*of == member).then_some(*task_id)
     }
 
     /// Updates `matched` after a member's ready tasks or available consumers have changed.

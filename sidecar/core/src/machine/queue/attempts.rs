@@ -11,6 +11,8 @@
 //! A parallel consumer may crash on any task that it holds, while the first one is charged. So tasks that were present
 //! at several crashes are *suspect*: an idle consumer gets one of them alone for [`ISOLATION_MS`].
 
+use coterie_mutants::{Mutant, is_on};
+
 use super::deliveries::{OpenDelivery, Progress};
 use super::{ConsumerLosses, Queue, Task, TaskState, after};
 use crate::ids::{ConsumerId, QueueId, Revision, SessionId, TaskId};
@@ -180,6 +182,10 @@ impl Queue {
     ) {
         if let Some(task) = self.tasks.get_mut(&task_id) {
             task.forget_parkings();
+        }
+        if is_on(Mutant::RequeueToEndOfSequence) {
+            self.leave_sequence(context, task_id);
+            self.sequences.enter(context, task_id);
         }
         self.retry(context, id, task_id, delay_ms);
         // A copy whose member has left was removed.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{Consumer, ConsumerLosses, ConsumerMode, Queue, Task, TaskState, addressed, after, unknown};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{
-    Addressee, AwaitMode, DeadLetterSelection, DueTime, Event, EventKind, Outcome, QueueEvent, QueueOp, Reply,
+    Addressee, AwaitMode, DeadLetterSelection, DueTime, Event, EventKind, Outcome, QueueEvent, QueueOp, Refusal, Reply,
     Settlement, Submission, TaskTimes,
 };
 use crate::ids::{ConsumerId, EventId, GroupName, MemberId, MemberName, QueueId, Revision, SessionId, TaskId};
@@ -42,7 +42,7 @@ impl Machine {
         due: DueTime,
     ) -> Outcome {
         let before = self.queues.usage(id);
-        let outcome = self.submit(context, id, submission, Some(due));
+        let outcome = self.submit(context, id, submission, Some(due), None);
         self.queues.update_usage(before, self.queues.usage(id));
         outcome
     }
@@ -56,7 +56,14 @@ impl Machine {
             return Err(group::unknown(name));
         }
         match op {
-            QueueOp::Submit(submission) => self.submit(context, id, submission, None),
+            QueueOp::Submit(submission) => self.submit(context, id, submission, None, None),
+            QueueOp::SubmitInSequence(submission, _) if submission.to == Addressee::Everyone => {
+                Ok(Reply::Refused(Refusal::BroadcastInSequence))
+            }
+            QueueOp::SubmitInSequence(submission, sequence) => {
+                validate::sequence("sequence", sequence)?;
+                self.submit(context, id, submission, None, Some(sequence))
+            }
             QueueOp::Consume { session, member } => {
                 self.consume(context, id, *session, *member, ConsumerMode::default())
             }
@@ -172,6 +179,7 @@ impl Machine {
         id: &QueueId,
         submission: &Submission,
         due: Option<DueTime>,
+        sequence: Option<&Arc<str>>,
     ) -> Outcome {
         let Submission { to, value, priority, attempts_max, awaits, times, key } = submission;
         validate::value(value.len())?;
@@ -201,7 +209,7 @@ impl Machine {
         let copies = everyone.as_ref().map_or(1, Vec::len);
         // The result of each copy is kept until the last copy completes.
         let results = if *awaits == AwaitMode::Nothing { 0 } else { everyone.as_ref().map_or(0, Vec::len) };
-        self.queues.check_capacity(copies + results, copies * value.len())?;
+        self.queues.check_capacity(copies + results, copies * value.len() + sequence.map_or(0, |name| name.len()))?;
         let (priority, task_id) = (*priority, TaskId::from_revision(context.revision));
         let begins_ms = context.time_ms.saturating_add(times.delay_ms);
         let state = match times.delay_ms {
@@ -225,6 +233,9 @@ impl Machine {
         };
         let queue = self.queue_or_new(context, id)?;
         queue.due_times.extend(due.map(|due| (task_id, due)));
+        if let Some(name) = sequence {
+            queue.assign_sequence(context, task_id, name);
+        }
         match everyone {
             Some(members) => queue.add_copies(context, id, task_id, &task, &members),
             None => queue.add(task_id, task),
@@ -355,6 +366,7 @@ impl Machine {
             task.expires_ms = after(context.time_ms, task.times.retention_ms);
             task.requeued_by = None;
             task.losses = ConsumerLosses::default();
+            queue.sequences.enter(context, *task_id);
             queue.set_state(*task_id, TaskState::Ready);
             queue.results.remove(*task_id);
         }

@@ -3,7 +3,7 @@
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use super::{ConsumerMode, Queue, QueueUsage, Task, TaskState, unknown};
+use super::{ANYONE, ConsumerMode, Queue, QueueUsage, Task, TaskRank, TaskState, unknown};
 use crate::chunks::ChunkedMap;
 use crate::code::{Rejection, limit_reached};
 use crate::command::listing::page;
@@ -11,7 +11,7 @@ use crate::command::{
     AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DeliveryDetails, QueueOp, QueueStatus,
     QueueView, Settlement, TaskStatus,
 };
-use crate::ids::{ConsumerId, EventId, GroupName, QueueId, QueueName, Revision, TaskId};
+use crate::ids::{ConsumerId, EventId, GroupName, MemberId, QueueId, QueueName, Revision, TaskId};
 use crate::limits::{
     KEYS_BYTES_MAX, KEYS_OF_PARTITION_BYTES_MAX, PAGE_BYTES_MAX, SMALL_REPLY_BYTES_MAX, TASKS_BYTES_MAX, TASKS_MAX,
 };
@@ -31,7 +31,31 @@ impl Queue {
         total.add(Overhead::RECORD, tasks + self.consumers.len(), bytes + key_bytes + protected);
         total.add(Overhead::COLLECTION, 1, 0);
         total.add(Overhead::ENTRY, self.due_times.len() + self.last_errors.len(), 0);
+        total.add(Overhead::SEQUENCE, self.sequences.task_count(), 0);
         total.add_retained(Overhead::RECORD, 0, read + unread_small);
+    }
+
+    fn status(&self) -> QueueStatus {
+        // Visit the first task of each priority of each addressee.
+        let first = |member, priority| {
+            self.ready.iter_from(&(member, priority, Revision(0), TaskId(0))).next().map(|(rank, ())| *rank)
+        };
+        let after = |(member, priority, ..): &TaskRank| match priority.checked_add(1) {
+            Some(next) => first(*member, next),
+            None => first(MemberId(member.0.checked_add(1)?), 0),
+        };
+        let oldest = std::iter::successors(first(ANYONE, 0), after).map(|(.., turn, id)| (turn, id)).min();
+
+        let count = |count: usize| count as u64;
+        QueueStatus {
+            ready: count(self.ready.len()),
+            delayed: count(self.delayed),
+            blocked: count(self.blocked),
+            held: count(self.tasks.len() - self.ready.len() - self.dead.len() - self.delayed - self.blocked),
+            dead: count(self.dead.len()),
+            consumers: count(self.consumers.len()),
+            oldest_ms: oldest.and_then(|(_, id)| self.tasks.get(&id)).map_or(0, |task| task.submitted_ms),
+        }
     }
 }
 
@@ -143,6 +167,7 @@ impl Queues {
             // Timers pause while the volume is full, because holders cannot extend their tasks either.
             QueueOp::AdvanceTime
             | QueueOp::Submit(_)
+            | QueueOp::SubmitInSequence(..)
             | QueueOp::Consume { .. }
             | QueueOp::ConsumeWithDetails { .. }
             | QueueOp::Working { .. }
@@ -175,7 +200,8 @@ impl Queues {
         for task_id in holder.held.range((Excluded(after), Unbounded)) {
             let Some(Task { value, attempts, .. }) = queue.tasks.get(task_id) else { continue };
             bytes += value.len();
-            let delivery = Delivery { consumer, task: *task_id, attempt: *attempts, value: value.clone() };
+            let sequence = queue.sequences.view(*task_id);
+            let delivery = Delivery { consumer, task: *task_id, attempt: *attempts, value: value.clone(), sequence };
             held.push((delivery, queue.details(*task_id)));
             if bytes > PAGE_BYTES_MAX {
                 break;
@@ -192,8 +218,8 @@ impl Queues {
             let Task { value, attempts, member, state: TaskState::Dead(reason), .. } = queue.tasks.get(task_id)? else {
                 return None;
             };
-            let (value, reason) = (value.clone(), reason.clone());
-            Some(DeadLetter { task: *task_id, value, attempts: *attempts, reason, member: *member })
+            let (value, reason, sequence) = (value.clone(), reason.clone(), queue.sequences.view(*task_id));
+            Some(DeadLetter { task: *task_id, value, attempts: *attempts, reason, member: *member, sequence })
         });
         let (letters, more) = page(letters, limit, |letter| letter.value.len() + letter.reason.len());
         DeadLetterPage { letters, more }

@@ -31,6 +31,7 @@ impl Queue {
     pub(super) fn cancel(&mut self, context: &mut ApplyContext, id: &QueueId, which: Option<TaskId>) -> u64 {
         let selected: Vec<TaskId> = self.waiting(which).take(CANCELLATIONS_PER_COMMAND_MAX).collect();
         for task_id in &selected {
+            self.leave_sequence(context, *task_id);
             if let Some(task) = self.discard(*task_id).filter(|task| task.awaits != AwaitMode::Nothing) {
                 // Its producer rarely comes back for this result, so it does not count as requested.
                 let result = MemberResult::Failed(CANCELLED.to_owned());
@@ -55,6 +56,7 @@ impl Queues {
             attempts: task.attempts,
             member: task.member,
             submitted_ms: task.submitted_ms,
+            sequence: queue.sequences.view(*task_id),
         });
         let (tasks, more) = page(waiting, limit, |task| task.value.len());
         WaitingTaskPage { tasks, more }

@@ -76,6 +76,7 @@ impl Machine {
             let group = self.groups.get_mut(&name).expect("memberships are of groups that exist");
             Arc::make_mut(group).remove(context, &members, reason);
             self.empty_groups.extend(group.empty_key());
+            self.shard_index.update(&name, group.shards.as_deref());
             self.members_left(&name, members.iter().copied());
         }
         let reason = match reason {

@@ -6,17 +6,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{DueTime, Entry, Lifetime, Schedule, Share, TaskResult};
+use crate::command::{DueTime, Entry, FenceSource, Lifetime, Schedule, Share, TaskResult};
 use crate::ids::{
-    ConsumerId, GroupName, LockName, MapName, MemberName, PartitionGroupName, QueueId, Revision, SessionId, TaskId,
-    Term,
+    ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, PartitionGroupName, QueueId, Revision, SessionId,
+    TaskId, Term,
 };
 use crate::machine::Role;
+use crate::machine::assignment::{Assignment, Taker};
 use crate::machine::dedup::{Client, StoredOutcome};
 use crate::machine::group::{Group, Member};
 use crate::machine::lock::LockRequest;
-use crate::machine::map::Map;
-use crate::machine::queue::{Broadcast, ConsumerLosses, ConsumerMode, Deliveries, Queue, Task};
+use crate::machine::map::{Map, ShardTokens};
+use crate::machine::queue::{Broadcast, ConsumerLosses, ConsumerMode, Deliveries, Queue, SequencePosition, Task};
 use crate::machine::schedules::ScheduleId;
 use crate::machine::sessions::Session;
 use crate::machine::term_history::TermHistory;
@@ -85,6 +86,12 @@ pub(super) enum Part<'a> {
     /// With the namespace.
     HeldDefault(Cow<'a, str>, Cow<'a, PartitionGroupName>),
     ClientIdentity(Cow<'a, MemberName>, Cow<'a, ClientIdentity>),
+    /// Follows a group's members, and is followed by its takers. This part and the next two are of machine version 12.
+    Shards(Box<Cow<'a, Assignment>>),
+    ShardTaker(MemberId, Cow<'a, Taker>),
+    ShardFences(Cow<'a, FenceSource>, Cow<'a, ShardTokens>),
+    /// Follows the tasks of its queue. Machine version 12.
+    Sequence(TaskId, Cow<'a, SequencePosition>),
 }
 
 /// The scalar state of the machine.

@@ -14,14 +14,14 @@
 //! |---|---|
 //! | head | |
 //! | sessions | |
-//! | groups | members |
+//! | groups | members, shards and their takers |
 //! | clients | results |
 //! | the registry's members, partition groups, primitives, default partition group and unfinished restore | |
 //! | its tenancies, held defaults and identities of client sidecars | |
-//! | maps | entries |
+//! | maps | entries, tokens of shards |
 //! | locks | requests |
 //! | lock reservations | |
-//! | task queues | broadcast tasks, tasks, results, keys, consumer losses, deliveries, due times |
+//! | task queues | broadcast tasks, tasks, results, keys, consumer losses, deliveries, due times, sequences |
 //! | schedules | |
 //! | the recent terms of groups | |
 //! | end: the number of parts | |
@@ -96,6 +96,7 @@ impl Machine {
             groups,
             releasing: _,
             empty_groups: _,
+            shard_index: _,
             term_histories,
             maps,
             locks,
@@ -164,7 +165,11 @@ impl MachineImage {
         let sessions = self.sessions.iter().map(|(id, session)| Part::Session(*id, Ref(session)));
         let groups = self.groups.values().flat_map(|group| {
             let members = group.members.values().map(|member| Part::Member(Ref(member)));
-            std::iter::once(Part::Group(Ref(group))).chain(members)
+            let shards = group.shards.iter().flat_map(|shards| {
+                let takers = shards.takers().iter().map(|(id, taker)| Part::ShardTaker(*id, Ref(taker)));
+                std::iter::once(Part::Shards(Box::new(Ref(shards)))).chain(takers)
+            });
+            std::iter::once(Part::Group(Ref(group))).chain(members).chain(shards)
         });
         let clients = self.clients.iter().flat_map(|(id, client)| {
             let results = client.results().map(|(request, stored)| Part::Result(*request, Ref(stored)));
@@ -189,7 +194,8 @@ impl MachineImage {
                 None => Part::Entry(Ref(key), Ref(entry)),
                 Some(lifetime) => Part::EndingEntry(Ref(key), Ref(entry), lifetime),
             });
-            std::iter::once(Part::Map(Ref(name), Ref(map))).chain(entries)
+            let shard_fences = map.shard_fences().map(|(group, tokens)| Part::ShardFences(Ref(group), Ref(tokens)));
+            std::iter::once(Part::Map(Ref(name), Ref(map))).chain(entries).chain(shard_fences)
         });
         let locks = self.locks.iter().flat_map(|(name, lock)| {
             let requests = lock.queue.iter().map(|request| match request.share {
@@ -211,11 +217,12 @@ impl MachineImage {
             let due_times = queue.due_times.iter().map(|(id, due)| Part::DueTime(*id, Ref(due)));
             let modes = queue.modes().map(|(id, mode)| Part::ConsumerMode(id, mode));
             let last_errors = queue.last_errors.iter().map(|(id, error)| Part::LastError(*id, Ref(error)));
+            let sequences = queue.sequences.iter().map(|(id, position)| Part::Sequence(*id, Ref(position)));
             let keys = queue.keys.iter().map(|(id, key)| Part::Key(id, Ref(key)));
             let broadcasts = queue.broadcasts.iter().map(|(id, whole)| Part::Broadcast(*id, Ref(whole)));
             let queue = std::iter::once(Part::Queue(Ref(id), Box::new(Ref(queue))));
             let queue = queue.chain(broadcasts).chain(tasks).chain(settled).chain(keys).chain(losses);
-            queue.chain(deliveries).chain(due_times).chain(modes).chain(last_errors)
+            queue.chain(deliveries).chain(due_times).chain(modes).chain(last_errors).chain(sequences)
         });
         let schedules = self.schedules.iter().map(|(id, schedule)| Part::Schedule(Ref(id), Box::new(Ref(schedule))));
         let histories = self.term_histories.iter().map(|(group, history)| Part::TermHistory(Ref(group), Ref(history)));

@@ -115,6 +115,15 @@ impl Restorer {
                 machine.sessions.restore_resource(session, SessionResource::Member(group.name.clone(), id))?;
                 group.push_member(member.into_owned()).then_some(())
             }
+            (Part::Shards(shards), OpenRecord::Group(group)) => {
+                group.shards.replace(Box::new((*shards).into_owned())).is_none().then_some(())
+            }
+            (Part::ShardTaker(id, taker), OpenRecord::Group(group)) => {
+                group.members.get(&id).and(group.shards.as_mut())?.restore_taker(id, taker.into_owned())
+            }
+            (Part::ShardFences(group, tokens), OpenRecord::Map(_, map)) => {
+                map.restore_shard_fences(group.into_owned(), tokens.into_owned())
+            }
             (Part::Result(request, stored), OpenRecord::Client(_, client)) => {
                 client.restore(request, stored.into_owned())
             }
@@ -155,6 +164,9 @@ impl Restorer {
             (Part::ConsumerMode(id, mode), OpenRecord::Queue(_, queue)) => queue.restore_mode(id, mode),
             (Part::LastError(id, error), OpenRecord::Queue(_, queue)) => {
                 queue.restore_last_error(id, error.into_owned())
+            }
+            (Part::Sequence(id, position), OpenRecord::Queue(_, queue)) => {
+                queue.restore_position(id, position.into_owned())
             }
             (Part::Key(id, key), OpenRecord::Queue(_, queue)) => queue.keys.restore(id, key.into_owned()),
             (part, open) => {
@@ -217,6 +229,9 @@ impl Restorer {
             Part::End(_)
             | Part::Head(_)
             | Part::Member(_)
+            | Part::Shards(_)
+            | Part::ShardTaker(..)
+            | Part::ShardFences(..)
             | Part::Result(..)
             | Part::Entry(..)
             | Part::EndingEntry(..)
@@ -225,6 +240,7 @@ impl Restorer {
             | Part::DueTime(..)
             | Part::ConsumerMode(..)
             | Part::LastError(..)
+            | Part::Sequence(..)
             | Part::Broadcast(..)
             | Part::Task(..)
             | Part::ReadResult(..)
@@ -292,12 +308,16 @@ fn machine_from_head(head: Head) -> Option<Machine> {
 fn finish_record(open: OpenRecord, machine: &mut Machine) -> Option<()> {
     match open {
         OpenRecord::Nothing => Some(()),
-        OpenRecord::Group(group) => {
+        OpenRecord::Group(mut group) => {
             if group.leader.is_some_and(|leader| !group.members.contains_key(&leader)) {
                 return None;
             }
             if let Some(release) = group.pending_release() {
                 machine.releasing.insert(group.name.clone(), release);
+            }
+            if let Some(shards) = &mut group.shards {
+                shards.restored()?;
+                machine.shard_index.update(&group.name, Some(shards));
             }
             machine.empty_groups.extend(group.empty_key());
             machine.groups.push(group.name.clone(), Arc::new(group)).then_some(())

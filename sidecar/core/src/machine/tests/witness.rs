@@ -84,6 +84,8 @@ impl Witness {
                     model.last = event.id;
                     model.observe(kind);
                 }
+                // `shards::Workers` checks them against their commands.
+                EventKind::Shards(_) => {}
                 EventKind::Map(kind) => self.observe_map(name, event.id.revision, kind),
                 EventKind::Lock(kind) => self.locks.entry(name.into()).or_default().observe(kind),
                 EventKind::Queue(kind) => self.queues.entry(name.to_owned()).or_default().observe(kind),

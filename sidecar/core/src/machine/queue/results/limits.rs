@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{ResultClass, Results, StoredResult};
 use crate::code::{Rejection, limit_reached};
-use crate::command::{AwaitMode, QueueOp, Settlement};
+use crate::command::{AwaitMode, QueueOp, Settlement, Submission};
 use crate::ids::QueueId;
 use crate::limits::{
     PROTECTED_BYTES_MAX, PROTECTED_SUBMIT_BYTES_MAX, READ_RESULTS_BYTES_MAX, SMALL_REPLY_BYTES_MAX,
@@ -67,11 +67,15 @@ impl Queues {
     fn exceeded_result_limit(&self, id: &QueueId, op: &QueueOp) -> Option<usize> {
         let protected = ResultClass::Protected as usize;
         let exceeded = |bytes_max: usize| (self.usage.result_sizes[protected] > bytes_max).then_some(bytes_max);
+        let exceeded_by = |submission: &Submission| {
+            let (bytes_max, queue) = (exceeded(PROTECTED_SUBMIT_BYTES_MAX)?, self.by_id.get(id)?);
+            // Other queues do not block a queue that has no such results.
+            (queue.results.sizes[protected] > 0 && queue.keys.task(&submission.key).is_none()).then_some(bytes_max)
+        };
         match op {
-            QueueOp::Submit(submission) if submission.awaits != AwaitMode::Nothing => {
-                let (bytes_max, queue) = (exceeded(PROTECTED_SUBMIT_BYTES_MAX)?, self.by_id.get(id)?);
-                // Other queues do not block a queue that has no such results.
-                (queue.results.sizes[protected] > 0 && queue.keys.task(&submission.key).is_none()).then_some(bytes_max)
+            QueueOp::Submit(submission) if submission.awaits != AwaitMode::Nothing => exceeded_by(submission),
+            QueueOp::SubmitInSequence(submission, _) if submission.awaits != AwaitMode::Nothing => {
+                exceeded_by(submission)
             }
             QueueOp::Settle { task, attempt, settlement: Settlement::Done(Some(reply)) } => {
                 let bytes_max = exceeded(PROTECTED_BYTES_MAX)?;
