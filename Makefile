@@ -50,7 +50,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -86,7 +86,7 @@ else
 	sidecar=$$(CARGO="$(CARGO)" release/pgo.sh); $(CARGO) run --release --quiet --package coterie-bench -- --sidecar "$$sidecar" $(BENCH)
 endif
 
-bench-scale: needs-cargo ## the cost of joins, lock names and entries as they accumulate: make bench-scale SCALE='locks --count 200000'
+bench-scale: needs-cargo ## the cost of joins, lock names, entries and sequences as they accumulate: make bench-scale SCALE='locks --count 200000'
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench --example scale -- $(or $(SCALE),joins)
 
@@ -102,6 +102,10 @@ bench-backup: needs-cargo ## how a backup delays other requests, and its memory:
 bench-tenants: needs-cargo ## what rules, idle tenants and a busy neighbour cost: make bench-tenants TENANTS=idle
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench --example tenants -- $(TENANTS)
+
+bench-shards: needs-cargo ## the hand-over of shards in rollouts and after a crash, and what idle ones cost
+	$(CARGO) build --release --package coterie-sidecar
+	$(CARGO) run --release --quiet --package coterie-bench --example shards
 
 test: needs-lint needs-curl ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
 	$(CARGO) fmt --all --check
@@ -189,8 +193,10 @@ test-page: needs-cargo needs-python ## the sidecar's status page in Chromium
 	$(BUILD)
 	tests/page/test.sh
 
-test-monitoring: ## the chart's alert rules with promtool, and its monitoring values
+test-monitoring: needs-cargo ## the chart's alert rules and monitoring values, and the manual's query for KEDA
 	tests/monitoring/run.sh
+	$(BUILD)
+	tests/monitoring/autoscaling.sh
 
 test-upgrade: needs-cargo $(RELEASED_SIDECARS) ## upgrade each release under load and go back: processes, the simulator, Kubernetes
 	$(BUILD)
