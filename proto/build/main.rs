@@ -39,6 +39,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "receive",
         "consume",
         "set_schedule",
+        "self_shards",
+        "get_shards",
+        "watch_shards",
     ];
     let messages = tonic_prost_build::configure().bytes(".");
     let messages =

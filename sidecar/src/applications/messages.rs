@@ -8,7 +8,7 @@
 //! ```
 //! Messages to one recipient and connection name are sent in request order, however long resolving takes, and the path
 //! keeps that order. A sent message is never resent, because later ones may have arrived. The exception is an
-//! undelivered message to the leader, which goes to the next leader.
+//! undelivered message to the leader or to a key's owner, which goes to the next one.
 //!
 //! A message is queued only at the receiver's sidecar. The sender gets an error at once if the member is absent or has
 //! no receiver, or if the receiver closes before it replies. If the message may have been delivered, the error is
@@ -21,7 +21,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::command::QueryResult;
 use coterie_core::{ErrorCode, GroupName, MemberId, MemberName, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
@@ -31,30 +30,31 @@ use coterie_proto::peer::messaged::Result as Messaged;
 use coterie_replication::ReadKind;
 use futures_util::future::join;
 use futures_util::poll;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::Semaphore;
 use tokio::task::coop::unconstrained;
 use tokio_util::sync::CancellationToken;
 
-use crate::applications::presence::{MembershipEnd, Presences};
+use crate::applications::presence::Presences;
 use crate::base::deadline::Deadline;
 use crate::base::limits::{
-    MESSAGES_BYTES_MAX, MESSAGES_QUEUED_MAX, MESSAGES_RECEIVED_MAX, MESSAGES_SENT_BYTES_MAX, MESSAGES_SENT_MAX,
-    RELAYS_KEPT,
+    MESSAGES_BYTES_MAX, MESSAGES_RECEIVED_MAX, MESSAGES_SENT_BYTES_MAX, MESSAGES_SENT_MAX, RELAYS_KEPT,
 };
-use crate::base::rejections::unexpected_reply;
 use crate::base::retry::Backoff;
-use crate::base::session_state::SessionState;
 use crate::routing::router::Router;
 use crate::transport::CallError;
 use crate::transport::client::{Peers, rejection_of};
 
 mod address;
 mod errors;
+mod receivers;
 
-pub use address::{OutgoingMessage, ReceiverAddress, Recipient};
+use address::Destination;
+pub use address::{OutgoingMessage, ReceiverAddress, Recipient, RequiredRole, ShardKey};
 use errors::{
-    is_misrouted, is_undelivered, member_unknown, member_unreachable, not_receiving, outcome_unknown, overloaded,
+    is_misrouted, is_undelivered, member_unknown, member_unreachable, nobody_reachable, outcome_unknown, overloaded,
 };
+use receivers::ReceiverTable;
+pub use receivers::{Message, MessageStream};
 
 /// Sends and delivers this sidecar's messages. Cheap to clone.
 #[derive(Clone)]
@@ -97,117 +97,6 @@ impl Drop for SendTurn {
     }
 }
 
-struct ReceiverTable {
-    receivers: BTreeMap<ReceiverAddress, ReceiverQueue>,
-    waiting: BTreeMap<u64, PendingMessage>,
-    /// For receivers and messages. It starts at a random value, so a reply from before a restart matches no message.
-    next_id: u64,
-}
-
-impl ReceiverTable {
-    fn next_id(&mut self) -> u64 {
-        self.next_id += 1;
-        self.next_id
-    }
-}
-
-struct ReceiverQueue {
-    id: u64,
-    /// Holds only IDs, so a cancelled message frees its value at once.
-    messages: mpsc::Sender<u64>,
-    /// Bounds the messages that wait for this receiver's reply.
-    permits: Arc<Semaphore>,
-}
-
-struct PendingMessage {
-    receiver: u64,
-    /// `None` once the receiver has read the message.
-    value: Option<(Bytes, OwnedSemaphorePermit)>,
-    answer: oneshot::Sender<MessageOutcome>,
-}
-
-/// The outcome of a queued message.
-enum MessageOutcome {
-    Replied(Option<Bytes>),
-    /// The receiver closed without reading the message.
-    Unread,
-}
-
-/// A message as its receiver gets it.
-#[derive(Clone, Debug)]
-pub struct Message {
-    /// The ID to reply to.
-    pub id: u64,
-    /// The payload.
-    pub value: Bytes,
-}
-
-/// The messages of one receiver. Dropping it fails the messages that wait for its replies.
-pub struct MessageStream {
-    messages: Messages,
-    address: ReceiverAddress,
-    id: u64,
-    queue: mpsc::Receiver<u64>,
-    ended: watch::Receiver<Option<MembershipEnd>>,
-}
-
-impl MessageStream {
-    /// Returns the next message, or `None` once the membership has ended or another receiver has taken the address.
-    pub async fn next(&mut self) -> Option<Message> {
-        loop {
-            let id = tokio::select! {
-                biased;
-                _ = self.ended.wait_for(Option::is_some) => return None,
-                id = self.queue.recv() => id?,
-            };
-            let value = self.messages.state().waiting.get_mut(&id).and_then(|waiting| waiting.value.take());
-            // There is no value if the sender has given up.
-            if let Some((value, _)) = value {
-                return Some(Message { id, value });
-            }
-        }
-    }
-}
-
-impl Drop for MessageStream {
-    fn drop(&mut self) {
-        let mut state = self.messages.state();
-        if state.receivers.get(&self.address).is_some_and(|receiver| receiver.id == self.id) {
-            state.receivers.remove(&self.address);
-        }
-        for (_, PendingMessage { value, answer, .. }) in
-            state.waiting.extract_if(.., |_, waiting| waiting.receiver == self.id)
-        {
-            // A message that was read may have been handled: dropping its channel reports `unknown`.
-            if value.is_some() {
-                // The sender may have given up.
-                let _ = answer.send(MessageOutcome::Unread);
-            }
-        }
-    }
-}
-
-/// Waits for the reply to one message. Dropping it withdraws the message.
-struct PendingReply {
-    messages: Messages,
-    id: u64,
-    answer: oneshot::Receiver<MessageOutcome>,
-    _permits: [OwnedSemaphorePermit; 2],
-}
-
-impl PendingReply {
-    /// Withdraws the message. Returns whether the receiver had not read it.
-    fn withdraw(&self) -> bool {
-        self.messages.state().waiting.remove(&self.id).is_some_and(|waiting| waiting.value.is_some())
-    }
-}
-
-impl Drop for PendingReply {
-    fn drop(&mut self) {
-        self.messages.state().waiting.remove(&self.id);
-    }
-}
-
 /// The dependencies of [`Messages`].
 pub struct MessagesParts {
     /// Clock, randomness and task spawning.
@@ -229,7 +118,7 @@ pub struct MessagesParts {
 impl Messages {
     /// Creates an instance without receivers.
     pub fn new(parts: MessagesParts) -> Self {
-        let state = ReceiverTable { receivers: BTreeMap::new(), waiting: BTreeMap::new(), next_id: parts.run / 2 };
+        let state = ReceiverTable::new(parts.run);
         let [sent, sent_bytes] = [MESSAGES_SENT_MAX, MESSAGES_SENT_BYTES_MAX].map(Semaphore::new);
         let [incoming, unread_bytes] = [MESSAGES_RECEIVED_MAX, MESSAGES_BYTES_MAX].map(Semaphore::new).map(Arc::new);
         let (state, turns, relays) = (Mutex::new(state), Mutex::default(), Mutex::default());
@@ -267,11 +156,11 @@ impl Messages {
         let _bytes = self.0.sent_bytes.try_acquire_many(byte_permits(message.value)).map_err(overloaded)?;
         let mut misrouted = None;
         // The usual case needs no turn: the local replica knows the recipient, and no earlier message waits.
-        if let Some((member, sidecar)) = self.resolve_at_once(&message) {
+        if let Some(destination) = self.resolve_at_once(&message) {
             let mut was_sent = false;
-            match notify_when_sent(pin!(self.route(&message, member, &sidecar)), || was_sent = true).await {
+            match notify_when_sent(pin!(self.route(&message, &destination)), || was_sent = true).await {
                 Err(rejection) if is_misrouted(rejection.code) => misrouted = was_sent.then_some(rejection),
-                answer => return answer.map(|reply| (member, reply)),
+                answer => return answer.map(|reply| (destination.member, reply)),
             }
         }
         // Boxed, because every message would otherwise carry the size of this rare path.
@@ -279,14 +168,12 @@ impl Messages {
     }
 
     /// Returns the recipient's member ID and sidecar, if a message to it can be sent without waiting.
-    fn resolve_at_once(&self, message: &OutgoingMessage<'_>) -> Option<(MemberId, MemberName)> {
+    fn resolve_at_once(&self, message: &OutgoingMessage<'_>) -> Option<Destination> {
         if !self.turns().is_empty() {
             return None;
         }
-        match self.0.parts.router.read_locally(message.partition, &message.query())?.ok()?.answer {
-            QueryResult::Member(found) => found,
-            _ => None,
-        }
+        let read = self.0.parts.router.read_locally(message.partition, &message.query())?.ok()?;
+        message.destination(read.answer).ok()?
     }
 
     /// Sends a message after all earlier ones with its key, and looks for its recipient again if that has moved.
@@ -301,17 +188,17 @@ impl Messages {
         let (mut turn, mut resolved) = (None, None);
         if misrouted.is_none() {
             kind = ReadKind::Stale;
-            let key = (partition.clone(), group.clone(), to, connection.to_owned());
+            let key = (partition.clone(), group.clone(), to.clone(), connection.to_owned());
             // Queue first, and resolve the recipient while earlier messages are sent.
             let resolving = self.resolve_recipient(message, kind);
             let (taken, found) = join(self.wait_for_turn(key, deadline), resolving).await;
             (turn, resolved) = (Some(taken?), Some(found));
         }
-        let mut first_rejection = misrouted.filter(|_| to != Recipient::Leader);
+        let mut first_rejection = misrouted.filter(|_| !to.may_move());
         loop {
             let mut is_listed = false;
             let sent = async {
-                let (member, sidecar) = match resolved.take() {
+                let destination = match resolved.take() {
                     Some(resolved) => resolved?,
                     None => self.resolve_recipient(message, kind).await?,
                 };
@@ -319,8 +206,8 @@ impl Messages {
                 if let Some(first_rejection) = first_rejection.take() {
                     return Err(first_rejection);
                 }
-                let sending = pin!(self.route(message, member, &sidecar));
-                Ok::<_, Rejection>((member, notify_when_sent(sending, || turn = None).await?))
+                let sending = pin!(self.route(message, &destination));
+                Ok::<_, Rejection>((destination.member, notify_when_sent(sending, || turn = None).await?))
             };
             let sent = sent.await;
             let is_over = deadline.passed(&self.0.parts.env) || self.0.parts.stopping.is_cancelled();
@@ -335,12 +222,11 @@ impl Messages {
                 // The local replica may lag.
                 (ReadKind::Stale, _) => {
                     kind = ReadKind::Linearizable;
-                    first_rejection = Some(rejection).filter(|_| to != Recipient::Leader && turn.is_none());
+                    first_rejection = Some(rejection).filter(|_| !to.may_move() && turn.is_none());
                 }
-                // The message was not delivered, and another member may lead soon.
-                (_, Recipient::Leader) if rejection.code != ErrorCode::GroupUnknown => {
-                    let message = format!("no leader of group `{group}` was reachable before the deadline");
-                    last = Some(Rejection::new(ErrorCode::MemberUnreachable, message));
+                // The message was not delivered, and another member may lead, or own the key, soon.
+                (_, Recipient::Leader | Recipient::Owner(_)) if rejection.code != ErrorCode::GroupUnknown => {
+                    last = Some(nobody_reachable(to, group));
                     backoff.wait(&self.0.parts.stopping).await;
                 }
                 (_, Recipient::Member(member)) if is_listed && rejection.code == ErrorCode::MemberUnknown => {
@@ -355,33 +241,27 @@ impl Messages {
     }
 
     /// Returns the recipient's member ID and sidecar.
-    async fn resolve_recipient(
-        &self,
-        message: &OutgoingMessage<'_>,
-        kind: ReadKind,
-    ) -> Result<(MemberId, MemberName), Rejection> {
-        match self.0.parts.router.read(message.partition, message.query(), kind, message.deadline).await?.answer {
-            QueryResult::Member(found) => found.ok_or_else(|| member_unknown(message.to, message.group)),
-            _ => Err(unexpected_reply("reading a group")),
-        }
+    async fn resolve_recipient(&self, message: &OutgoingMessage<'_>, kind: ReadKind) -> Result<Destination, Rejection> {
+        let read = self.0.parts.router.read(message.partition, message.query(), kind, message.deadline).await?;
+        message.destination(read.answer)?.ok_or_else(|| member_unknown(message.to, message.group))
     }
 
     /// Routes a message to the member's sidecar: locally, directly or through a relay.
     async fn route(
         &self,
         message: &OutgoingMessage<'_>,
-        member: MemberId,
-        sidecar: &MemberName,
+        destination: &Destination,
     ) -> Result<Option<Bytes>, Rejection> {
+        let (member, sidecar) = (destination.member, &destination.sidecar);
         let MessagesParts { env, own, presences, peers, .. } = &self.0.parts;
         let left = message.deadline.remaining(env);
         // Client sidecars may share a name. Only a data directory makes a name unique.
         let is_local = || presences.session_state(&message.group_address(), member, false).is_some();
         if sidecar == own && (peers.sender().node != 0 || is_local()) {
-            let (to_leader, value) = (message.to == Recipient::Leader, message.value.clone());
-            return self.deliver(message.receiver(member), to_leader, value, left).await;
+            let (role, value) = (destination.role.clone(), message.value.clone());
+            return self.deliver(message.receiver(member), role, value, left).await;
         }
-        let message = message.to_wire(member);
+        let message = message.to_wire(destination);
         if peers.can_call(sidecar) {
             return self.send_to_sidecar(sidecar, message, left).await;
         }
@@ -460,90 +340,6 @@ impl Messages {
             }
             Err(CallError::Unanswered(why)) => Err(outcome_unknown(member, &why)),
         }
-    }
-
-    /// Delivers a message to a local group member and waits for the reply. The message is queued before the first
-    /// await, so messages from one link keep their order.
-    ///
-    /// # Errors
-    /// As [`Messages::send`].
-    pub async fn deliver(
-        &self,
-        address: ReceiverAddress,
-        to_leader: bool,
-        value: Bytes,
-        timeout: Duration,
-    ) -> Result<Option<Bytes>, Rejection> {
-        let member = address.member;
-        let mut pending_reply = self.enqueue(&address, to_leader, value)?;
-        let why = match tokio::time::timeout(timeout, &mut pending_reply.answer).await {
-            Ok(Ok(MessageOutcome::Replied(answer))) => return Ok(answer),
-            Ok(Ok(MessageOutcome::Unread)) => return Err(not_receiving(&address)),
-            Ok(Err(_)) => "its receiver closed",
-            Err(_) if pending_reply.withdraw() => return Err(not_receiving(&address)),
-            Err(_) => "it did not reply in time",
-        };
-        Err(outcome_unknown(member, why))
-    }
-
-    fn enqueue(&self, address: &ReceiverAddress, to_leader: bool, value: Bytes) -> Result<PendingReply, Rejection> {
-        let ReceiverAddress { group, member, .. } = address;
-        let session = self.0.parts.presences.session_state(&address.group_address(), *member, to_leader);
-        let session = session.ok_or_else(|| {
-            member_unknown(if to_leader { Recipient::Leader } else { Recipient::Member(*member) }, group)
-        })?;
-        if session == SessionState::Suspended {
-            let message = format!("the session of member {member} was not confirmed in time: nothing was delivered");
-            return Err(Rejection::new(ErrorCode::MemberSuspended, message));
-        }
-        let too_many = |_| overloaded("the member's sidecar has too many messages or bytes in flight");
-        let permit = Arc::clone(&self.0.incoming).try_acquire_owned().map_err(too_many)?;
-        let unread_bytes =
-            Arc::clone(&self.0.unread_bytes).try_acquire_many_owned(byte_permits(&value)).map_err(too_many)?;
-        let mut state = self.state();
-        let (id, (answer, reply_receiver)) = (state.next_id(), oneshot::channel());
-        let receiver = state.receivers.get(address).ok_or_else(|| not_receiving(address))?;
-        let slow = "too many messages wait for this receiver";
-        let receiver_permit = Arc::clone(&receiver.permits).try_acquire_owned().map_err(|_| overloaded(slow))?;
-        receiver.messages.try_send(id).map_err(|_| overloaded(slow))?;
-        let waiting = PendingMessage { receiver: receiver.id, value: Some((value, unread_bytes)), answer };
-        state.waiting.insert(id, waiting);
-        drop(state);
-        Ok(PendingReply { messages: self.clone(), id, answer: reply_receiver, _permits: [permit, receiver_permit] })
-    }
-
-    /// Registers the receiver of an address, and closes the previous one.
-    ///
-    /// # Errors
-    /// `member_unknown` if this sidecar does not hold the membership.
-    pub fn receive(&self, address: ReceiverAddress) -> Result<MessageStream, Rejection> {
-        let ended = self.0.parts.presences.watch_end(&address.group_address(), address.member)?;
-        let (messages, queue) = mpsc::channel(MESSAGES_QUEUED_MAX);
-        let mut state = self.state();
-        let id = state.next_id();
-        let permits = Arc::new(Semaphore::new(MESSAGES_QUEUED_MAX));
-        state.receivers.insert(address.clone(), ReceiverQueue { id, messages, permits });
-        drop(state);
-        Ok(MessageStream { messages: self.clone(), address, id, queue, ended })
-    }
-
-    /// Replies to a message.
-    ///
-    /// # Errors
-    /// `message_unknown`.
-    pub fn reply(&self, message: u64, value: Option<Bytes>) -> Result<(), Rejection> {
-        let waiting = self.state().waiting.remove(&message);
-        waiting.and_then(|waiting| waiting.answer.send(MessageOutcome::Replied(value)).ok()).ok_or_else(|| {
-            let text = format!(
-                "message: {message} is not waiting for a reply: it already has one, its sender gave up, or it \
-                 arrived at another sidecar"
-            );
-            Rejection::new(ErrorCode::MessageUnknown, text)
-        })
-    }
-
-    fn state(&self) -> MutexGuard<'_, ReceiverTable> {
-        self.0.state.lock().expect("no panic while the lock is held")
     }
 }
 

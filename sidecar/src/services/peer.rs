@@ -23,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::applications::messages::{Messages, ReceiverAddress};
+use crate::applications::messages::{Messages, ReceiverAddress, RequiredRole};
 use crate::applications::rate_limiters::{LimiterAddress, PermitRequest, RateLimiters};
 use crate::base::limits;
 use crate::base::rejections::invalid;
@@ -180,10 +180,11 @@ impl Service {
                 let sidecar = MemberName(std::mem::take(&mut message.sidecar));
                 return Box::pin(self.messages.send_to_sidecar(&sidecar, message, timeout)).await;
             }
-            let peer::Message { partition, group, member, connection, value, to_leader, .. } = message;
+            let role = RequiredRole::from(&message);
+            let peer::Message { partition, group, member, connection, value, .. } = message;
             let (partition, group, member) = (from_wire(partition)?, GroupName(group), MemberId(member));
             let address = ReceiverAddress { partition, group, member, connection };
-            self.messages.deliver(address, to_leader, value, timeout).await
+            self.messages.deliver(address, role, value, timeout).await
         };
         match taken.await {
             Ok(value) => peer::Messaged { result: Some(peer::messaged::Result::Reply(peer::Reply { value })) },

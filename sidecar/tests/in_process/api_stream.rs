@@ -80,7 +80,7 @@ async fn one_stream_carries_a_membership_tasks_and_messages() {
     // Operations start in the order in which they are sent.
     stream.send([(6, Request::Send(send()))]).await;
     let received = message(&mut stream, 5).await;
-    let reply = v1::ReplyRequest { message: received.message, value: Some("hello yourself".into()) };
+    let reply = v1::ReplyRequest { message: received.message, value: Some("hello yourself".into()), not_owner: false };
     assert!(matches!(stream.call(7, Request::Reply(reply)).await, Response::Reply(_)));
     let Response::Send(answered) = stream.next(6).await else { panic!("no result for the send") };
     assert_eq!((answered.member, answered.reply.as_deref()), (member, Some(&b"hello yourself"[..])));
@@ -149,7 +149,7 @@ async fn a_reply_to_a_cancelled_message_is_rejected() {
     stream.send([(3, Request::Send(send))]).await;
     let received = message(&mut stream, 2).await;
     assert!(matches!(stream.call(3, Request::Cancel(v1::Cancel {})).await, Response::Ended(_)));
-    let reply = v1::ReplyRequest { message: received.message, value: None };
+    let reply = v1::ReplyRequest { message: received.message, value: None, not_owner: false };
     let Response::Failure(late) = stream.call(4, Request::Reply(reply)).await else {
         panic!("a reply to a cancelled message succeeded")
     };

@@ -121,7 +121,7 @@ impl Application {
             if let Some(v1::receive_response::Kind::Message(received)) =
                 self.inbox.message().await.unwrap().unwrap().kind
             {
-                let reply = v1::ReplyRequest { message: received.message, value: None };
+                let reply = v1::ReplyRequest { message: received.message, value: None, not_owner: false };
                 MessagesClient::new(self.channel.clone()).reply(reply).await.unwrap();
                 return;
             }

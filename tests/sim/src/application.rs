@@ -75,7 +75,7 @@ async fn membership(host: &str, history: &History) -> Result<()> {
                 }
             }
             Some(join_stream_response::Kind::Session(state)) => history.note(host, &format!("session {state}")),
-            Some(join_stream_response::Kind::Self_(_)) | None => {}
+            Some(join_stream_response::Kind::Self_(_) | join_stream_response::Kind::OwnedShards(_)) | None => {}
         }
     }
     anyhow::bail!("the stream ended")

@@ -12,17 +12,15 @@ use tonic::transport::Channel;
 
 use crate::call::{TIMEOUT, pace, request};
 use crate::checkers::election_events::ElectionEvent;
-use crate::checkers::fences::Fenced;
 use crate::checkers::leaders::LeaderClaim;
 use crate::context::{Actor, ClientContext};
+use crate::fences;
 
 /// The names of the groups.
 pub const GROUPS: [&str; 2] = ["crew", "watch"];
 const CLIENTS: usize = 2;
 /// The release timeouts that clients configure.
 const RELEASE_TIMEOUTS_MS: [u64; 3] = [50, 500, 5_000];
-/// The map to which leaders write.
-const FENCED: &str = "fenced";
 const POLL: Duration = Duration::from_millis(100);
 /// The reason of a `left` event after a session expiry.
 pub const SESSION_EXPIRED: &str = "session_expired";
@@ -139,7 +137,7 @@ impl Client {
                     self.actor.observations().sessions.record_state(group, member, v1::SessionState::Lost, now_ms);
                 }
                 Some(Kind::Event(v1::GroupEvent { kind: Some(event), .. })) => self.interfere(group, &event),
-                Some(Kind::Event(_) | Kind::Session(_)) | None => {}
+                Some(Kind::Event(_) | Kind::Session(_) | Kind::OwnedShards(_)) | None => {}
             }
         }
         // A member stops acting as the leader when it closes its stream.
@@ -197,26 +195,9 @@ impl Client {
         self.actor.note(&format!("leads {group} member={member} term={term} for {valid_ms} ms"));
         self.actor.observations().claims.push(claim);
         if self.actor.rng.below(4) == 0 {
-            self.write_fenced(group, term);
+            let fence = v1::Fence { group: group.to_owned(), token: term, ..v1::Fence::default() };
+            fences::write_later(&self.actor, self.maps.clone(), format!("group {group}"), fence);
         }
-    }
-
-    /// Writes with a term as the fence, possibly long after that term has ended.
-    fn write_fenced(&self, group: &str, term: u64) {
-        let fence = Some(v1::Fence { group: group.to_owned(), token: term, ..v1::Fence::default() });
-        let (map, key, value) = (FENCED.to_owned(), group.to_owned(), term.to_string().into_bytes().into());
-        let message = v1::PutRequest { map, key, value, fence, ..v1::PutRequest::default() };
-        let (mut maps, actor, group) = (self.maps.clone(), self.actor.clone(), group.to_owned());
-        let delay = actor.rng.millis(0, 3_000);
-        tokio::spawn(async move {
-            pace(delay).await;
-            let what = format!("write as leader of {group} term={term}");
-            if let Some(written) = actor.call(&what, TIMEOUT, maps.put(request(message, TIMEOUT))).await {
-                let v1::PutResponse { revision, .. } = written;
-                actor.note(&format!("wrote as leader of {group} term={term} at {revision}"));
-                actor.observations().fenced.push(Fenced { group, term, revision });
-            }
-        });
     }
 
     /// Ends a member's claims, because it has lost or is releasing the leadership.

@@ -77,7 +77,7 @@ impl Receiver {
         }
     }
 
-    async fn respond(&mut self, member: u64, v1::DirectMessage { message, value }: v1::DirectMessage) {
+    async fn respond(&mut self, member: u64, v1::DirectMessage { message, value, .. }: v1::DirectMessage) {
         let value = text(&value);
         let Ok(number) = value.parse::<u64>() else {
             return self
@@ -102,7 +102,7 @@ impl Receiver {
             _ => Some(format!("{number} {member}")),
         };
         self.actor.observations().messages.sent.entry(number).or_default().replies.push(reply.clone());
-        let ack = v1::ReplyRequest { message, value: reply.map(|reply| reply.into_bytes().into()) };
+        let ack = v1::ReplyRequest { message, value: reply.map(|reply| reply.into_bytes().into()), not_owner: false };
         let call = self.messages.reply(request(ack, TIMEOUT));
         self.actor.call(&format!("reply {number}"), TIMEOUT, call).await;
     }

@@ -4,12 +4,25 @@ use coterie_core::{ErrorCode, GroupName, MemberId, MemberName, Rejection};
 
 use super::address::{ReceiverAddress, Recipient};
 
-pub(super) fn member_unknown(to: Recipient, group: &GroupName) -> Rejection {
+pub(super) fn member_unknown(to: &Recipient, group: &GroupName) -> Rejection {
     let message = match to {
         Recipient::Member(member) => format!("member {member} is not in group `{group}`"),
         Recipient::Leader => format!("group `{group}` has no leader at the moment"),
+        Recipient::Owner(_) => format!("the key's shard of group `{group}` has no owner at the moment"),
     };
     Rejection::new(ErrorCode::MemberUnknown, message)
+}
+
+pub(super) fn not_owner(ReceiverAddress { group, member, .. }: &ReceiverAddress) -> Rejection {
+    let message = format!("member {member} of group `{group}` does not work on the key's shard at the moment");
+    Rejection::new(ErrorCode::MemberUnknown, message)
+}
+
+/// Returns the error of a message that has waited in vain for a leader or an owner.
+pub(super) fn nobody_reachable(to: &Recipient, group: &GroupName) -> Rejection {
+    let role = if matches!(to, Recipient::Owner(_)) { "owner of the key's shard" } else { "leader" };
+    let message = format!("no {role} of group `{group}` was reachable before the deadline");
+    Rejection::new(ErrorCode::MemberUnreachable, message)
 }
 
 pub(super) fn outcome_unknown(member: MemberId, why: &str) -> Rejection {

@@ -10,14 +10,15 @@ use std::time::Duration;
 use coterie_core::command::{EventKind, GroupEvent, GroupView, LeaveReason, WatchScope};
 use coterie_core::{ErrorCode, EventId, GroupName, MemberId, PartitionId};
 use coterie_proto::v1;
-use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
+use futures_util::stream::{self, BoxStream, Fuse, Stream, StreamExt as _};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, Sleep};
 
 use super::convert::{self, Freshness};
 use super::fan_out::FanOut;
+use super::shard_feed;
 use crate::applications::presence::state::position_of;
-use crate::applications::presence::{MembershipEnd, MembershipGuard, SelfState};
+use crate::applications::presence::{MembershipEnd, MembershipGuard, OwnedShards, SelfState};
 use crate::base::limits::{BACKOFF_MS_MAX, STALE_MS};
 use crate::base::lineage::Lineage;
 use crate::base::session_state::SessionState;
@@ -307,6 +308,9 @@ pub struct JoinFeed {
     events: BoxStream<'static, PositionedEvent>,
     states: watch::Receiver<SelfState>,
     ended: watch::Receiver<Option<MembershipEnd>>,
+    shards: Fuse<BoxStream<'static, OwnedShards>>,
+    /// Whether the reader may believe that the member owns shards.
+    may_own_shards: bool,
     queue: VecDeque<v1::JoinStreamResponse>,
     /// Every event up to this position is queued or sent. `None` if the stream carries no group events.
     at: Option<EventId>,
@@ -330,6 +334,8 @@ impl JoinFeed {
             events: events.map_or_else(|| stream::pending().boxed(), |events| stream::unfold(events, next).boxed()),
             states: membership.state(),
             ended: membership.ended(),
+            shards: membership.shard_updates().fuse(),
+            may_own_shards: false,
             queue: VecDeque::new(),
             at,
             reported: None,
@@ -366,6 +372,7 @@ impl JoinFeed {
                 biased;
                 () = self.backend.stopping.cancelled() => self.finish(None),
                 Ok(()) = self.states.changed() => self.report_state(),
+                Some(owned) = self.shards.next() => self.push_shards(shard_feed::owned_shards(owned)),
                 Ok(()) = self.ended.changed() => self.handle_end(),
                 positioned = self.events.next() => match positioned {
                     Some(positioned) => self.event(positioned),
@@ -389,8 +396,8 @@ impl JoinFeed {
         }
     }
 
-    /// Ends the stream with a state that does not lead. `end` comes from the group's events, which may be ahead of the
-    /// membership.
+    /// Ends the stream with a state that neither leads nor owns shards. `end` comes from the group's events, which may
+    /// be ahead of the membership.
     fn finish(&mut self, end: Option<MembershipEnd>) {
         if let Some(end) = end {
             self.membership.end_externally(end);
@@ -400,6 +407,17 @@ impl JoinFeed {
         if let Some(last) = final_state(self.reported.as_ref(), lost) {
             self.push_state(last);
         }
+
+        if self.may_own_shards {
+            let session = self.reported.as_ref().map_or(SessionState::Lost, |reported| reported.session);
+            let session = convert::session_state(session);
+            self.push_shards(v1::OwnedShards { whole: true, session, ..Default::default() });
+        }
+    }
+
+    fn push_shards(&mut self, owned: v1::OwnedShards) {
+        self.may_own_shards = !(owned.whole && owned.shards.is_empty());
+        self.push(v1::join_stream_response::Kind::OwnedShards(owned));
     }
 
     /// Reports a change of the membership's state. Leadership is reported after the event that elected the member

@@ -145,6 +145,11 @@ impl Groups for Services {
     method!(self_(SelfRequest) -> SelfResponse = self_state);
     method!(wait_for_members(WaitForMembersRequest) -> WaitForMembersResponse = wait_for_members);
     method!(list_terms(ListTermsRequest) -> ListTermsResponse = list_terms);
+    method!(take_shards(TakeShardsRequest) -> TakeShardsResponse = take_shards);
+    method!(self_shards(SelfShardsRequest) -> OwnedShards = self_shards);
+    method!(release_shards(ReleaseShardsRequest) -> ReleaseShardsResponse = release_shards);
+    method!(get_shards(GetShardsRequest) -> Shards = get_shards);
+    method!(watch_shards(WatchShardsRequest) -> WatchShardsStream<ShardsEvent> = watch_shards, respond_with_stream);
 }
 
 impl Maps for Services {
@@ -174,6 +179,7 @@ impl Locks for Services {
 
 impl Tasks for Services {
     method!(submit(SubmitRequest) -> TaskState = submit);
+    method!(submit_in_sequence(SubmitRequest) -> TaskState = submit);
     method!(wait(WaitTaskRequest) -> TaskState = wait_task);
     method!(consume(ConsumeRequest) -> ConsumeStream<ConsumeResponse> = consume, respond_with_stream);
     method!(start(StartRequest) -> StartResponse = start_task);
@@ -198,6 +204,7 @@ impl Tasks for Services {
 
 impl Messages for Services {
     method!(send(SendRequest) -> SendResponse = send);
+    method!(send_to_owner(SendToOwnerRequest) -> SendResponse = send_to_owner);
     method!(receive(ReceiveRequest) -> ReceiveStream<ReceiveResponse> = receive, respond_with_stream);
     method!(reply(ReplyRequest) -> ReplyResponse = reply);
 }

@@ -19,6 +19,7 @@ mod maps;
 mod messages;
 mod request;
 pub mod route;
+mod shards;
 mod sidecar;
 mod tasks;
 
@@ -26,7 +27,7 @@ use route::Route;
 
 /// Returns all routes. The routes of one path are adjacent.
 pub fn routes() -> impl Iterator<Item = &'static Route> {
-    [groups::ROUTES, tasks::ROUTES, messages::ROUTES, maps::ROUTES, locks::ROUTES, sidecar::ROUTES]
+    [groups::ROUTES, shards::ROUTES, tasks::ROUTES, messages::ROUTES, maps::ROUTES, locks::ROUTES, sidecar::ROUTES]
         .into_iter()
         .flatten()
 }

@@ -222,7 +222,8 @@ fn event_message(event: &Event, lineage: Lineage) -> v1::MapEvent {
         EventKind::Map(MapEvent::Changed(_) | MapEvent::Expired(_))
         | EventKind::Group(_)
         | EventKind::Lock(_)
-        | EventKind::Queue(_) => None,
+        | EventKind::Queue(_)
+        | EventKind::Shards(_) => None,
     };
     v1::MapEvent { id: lineage.id(event.id), revision: event.id.revision.0, kind, ..v1::MapEvent::default() }
 }

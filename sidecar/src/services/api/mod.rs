@@ -13,7 +13,7 @@
 //! | `page` | the status page for browsers |
 //! | [`stream`] | runs many operations over one gRPC stream |
 //! | [`ops`] | implements each operation once, for all protocols |
-//! | [`feed`], [`map_feed`], [`fan_out`] | produce the events of joins and watches |
+//! | [`feed`], [`map_feed`], `shard_feed`, [`fan_out`] | produce the events of joins and watches |
 //! | [`call`], [`convert`], [`error`] | request metadata; core types as messages; rejections as statuses |
 //!
 //! **Bounds.** A unary request takes one of a bounded number of permits and has a deadline. A stream holds a permit of
@@ -52,6 +52,7 @@ pub mod ops;
 mod origin;
 mod page;
 pub mod serve;
+mod shard_feed;
 pub mod sse;
 pub mod stream;
 mod token;

@@ -15,8 +15,17 @@ use descriptors::{Api, Message, Rpc};
 use schemas::{Schemas, is_needed, merge, reference};
 
 /// Operations other than GET that ignore request IDs, because the partition does not deduplicate them.
-const WITHOUT_REQUEST_IDS: [&str; 7] =
-    ["renewMember", "renewLock", "startTask", "heartbeat", "takePermits", "sendMessage", "replyMessage"];
+const WITHOUT_REQUEST_IDS: [&str; 9] = [
+    "renewMember",
+    "renewLock",
+    "startTask",
+    "heartbeat",
+    "takePermits",
+    "sendMessage",
+    "sendToOwner",
+    "replyMessage",
+    "releaseShards",
+];
 
 /// The description of a key in a path. A key in a query has the comment of its field.
 const KEY_IN_PATH: &str = "The key of the entry. In the URL, `/` is `%2F`. Clients resolve `.` and `..` in a path, so \
@@ -35,7 +44,7 @@ fn document() -> Value {
         "info": {
             "title": "Coterie",
             "version": "1",
-            "summary": "Membership, leader election with fencing terms, task queues, messages, maps and locks, on localhost.",
+            "summary": "Membership, leader election with fencing terms, shards, task queues, messages, maps and locks, on localhost.",
             "description": "The same operations as the gRPC services in coterie.v1, on the same port. 64-bit numbers, such \
                             as revisions, terms, tokens, IDs and times, are decimal strings.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
@@ -222,7 +231,9 @@ fn every_route_has_its_own_operation_id_and_a_summary() {
 
 #[test]
 fn every_grpc_method_has_a_route() {
-    for name in Api::load().rpcs.keys().filter(|name| *name != "Operations.Stream") {
+    // Over HTTP, every sidecar rejects a parameter that it does not know, so `Tasks.Submit` serves sequences too.
+    let only_grpc = ["Operations.Stream", "Tasks.SubmitInSequence"];
+    for name in Api::load().rpcs.keys().filter(|name| !only_grpc.contains(&name.as_str())) {
         assert!(http::routes().any(|route| route.rpc == name), "add a route for {name} in services/api/http");
     }
 }

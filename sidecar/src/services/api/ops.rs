@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use coterie_core::limits::{PAGE_ENTRIES_DEFAULT, WATCHES_MAX};
+use coterie_core::limits::{PAGE_ENTRIES_DEFAULT, SHARDS_MAX, WATCHES_MAX};
 use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, RequestId, validate};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
@@ -24,7 +24,7 @@ use super::{convert, look_alikes};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{
     ATTEMPT_MS_MAX, OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX,
-    WAITS_MAX,
+    WAITING_SHARD_RELEASES_MAX, WAITS_MAX,
 };
 use crate::base::rejections::invalid;
 use crate::base::state::SidecarState;
@@ -39,6 +39,7 @@ mod listings;
 mod locks;
 mod maps;
 mod messages;
+mod shards;
 pub(super) mod tasks;
 pub(super) mod transactions;
 mod waits;
@@ -63,6 +64,7 @@ struct Inner {
     upkeep_requests: Arc<Semaphore>,
     renewals: Arc<Semaphore>,
     waiting_acquires: Arc<Semaphore>,
+    waiting_shard_releases: Semaphore,
     waits: Arc<Semaphore>,
     watches: Arc<Semaphore>,
     fan_out: FanOut,
@@ -117,7 +119,7 @@ pub(super) enum OperationClass {
     Upkeep,
     /// A wait for permits, a latch or a barrier.
     Wait,
-    /// The renewal of a lease. It needs no quorum, so it does not share a limit with calls that wait for one.
+    /// The renewal of a lease or a promise. It needs no quorum, so it shares no limit with calls that wait for one.
     Renewal,
 }
 
@@ -153,6 +155,7 @@ impl Ops {
             upkeep_requests: Arc::new(Semaphore::new(UPKEEP_REQUESTS_MAX)),
             renewals: Arc::new(Semaphore::new(UPKEEP_REQUESTS_MAX)),
             waiting_acquires: Arc::new(Semaphore::new(WAITING_ACQUIRES_MAX)),
+            waiting_shard_releases: Semaphore::new(WAITING_SHARD_RELEASES_MAX),
             waits: Arc::new(Semaphore::new(WAITS_MAX)),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
             operations: Arc::default(),
@@ -376,8 +379,16 @@ impl Ops {
         lost: T,
         permit: OwnedSemaphorePermit,
     ) -> BoxStream<'static, T> {
-        let all = messages.chain(stream::once(std::future::ready(lost)));
-        let permitted = all.map(move |message| {
+        self.stream_with_permit(messages.chain(stream::once(std::future::ready(lost))), permit)
+    }
+
+    /// Returns `messages` as a stream that holds `permit`, and ends when the process stops.
+    fn stream_with_permit<T: Send + 'static>(
+        &self,
+        messages: impl Stream<Item = T> + Send + 'static,
+        permit: OwnedSemaphorePermit,
+    ) -> BoxStream<'static, T> {
+        let permitted = messages.map(move |message| {
             let _permit = &permit;
             message
         });
@@ -404,6 +415,19 @@ fn is_unanswered(rejection: &Rejection) -> bool {
     matches!(rejection.code, ErrorCode::NoQuorum | ErrorCode::DeadlineExceeded)
 }
 
+/// Turns `group_unknown` from a stale read into `no_quorum`, because the replica may just lag.
+fn unconfirmed_absence(rejection: Rejection, location: &PrimitiveLocation) -> Rejection {
+    if rejection.code != ErrorCode::GroupUnknown {
+        return rejection;
+    }
+    let message = format!(
+        "partition {} has no leader that a majority follows, and the replica that was read does not know group `{}`, \
+             which may still exist; watch it again later",
+        location.partition, location.primitive.name
+    );
+    Rejection::new(ErrorCode::NoQuorum, message)
+}
+
 fn unexpected_reply() -> Rejection {
     Rejection::new(ErrorCode::Internal, "the partition returned an unexpected reply")
 }
@@ -412,6 +436,15 @@ fn unexpected_reply() -> Rejection {
 fn page_limit(limit: u32) -> Result<u32> {
     let limit = if limit == 0 { PAGE_ENTRIES_DEFAULT } else { limit };
     validate::page(limit).map(|()| limit)
+}
+
+/// Validates the index of a shard, whatever its group's count.
+fn validate_shard(field: &str, shard: u32) -> Result<()> {
+    if shard >= SHARDS_MAX {
+        let problem = format_args!("names shard {shard}, which cannot exist; give an index below {SHARDS_MAX}");
+        return Err(invalid(field, problem));
+    }
+    Ok(())
 }
 
 fn read_kind(consistency: i32) -> Result<ReadKind> {

@@ -23,12 +23,14 @@ pub(super) static ROUTES: &[Route] = &[
         .json_body("ConfigureGroup", &["config", "if_config_revision", "if_term"]),
     Route::new("DELETE", "/v1/groups/{group}", "deleteGroup", "Groups.Delete", unary!(delete)),
     Route::new("POST", "/v1/groups/{group}/members", "joinGroup", "Groups.Join", custom!(join))
-        .json_body("Join", &["metadata", "zone", "ttl_ms", "candidate"])
+        .json_body("Join", &["metadata", "zone", "ttl_ms", "candidate", "shards", "max_shards", "rebalance_delay_ms"])
+        .nonzero(&["shards"])
         .extra_parameters(&[POST_PRESENCE])
         .status(StatusCode::CREATED),
     Route::new("GET", "/v1/groups/{group}/members", "joinGroupWithEventSource", "Groups.JoinStream",
         streaming!(join_stream, decode_join_by_get))
         .skip(&["ttl_ms"])
+        .nonzero(&["shards"])
         .extra_parameters(&[GET_PRESENCE]),
     Route::new("DELETE", "/v1/groups/{group}/members/{member}", "leaveGroup", "Groups.Leave", unary!(leave))
         .upkeep(),

@@ -83,10 +83,11 @@ const FENCE: &[Parameter] = &[
     Parameter {
         name: "fence",
         values: &[],
-        description: "Shows that the caller leads a group (`group/NAME/TERM`) or holds a lock (`lock/NAME/TOKEN`): the \
-                      write fails with `stale_term` once the map has seen a newer token. For an entry, the caller may \
-                      also hold a task (`task/GROUP/TASK/ATTEMPT`): the write fails once a later attempt has written \
-                      the entry.",
+        description: "Shows that the caller leads a group (`group/NAME/TERM`), holds a lock (`lock/NAME/TOKEN`) or owns \
+                      a shard (`shard/GROUP/SHARD/TOKEN`): the write fails with `stale_term` once the map has seen a \
+                      newer token. For an entry, the caller may also hold a task (`task/GROUP/TASK/ATTEMPT`, or \
+                      `sequence/GROUP/QUEUE/SEQUENCE/TOKEN`): the write fails once a later attempt, or a later task of \
+                      the sequence, has written the entry.",
     },
     Parameter {
         name: "fence-partition-group",
@@ -173,11 +174,13 @@ fn decode_fence(request: &HttpRequest) -> Result<Option<v1::Fence>, Rejection> {
     let Some(text) = request.query("fence") else { return Ok(None) };
     let partition_group = request.query("fence-partition-group").unwrap_or_default().to_owned();
     parse_fence(text, partition_group).map(Some).ok_or_else(|| {
-        invalid("fence", format_args!("is `{text}`; write group/workers/3, lock/nightly/17 or task/workers/770048/2"))
+        let forms = "group/workers/3, lock/nightly/17, task/workers/770048/2, shard/GROUP/SHARD/TOKEN or \
+                     sequence/GROUP/QUEUE/SEQUENCE/TOKEN";
+        invalid("fence", format_args!("is `{text}`; write {forms}"))
     })
 }
 
-/// Parses `group/NAME/TERM`, `lock/NAME/TOKEN` or `task/GROUP/TASK/ATTEMPT`.
+/// Parses the forms that [`FENCE`] describes. Only a sequence may contain `/`.
 fn parse_fence(text: &str, partition_group: String) -> Option<v1::Fence> {
     let (kind, rest) = text.split_once('/')?;
     let (name, token) = rest.rsplit_once('/')?;
@@ -189,6 +192,14 @@ fn parse_fence(text: &str, partition_group: String) -> Option<v1::Fence> {
             let (group, task) = name.rsplit_once('/')?;
             let task = task.parse().ok().filter(|task| *task != 0)?;
             Some(v1::Fence { group: group.to_owned(), task, ..fence })
+        }
+        "shard" => {
+            let (group, shard) = name.rsplit_once('/')?;
+            Some(v1::Fence { group: group.to_owned(), shard: Some(shard.parse().ok()?), ..fence })
+        }
+        "sequence" => {
+            let mut names = name.splitn(3, '/').filter(|name| !name.is_empty()).map(str::to_owned);
+            Some(v1::Fence { group: names.next()?, queue: names.next()?, sequence: names.next()?, ..fence })
         }
         _ => None,
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use coterie_core::ErrorCode;
 use coterie_core::limits::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, CREDIT_MAX, GROUP_MEMBERS_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, PAGE_ENTRIES_DEFAULT,
-    PAGE_ENTRIES_MAX,
+    PAGE_ENTRIES_MAX, SHARDS_MAX,
 };
 use serde_json::{Value, json};
 
@@ -47,7 +47,12 @@ fn schema_name(message: &str, direction: Direction) -> &str {
         "ListWaitingResponse" => "WaitingTasks",
         "RenewLockResponse" => "RenewedLock",
         "RenewResponse" => "Renewed",
-        "ReplyResponse" | "StartResponse" | "TakePermitsResponse" | "WaitForMembersResponse" => "Empty",
+        "ReplyResponse"
+        | "StartResponse"
+        | "TakePermitsResponse"
+        | "WaitForMembersResponse"
+        | "TakeShardsResponse"
+        | "ReleaseShardsResponse" => "Empty",
         "HeartbeatResponse" => "Heartbeat",
         "WaitForNumberResponse" => "Number",
         "SelfResponse" => "Self",
@@ -72,13 +77,14 @@ fn constraints(message: &str, field: &str, direction: Direction) -> Value {
         ("RequeueRequest", "reason") | ("RetryPolicy", _) => json!({}),
         ("TakePermitsRequest", "limit") => json!({"minimum": 1}),
         (_, "group" | "partition_group" | "map" | "lock" | "queue" | "schedule" | "connection" | "reason")
-        | ("SubmitRequest", "key") => {
+        | ("SubmitRequest", "key" | "sequence") => {
             json!({"maxLength": NAME_BYTES_MAX})
         }
         (_, "key") => json!({"maxLength": KEY_BYTES_MAX}),
         ("ListGroupsRequest", "limit") => json!({"maximum": PAGE_ENTRIES_MAX}),
         (_, "limit") => json!({"minimum": 1, "maximum": PAGE_ENTRIES_MAX, "default": PAGE_ENTRIES_DEFAULT}),
         (_, "max_members") => json!({"minimum": 1, "maximum": GROUP_MEMBERS_MAX}),
+        ("JoinRequest" | "TakeShardsRequest", "shards") => json!({"minimum": 1, "maximum": SHARDS_MAX}),
         (_, "max_attempts") => json!({"maximum": ATTEMPTS_MAX, "default": ATTEMPTS_DEFAULT}),
         (_, "credit") => json!({"maximum": CREDIT_MAX, "default": 1}),
         (_, "priority") => json!({"maximum": u8::MAX, "default": 0}),
@@ -95,7 +101,7 @@ pub(super) fn is_needed(message: &str, field: &str) -> bool {
     match message {
         "ConfigureGroupRequest" => field == "config",
         "ReleaseRequest" => field == "term",
-        "SubmitRequest" => false,
+        "SubmitRequest" | "GetShardsRequest" => false,
         "TakePermitsRequest" => matches!(field, "key" | "limit" | "period_ms"),
         "WaitForMembersRequest" => field == "members",
         _ => matches!(field, "key" | "attempt"),

@@ -6,11 +6,14 @@ use std::sync::{Mutex, MutexGuard};
 use coterie_core::command::{Command, Fence, FenceSource, MapOp, Query, attempt_token};
 use coterie_core::machine::is_attempt_before;
 use coterie_core::timeline::Timeline;
-use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, Revision, TaskId, Token};
+use coterie_core::{
+    ErrorCode, GroupName, PartitionId, Primitive, PrimitiveKind, QueueId, Rejection, Revision, TaskId, Token, validate,
+    version,
+};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 
-use super::{Ops, Result};
+use super::{Ops, Result, validate_shard};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
@@ -53,8 +56,8 @@ impl Ops {
     pub(super) fn resolve_known_fence(&self, fence: &mut Option<v1::Fence>) -> Result<bool> {
         let Some(fence) = fence else { return Ok(true) };
         let source = self.source(fence)?;
-        // The fence of a lock needs only its partition group.
-        let is_located = source.is_settled || source.primitive.kind == PrimitiveKind::Lock;
+        // The fence of a lock, a shard or a sequence needs only its partition group.
+        let is_located = source.is_settled || !fence.lock.is_empty() || fence.shard.is_some() || names_sequence(fence);
         let generation = if fence.task == 0 { 0 } else { self.generation(&source) };
         let is_known = is_located && !self.lacks_timeline(fence, &source, generation);
         if is_known {
@@ -88,10 +91,29 @@ impl Ops {
             }
         };
         if fence.token == 0 {
-            let problem = "has no token; give the term, the token of the lock, or the attempt of the task";
+            let problem =
+                "has no token; give the term, the token of the lock, shard or sequence, or the task's attempt";
             return Err(invalid("fence", problem));
         }
+        self.validate_shard_or_sequence(fence)?;
         self.locate(kind, source, &fence.partition_group)
+    }
+
+    fn validate_shard_or_sequence(&self, fence: &v1::Fence) -> Result<()> {
+        let names_lock_or_task = !fence.lock.is_empty() || fence.task != 0;
+        match (fence.shard, names_sequence(fence), names_lock_or_task) {
+            (None, false, _) => Ok(()),
+            (Some(shard), false, false) => {
+                validate_shard("fence", shard)?;
+                self.require_version("the fence of a shard", version::SHARDS)
+            }
+            (None, true, false) => {
+                validate::name("fence.queue", &fence.queue)?;
+                validate::sequence("fence.sequence", &fence.sequence)?;
+                self.require_version("the fence of a sequence", version::SEQUENCES)
+            }
+            _ => Err(invalid("fence", "names several sources; give one of `lock`, `task`, `shard` and `sequence`")),
+        }
     }
 
     fn complete_fence(&self, fence: &mut v1::Fence, source: &PrimitiveLocation, generation: u64) -> Result<()> {
@@ -120,6 +142,10 @@ impl Ops {
         fence.partition_group = source.partition.group.0.clone();
         Ok(())
     }
+}
+
+fn names_sequence(fence: &v1::Fence) -> bool {
+    !fence.queue.is_empty() || !fence.sequence.is_empty()
 }
 
 /// Rejects a fence on a map that may lose it.
@@ -153,10 +179,19 @@ pub(super) fn map_command(location: &PrimitiveLocation, fence: Option<v1::Fence>
     }
 }
 
-fn machine_fence(v1::Fence { group, lock, partition_group, token, task }: v1::Fence) -> Fence {
-    let (kind, source) = if lock.is_empty() { (PrimitiveKind::Group, group) } else { (PrimitiveKind::Lock, lock) };
-    let primitive = Primitive { kind, name: source.into() };
-    let task = Some(TaskId(task)).filter(|task| task.0 != 0);
-    let source = FenceSource { partition_group: partition_group.as_str().into(), primitive, task };
+fn machine_fence(fence: v1::Fence) -> Fence {
+    let v1::Fence { group, lock, partition_group, token, task, shard, queue, sequence } = fence;
+    let partition_group = partition_group.as_str().into();
+
+    let source = if let Some(shard) = shard {
+        FenceSource::of_shard(partition_group, &GroupName(group), shard)
+    } else if !queue.is_empty() {
+        let queue = QueueId { group: GroupName(group), queue: queue.as_str().into() };
+        FenceSource::of_sequence(partition_group, &queue, &sequence)
+    } else {
+        let (kind, name) = if lock.is_empty() { (PrimitiveKind::Group, group) } else { (PrimitiveKind::Lock, lock) };
+        let task = Some(TaskId(task)).filter(|task| task.0 != 0);
+        FenceSource { partition_group, primitive: Primitive { kind, name: name.into() }, task }
+    };
     Fence { source, token }
 }

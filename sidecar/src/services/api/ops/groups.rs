@@ -11,9 +11,9 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use super::{Caller, OperationClass, Ops, Result, is_unanswered, read_kind, unexpected_reply};
+use super::{Caller, OperationClass, Ops, Result, is_unanswered, read_kind, unconfirmed_absence, unexpected_reply};
 use crate::applications::presence::state::position_of;
-use crate::applications::presence::{JoinParams, MembershipGuard, PresenceKind, SelfState};
+use crate::applications::presence::{JoinParams, MembershipGuard, PresenceKind, SelfState, ShardClaim};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
@@ -124,8 +124,9 @@ impl Ops {
         self.run("join", call, OperationClass::NewClaim, async |caller| {
             let ttl_ms = if request.ttl_ms == 0 { SESSION_TTL_MS_DEFAULT } else { request.ttl_ms };
             validate::ttl_ms(ttl_ms)?;
+            let claim = self.shard_claim_of_join(&request)?;
             let join = self.join_params(caller, request, PresenceKind::Lease { ttl_ms })?;
-            let (membership, view) = self.join_in_turn(join).await?;
+            let (membership, view) = self.join_in_turn(join, claim).await?;
             Ok(feed::joined(self.backend(), &membership, &view))
         })
         .await
@@ -142,9 +143,10 @@ impl Ops {
                 return Err(invalid("ttl_ms", "applies only to leases; leave it out when joining with a stream"));
             }
             let permit = self.watch_permit()?;
+            let claim = self.shard_claim_of_join(&request)?;
             let join = self.join_params(caller, request, PresenceKind::Stream)?;
             let is_brief = join.is_brief;
-            let (membership, view) = self.join_in_turn(join).await?;
+            let (membership, view) = self.join_in_turn(join, claim).await?;
             let events = (!is_brief).then(|| {
                 let (partition, after) = (membership.partition(), Some(position_of(&view)));
                 let watch = self.backend().router.lazy_watch(partition, &(&view.name).into(), WatchScope::Whole, after);
@@ -159,11 +161,17 @@ impl Ops {
         .await
     }
 
-    async fn join_in_turn(&self, join: JoinParams) -> Result<(MembershipGuard, GroupView)> {
+    async fn join_in_turn(&self, join: JoinParams, claim: Option<ShardClaim>) -> Result<(MembershipGuard, GroupView)> {
         let wait_limit = self.half_deadline(join.deadline).remaining(&self.backend().env);
         // Lagging streams must not fail a join; they resync instead.
         let _ = tokio::time::timeout(wait_limit, self.inner.fan_out.admit_join()).await;
-        self.backend().presences.join(join).await
+
+        let deadline = join.deadline;
+        let joined = self.backend().presences.join(join).await?;
+        if let Some(claim) = claim {
+            Box::pin(self.take_shards_after_join(&joined, claim, deadline)).await?;
+        }
+        Ok(joined)
     }
 
     /// Renews the lease of a local membership.
@@ -376,7 +384,18 @@ impl Ops {
     }
 
     fn join_params(&self, caller: Caller, request: v1::JoinRequest, kind: PresenceKind) -> Result<JoinParams> {
-        let v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms: _, candidate, brief: is_brief } = request;
+        let v1::JoinRequest {
+            group,
+            partition_group,
+            metadata,
+            zone,
+            ttl_ms: _,
+            candidate,
+            brief: is_brief,
+            shards: _,
+            max_shards: _,
+            rebalance_delay_ms: _,
+        } = request;
         let candidate = candidate.unwrap_or(true);
         let metadata = metadata.into_iter().collect();
         validate::metadata(&metadata)?;
@@ -447,19 +466,6 @@ impl Ops {
         let (partition, group) = (location.partition.clone(), location.group_name());
         Ok(GroupFeed::new(self.backend().clone(), partition, group, watch, order, None, &self.inner.fan_out))
     }
-}
-
-/// Turns `group_unknown` from a stale read into `no_quorum`, because the replica may just lag.
-fn unconfirmed_absence(rejection: Rejection, location: &PrimitiveLocation) -> Rejection {
-    if rejection.code != ErrorCode::GroupUnknown {
-        return rejection;
-    }
-    let message = format!(
-        "partition {} has no leader that a majority follows, and the replica that was read does not know group `{}`, \
-             which may still exist; watch it again later",
-        location.partition, location.primitive.name
-    );
-    Rejection::new(ErrorCode::NoQuorum, message)
 }
 
 /// Returns the changed member from the reply's group.

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_core::{ErrorCode, GroupName, MemberId, validate};
+use bytes::Bytes;
+use coterie_core::{ErrorCode, GroupName, MemberId, validate, version};
 use coterie_proto::v1;
 use coterie_proto::v1::receive_response::Kind;
 use futures_util::stream::BoxStream;
 use tokio::time::Instant;
 
 use super::{OperationClass, Ops, Result};
-use crate::applications::messages::{Message, MessageStream, OutgoingMessage, ReceiverAddress, Recipient};
+use crate::applications::messages::{Message, MessageStream, OutgoingMessage, ReceiverAddress, Recipient, ShardKey};
 use crate::base::limits::PEER_CONNECT_MS_MAX;
 use crate::base::rejections::invalid;
 use crate::base::traces::SpanContext;
@@ -20,10 +21,41 @@ use crate::services::api::call::ParsedMetadata;
 /// The label of a reply in metrics.
 const REPLY: &str = "reply_message";
 
+/// A request to send a message, to any kind of recipient.
+pub(in crate::services::api) struct SendParams {
+    group: String,
+    partition_group: String,
+    to: Recipient,
+    connection: String,
+    value: Bytes,
+}
+
+impl From<v1::SendRequest> for SendParams {
+    fn from(v1::SendRequest { group, partition_group, member, connection, value }: v1::SendRequest) -> Self {
+        let to = if member == 0 { Recipient::Leader } else { Recipient::Member(MemberId(member)) };
+        Self { group, partition_group, to, connection, value }
+    }
+}
+
+impl From<v1::SendToOwnerRequest> for SendParams {
+    fn from(v1::SendToOwnerRequest { group, partition_group, key, connection, value }: v1::SendToOwnerRequest) -> Self {
+        Self { group, partition_group, to: Recipient::Owner(key), connection, value }
+    }
+}
+
 impl Ops {
     /// Sends a message to a group member and waits for the reply.
     pub async fn send(&self, call: ParsedMetadata, request: v1::SendRequest) -> Result<v1::SendResponse> {
-        self.send_at(call, None, request).await
+        self.send_at(call, None, request.into()).await
+    }
+
+    /// Sends a message to the owner of a key's shard and waits for the reply.
+    pub async fn send_to_owner(
+        &self,
+        call: ParsedMetadata,
+        request: v1::SendToOwnerRequest,
+    ) -> Result<v1::SendResponse> {
+        self.send_at(call, None, request.into()).await
     }
 
     /// Like [`Ops::send`], for a caller that may know the group's location already.
@@ -31,16 +63,19 @@ impl Ops {
         &self,
         call: ParsedMetadata,
         known: Option<Arc<PrimitiveLocation>>,
-        request: v1::SendRequest,
+        request: SendParams,
     ) -> Result<v1::SendResponse> {
         self.run_without_id("send_message", call, OperationClass::Ordinary, async |_, deadline| {
-            let v1::SendRequest { group, partition_group, member, connection, value } = request;
+            let SendParams { group, partition_group, to, connection, value } = request;
             let mut location =
                 known.map_or_else(|| self.known_group_location(&group, &partition_group).map(Arc::new), Ok)?;
             validate::name("connection", &connection)?;
             validate::value(value.len())?;
-            let to = if member == 0 { Recipient::Leader } else { Recipient::Member(MemberId(member)) };
-            let (group, connection, value) = (&GroupName(group), &*connection, &value);
+            if let Recipient::Owner(key) = &to {
+                validate::key("key", key)?;
+                self.require_version("a message to the owner of a shard", version::SHARDS)?;
+            }
+            let (group, to, connection, value) = (&GroupName(group), &to, &*connection, &value);
 
             // Lookups of a record end in any order, so a message waits for one only if its group is not where expected.
             loop {
@@ -92,8 +127,8 @@ impl Ops {
         let messages = futures_util::stream::unfold(
             (receiving, counted),
             move |(mut receiving, counted): (MessageStream, _)| async move {
-                let Message { id, value } = receiving.next().await?;
-                Some((wrap(Kind::Message(v1::DirectMessage { message: id, value })), (receiving, counted)))
+                let message = direct_message(receiving.next().await?);
+                Some((wrap(Kind::Message(message)), (receiving, counted)))
             },
         );
         let lost = wrap(Kind::Session(v1::SessionState::Lost.into()));
@@ -119,9 +154,25 @@ impl Ops {
         replied
     }
 
-    fn send_reply(&self, v1::ReplyRequest { message, value }: v1::ReplyRequest) -> Result<v1::ReplyResponse> {
+    fn send_reply(
+        &self,
+        v1::ReplyRequest { message, value, not_owner }: v1::ReplyRequest,
+    ) -> Result<v1::ReplyResponse> {
         validate::value(value.as_ref().map_or(0, |value| value.len()))?;
-        self.backend().messages.reply(message, value)?;
+        match (not_owner, value) {
+            (false, value) => self.backend().messages.reply(message, value)?,
+            (true, Some(value)) if !value.is_empty() => {
+                return Err(invalid("not_owner", "excludes a reply; leave out one of them"));
+            }
+            (true, _) => self.backend().messages.decline(message)?,
+        }
         Ok(v1::ReplyResponse {})
     }
+}
+
+fn direct_message(Message { id, value, ownership }: Message) -> v1::DirectMessage {
+    let message = v1::DirectMessage { message: id, value, ..Default::default() };
+    let Some((key, token)) = ownership else { return message };
+    let ShardKey { key, shard } = Arc::unwrap_or_clone(key);
+    v1::DirectMessage { key, shard, token: token.0, ..message }
 }

@@ -148,7 +148,7 @@ impl Ops {
                             number = number_in(key, entry)?;
                         }
                     }
-                    EventKind::Group(_) | EventKind::Lock(_) | EventKind::Queue(_) => {}
+                    EventKind::Group(_) | EventKind::Lock(_) | EventKind::Queue(_) | EventKind::Shards(_) => {}
                 },
                 Some(WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view)))
                     if view.revision >= read.revision =>

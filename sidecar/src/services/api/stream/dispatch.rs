@@ -23,8 +23,10 @@ pub(super) fn value_bytes(request: &Request) -> usize {
         Request::Put(put) => put.value.len(),
         Request::Transact(transact) => transact.encoded_len(),
         Request::SetSchedule(schedule) => schedule.value.len(),
-        Request::Submit(submit) => submit.value.len(),
+        Request::Submit(submit) | Request::SubmitInSequence(submit) => submit.value.len(),
         Request::Send(send) => send.value.len(),
+        Request::SendToOwner(send) => send.value.len(),
+        Request::ReleaseShards(release) => release.encoded_len(),
         Request::Ack(ack) => of(&ack.reply),
         Request::Reply(reply) => of(&reply.value),
         _ => 0,
@@ -63,7 +65,7 @@ impl OperationStream {
                 self.running.push(Box::pin(async move {
                     Progress::Completed {
                         id,
-                        response: response(ops.$method(Ok(call), $request).await, Response::$of),
+                        response: response(ops.$method(Ok(call), $request).await, |done| Response::$of(done.into())),
                         bytes,
                     }
                 }))
@@ -82,6 +84,13 @@ impl OperationStream {
                 }));
             }};
         }
+        macro_rules! send {
+            ($request:ident) => {{
+                let known = self.locations.find(&ops, PrimitiveKind::Group, &$request.group, &$request.partition_group);
+                let (known, params) = (known.ok(), $request.into());
+                waits!(Send, send_at, known, params);
+            }};
+        }
         macro_rules! watch {
             ($of:ident, $method:ident, $request:ident) => {
                 self.watch(id, bytes, async move {
@@ -93,7 +102,9 @@ impl OperationStream {
             Request::Acquire(request) => self.start_acquire(id, call, request)?,
             Request::RenewLock(request) => self.start_renewal(id, call, request)?,
             Request::ReleaseLock(request) => self.start_release(id, call, request)?,
-            Request::Submit(request) => self.start_submission(id, bytes, call, request),
+            Request::Submit(request) | Request::SubmitInSequence(request) => {
+                self.start_submission(id, bytes, call, request)
+            }
             Request::WaitTask(request) => waits!(WaitTask, wait_task, request),
             Request::Consume(request) => watch!(Consume, consume, request),
             Request::Ack(request) => self.start_settlement(id, bytes, call, request.into(), Response::Ack),
@@ -107,11 +118,8 @@ impl OperationStream {
             Request::ListWaiting(request) => once!(ListWaiting, list_waiting, request),
             Request::CancelTask(request) => once!(CancelTask, cancel_task, request),
             Request::PurgeWaiting(request) => once!(PurgeWaiting, purge_waiting, request),
-            Request::Send(request) => {
-                let known = self.locations.find(&ops, PrimitiveKind::Group, &request.group, &request.partition_group);
-                let known = known.ok();
-                waits!(Send, send_at, known, request);
-            }
+            Request::Send(request) => send!(request),
+            Request::SendToOwner(request) => send!(request),
             Request::Receive(request) => watch!(Receive, receive, request),
             Request::Reply(request) => {
                 self.coalescer.replied();
@@ -137,6 +145,11 @@ impl OperationStream {
             Request::SetCandidate(request) => once!(SetCandidate, set_candidate, request),
             Request::WatchGroup(request) => watch!(WatchGroup, watch, request),
             Request::SelfState(request) => once!(SelfState, self_state, request),
+            Request::TakeShards(request) => once!(TakeShards, take_shards, request),
+            Request::SelfShards(request) => unordered!(SelfShards, self_shards, request),
+            Request::ReleaseShards(request) => unordered!(ReleaseShards, release_shards, request),
+            Request::GetShards(request) => once!(GetShards, get_shards, request),
+            Request::WatchShards(request) => watch!(WatchShards, watch_shards, request),
             Request::DropMap(request) => once!(DropMap, drop_map, request),
             Request::Put(request) if has_lifetime(&request) => once!(Put, put_entry, request),
             Request::Touch(request) => once!(Touch, touch, request),

@@ -96,7 +96,11 @@ impl WorkerStream {
                     };
                     done.push((
                         RESPONSE,
-                        Request::Reply(ReplyRequest { message: message.message, value: Some(message.value) }),
+                        Request::Reply(ReplyRequest {
+                            message: message.message,
+                            value: Some(message.value),
+                            not_owner: false,
+                        }),
                     ));
                 }
                 Response::Begun(_) | Response::Ack(_) | Response::Reply(_) | Response::Join(_) => {}

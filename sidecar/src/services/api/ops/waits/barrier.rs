@@ -63,7 +63,11 @@ impl Barrier {
             EventKind::Group(GroupEvent::Joined(_)) => (1, None),
             EventKind::Group(GroupEvent::Left { member, reason: _ }) => (0, Some(*member)),
             EventKind::Group(GroupEvent::Deleted) => return false,
-            EventKind::Group(_) | EventKind::Map(_) | EventKind::Lock(_) | EventKind::Queue(_) => (0, None),
+            EventKind::Group(_)
+            | EventKind::Map(_)
+            | EventKind::Lock(_)
+            | EventKind::Queue(_)
+            | EventKind::Shards(_) => (0, None),
         };
 
         if let Some((last, fallen)) = &mut self.replay {

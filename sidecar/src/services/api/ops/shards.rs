@@ -1,0 +1,212 @@
+//! Operations on the shards of a group.
+
+use coterie_core::command::{GroupView, ShardSelection, WatchScope};
+use coterie_core::limits::SHARDS_MAX;
+use coterie_core::{ErrorCode, MemberId, Rejection, Token, validate, version};
+use coterie_proto::v1;
+use coterie_proto::v1::shards_event::Kind;
+use coterie_replication::ReadKind;
+use futures_util::FutureExt as _;
+use futures_util::stream::{BoxStream, StreamExt as _};
+
+use super::{OperationClass, Ops, Result, is_unanswered, read_kind, unconfirmed_absence, validate_shard};
+use crate::applications::presence::{MembershipGuard, ShardClaim};
+use crate::base::deadline::Deadline;
+use crate::base::rejections::invalid;
+use crate::base::retry::is_transient;
+use crate::routing::location::{GroupAddress, PrimitiveLocation};
+use crate::services::api::call::ParsedMetadata;
+use crate::services::api::shard_feed::{self, ShardFeed};
+
+/// The name of the feature in `not_in_this_version`.
+const FEATURE: &str = "a group with shards";
+
+impl Ops {
+    /// Lets a local member own shards, or changes its maximum.
+    pub async fn take_shards(
+        &self,
+        call: ParsedMetadata,
+        request: v1::TakeShardsRequest,
+    ) -> Result<v1::TakeShardsResponse> {
+        let v1::TakeShardsRequest { group, partition_group, member, shards, max_shards, rebalance_delay_ms } = request;
+        let class = if max_shards == Some(0) { OperationClass::Upkeep } else { OperationClass::NewClaim };
+        self.run("take_shards", call, class, async |caller| {
+            let claim = self.shard_claim(shards, max_shards, rebalance_delay_ms)?;
+            let (address, member) = self.locate_member(&group, &partition_group, member, caller.deadline).await?;
+            self.backend().presences.take_shards(&address, member, claim, caller.request, caller.deadline).await?;
+            Ok(v1::TakeShardsResponse {})
+        })
+        .await
+    }
+
+    /// Returns the claim of a join that takes shards.
+    pub(super) fn shard_claim_of_join(&self, request: &v1::JoinRequest) -> Result<Option<ShardClaim>> {
+        match (request.shards, request.max_shards, request.rebalance_delay_ms) {
+            (0, None, None) => Ok(None),
+            (count, max, rebalance_delay_ms) => self.shard_claim(count, max, rebalance_delay_ms).map(Some),
+        }
+    }
+
+    fn shard_claim(&self, count: u32, max: Option<u32>, rebalance_delay_ms: Option<u64>) -> Result<ShardClaim> {
+        validate::shards(count, max, rebalance_delay_ms)?;
+        self.require_version(FEATURE, version::SHARDS)?;
+        Ok(ShardClaim { count, max, rebalance_delay_ms })
+    }
+
+    /// Completes a join that takes shards. If the claim is refused, the member leaves again.
+    pub(super) async fn take_shards_after_join(
+        &self,
+        (membership, view): &(MembershipGuard, GroupView),
+        claim: ShardClaim,
+        deadline: Deadline,
+    ) -> Result<()> {
+        let (presences, router) = (&self.backend().presences, &self.backend().router);
+        let (address, member) = ((membership.partition().clone(), view.name.clone()), membership.id());
+        // The join has used the caller's request ID. A resent join repeats the same claim, which changes nothing.
+        let Err(rejection) = presences.take_shards(&address, member, claim, router.mint(), deadline).await else {
+            return Ok(());
+        };
+
+        // A lease stays until it expires, because the application may resend the join.
+        if membership.ttl_ms() != 0 && is_transient(rejection.code) {
+            let message = format!(
+                "member {member} has joined, but may not take shards yet; retry with the same request ID, or its lease \
+                 expires. The cause is {rejection}"
+            );
+            return Err(Rejection::new(ErrorCode::Unknown, message));
+        }
+
+        if let Err(rejection) = presences.leave(&address, member, router.mint(), deadline).await {
+            tracing::debug!(group = %view.name, member = member.0, %rejection, "leaving after refused shards failed");
+        }
+        Err(rejection)
+    }
+
+    /// Returns the shards that this sidecar promises to a local member.
+    pub async fn self_shards(&self, call: ParsedMetadata, request: v1::SelfShardsRequest) -> Result<v1::OwnedShards> {
+        self.run_without_id("self_shards", call, OperationClass::Renewal, async |_, deadline| {
+            let v1::SelfShardsRequest { group, partition_group, member, after } = request;
+            let (address, member) = self.locate_member(&group, &partition_group, member, deadline).await?;
+            self.backend().presences.own_shards(&address, member, after).map(shard_feed::owned_shards)
+        })
+        .await
+    }
+
+    /// Reports that a local member has stopped working on shards.
+    pub async fn release_shards(
+        &self,
+        call: ParsedMetadata,
+        request: v1::ReleaseShardsRequest,
+    ) -> Result<v1::ReleaseShardsResponse> {
+        self.run_without_id("release_shards", call, OperationClass::Upkeep, async |_, deadline| {
+            let v1::ReleaseShardsRequest { group, partition_group, member, shards } = request;
+            let shards = released_shards(&shards)?;
+            let (address, member) = self.locate_member(&group, &partition_group, member, deadline).await?;
+
+            let releasing = self.backend().presences.release_shards(&address, member, &shards, deadline);
+            let permit = self.inner.waiting_shard_releases.try_acquire();
+            if permit.is_err() && self.is_local_member(&address, member) {
+                // The first poll records the release, which the sidecar then completes by itself.
+                releasing.now_or_never().transpose()?;
+            } else {
+                releasing.await?;
+            }
+            Ok(v1::ReleaseShardsResponse {})
+        })
+        .await
+    }
+
+    /// Reads the owners of all shards of a group, or that of one key.
+    pub async fn get_shards(&self, call: ParsedMetadata, request: v1::GetShardsRequest) -> Result<v1::Shards> {
+        self.run_without_id("get_shards", call, OperationClass::Ordinary, async |_, deadline| {
+            let v1::GetShardsRequest { group, partition_group, key, consistency } = request;
+            key.as_ref().map_or(Ok(()), |key| validate::key("key", key))?;
+            let (kind, selection) = (read_kind(consistency)?, key.map_or(ShardSelection::All, ShardSelection::Key));
+            self.require_version(FEATURE, version::SHARDS)?;
+
+            let address = self.locate_group(&group, &partition_group, deadline).await?.group_address();
+            shard_feed::read(&self.backend().router, &address, selection, kind, deadline).await
+        })
+        .await
+    }
+
+    /// Watches the owners of a group's shards, or the shards of one local member.
+    pub async fn watch_shards(
+        &self,
+        call: ParsedMetadata,
+        request: v1::WatchShardsRequest,
+    ) -> Result<BoxStream<'static, v1::ShardsEvent>> {
+        self.run_without_id("watch_shards", call, OperationClass::Ordinary, async |_, deadline| {
+            let v1::WatchShardsRequest { group, partition_group, member } = request;
+            self.require_version(FEATURE, version::SHARDS)?;
+            let permit = self.watch_permit()?;
+
+            let kinds = if member == 0 {
+                self.watch_owners(&self.locate_group(&group, &partition_group, deadline).await?, deadline).await?
+            } else {
+                let (address, member) = self.locate_member(&group, &partition_group, member, deadline).await?;
+                let updates = self.backend().presences.watch_own_shards(&address, member)?;
+                updates.map(|owned| Kind::OwnedShards(shard_feed::owned_shards(owned))).boxed()
+            };
+            Ok(self.stream_with_permit(kinds.map(|kind| v1::ShardsEvent { kind: Some(kind) }), permit))
+        })
+        .await
+    }
+
+    /// Starts with a linearizable read, as the watch of a group does. Without a quorum, it starts with a stale one.
+    async fn watch_owners(&self, location: &PrimitiveLocation, deadline: Deadline) -> Result<BoxStream<'static, Kind>> {
+        let (router, address) = (&self.backend().router, location.group_address());
+        let read = |kind, deadline| shard_feed::read(router, &address, ShardSelection::All, kind, deadline);
+        let first = match read(ReadKind::Linearizable, self.half_deadline(deadline)).await {
+            Err(rejection) if is_unanswered(&rejection) => {
+                read(ReadKind::Stale, deadline).await.map_err(|rejection| unconfirmed_absence(rejection, location))?
+            }
+            read => read?,
+        };
+
+        let after = Some(shard_feed::position_of(&first));
+        let watch = router.watch(&location.partition, &location.primitive, WatchScope::Shards, after).await?;
+        Ok(ShardFeed::start(self.backend().clone(), address, first, watch))
+    }
+
+    /// Returns the address of a member's group. For a local member it asks nobody, so it needs no quorum.
+    async fn locate_member(
+        &self,
+        group: &str,
+        partition_group: &str,
+        member: u64,
+        deadline: Deadline,
+    ) -> Result<(GroupAddress, MemberId)> {
+        let location = self.known_group_location(group, partition_group)?;
+        if member == 0 {
+            return Err(invalid("member", "is missing; give the member ID that the join returned"));
+        }
+
+        let (address, member) = (location.group_address(), MemberId(member));
+        if self.is_local_member(&address, member) {
+            return Ok((address, member));
+        }
+        let confirmed = Box::pin(self.backend().router.confirm_location(location, deadline)).await?;
+        Ok((confirmed.group_address(), member))
+    }
+
+    fn is_local_member(&self, address: &GroupAddress, member: MemberId) -> bool {
+        self.backend().presences.session_state(address, member, false).is_some()
+    }
+}
+
+/// Validates the shards of a release.
+fn released_shards(shards: &[v1::ShardToken]) -> Result<Vec<(u32, Token)>> {
+    if shards.len() > SHARDS_MAX as usize {
+        return Err(invalid("shards", format_args!("has {} entries; release at most {SHARDS_MAX}", shards.len())));
+    }
+
+    let checked = |&v1::ShardToken { shard, token }| {
+        validate_shard("shards", shard)?;
+        if token == 0 {
+            return Err(invalid("shards", format_args!("has no token for shard {shard}; give the one of its grant")));
+        }
+        Ok((shard, Token(token)))
+    };
+    shards.iter().map(checked).collect()
+}

@@ -1,0 +1,223 @@
+//! The shards of a group as API messages: a read of their owners, the feed of their changes, and one member's own.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use coterie_core::command::{
+    Event, EventKind, GroupEvent, MemberView, Query, QueryResult, ShardEvent, ShardSelection, ShardView, ShardsView,
+};
+use coterie_core::{ErrorCode, EventId, Rejection, Revision};
+use coterie_proto::v1;
+use coterie_proto::v1::shards_event::Kind;
+use coterie_replication::ReadKind;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+
+use super::backend::Backend;
+use super::convert;
+use crate::applications::presence::{OwnedShard, OwnedShards};
+use crate::base::deadline::Deadline;
+use crate::base::rejections::unexpected_reply;
+use crate::base::retry::{Backoff, is_transient};
+use crate::routing::location::GroupAddress;
+use crate::routing::router::Router;
+use crate::routing::watch::{Watch, WatchUpdate};
+
+/// The changes of a group's owners.
+pub(super) struct ShardFeed {
+    backend: Arc<Backend>,
+    address: GroupAddress,
+    watch: Watch,
+    reader: ReaderPosition,
+}
+
+impl ShardFeed {
+    /// Returns the whole list `first`, and then the changes of a watch that starts after it.
+    pub(super) fn start(
+        backend: Arc<Backend>,
+        address: GroupAddress,
+        first: v1::Shards,
+        watch: Watch,
+    ) -> BoxStream<'static, Kind> {
+        let mut reader = ReaderPosition::default();
+        let first = reader.whole(first);
+
+        let changes = stream::unfold(Some(Self { backend, address, watch, reader }), |feed| async move {
+            let mut feed = feed?;
+            let kind = feed.next().await?;
+            let continues = !matches!(kind, Kind::Deleted(_));
+            Some((kind, continues.then_some(feed)))
+        });
+        stream::iter(first).chain(changes).boxed()
+    }
+
+    /// Returns the next message, or `None` once the watch is refused.
+    async fn next(&mut self) -> Option<Kind> {
+        loop {
+            let message = match self.watch.next().await?.shards()? {
+                WatchUpdate::Event(event) => self.reader.event(&event),
+                WatchUpdate::Snapshot(view) | WatchUpdate::Resync(Some(view)) => self.reader.whole(whole(&view)),
+                WatchUpdate::Resync(None) => Box::pin(self.verify_absence()).await.ok()?,
+                WatchUpdate::Connection(state) => {
+                    Some(Kind::Connection(v1::Connection { state: convert::session_state(state) }))
+                }
+                WatchUpdate::NewLineage(_) => {
+                    self.reader.at = None;
+                    None
+                }
+            };
+            if message.is_some() {
+                return message;
+            }
+        }
+    }
+
+    /// Asks the partition's leader about a group that the watched replica does not know, because that may just lag.
+    async fn verify_absence(&mut self) -> Result<Option<Kind>, Rejection> {
+        let Backend { env, router, stopping, .. } = &*self.backend;
+        let mut backoff = Backoff::new();
+        loop {
+            let deadline = Deadline::for_request(env);
+            match read(router, &self.address, ShardSelection::All, ReadKind::Linearizable, deadline).await {
+                Ok(shards) => return Ok(self.reader.whole(shards)),
+                Err(rejection) if rejection.code == ErrorCode::GroupUnknown => {
+                    return Ok(Some(Kind::Deleted(v1::Deleted {})));
+                }
+                Err(rejection) if !is_transient(rejection.code) || stopping.is_cancelled() => return Err(rejection),
+                Err(_) => backoff.wait(stopping).await,
+            }
+        }
+    }
+}
+
+/// What a watcher has been sent. Keeps the views and the repeated events of a lagging replica from it.
+#[derive(Default)]
+struct ReaderPosition {
+    at: Option<EventId>,
+    count: u32,
+}
+
+impl ReaderPosition {
+    fn whole(&mut self, shards: v1::Shards) -> Option<Kind> {
+        self.advance(position_of(&shards))?;
+        self.count = shards.count;
+        Some(Kind::Shards(shards))
+    }
+
+    fn event(&mut self, event: &Event) -> Option<Kind> {
+        self.advance(event.id)?;
+        let mut shards = match &event.kind {
+            EventKind::Shards(changed) => changes(changed, event.id.revision),
+            EventKind::Group(GroupEvent::Deleted) => return Some(Kind::Deleted(v1::Deleted {})),
+            _ => return None,
+        };
+
+        // The command that creates the shards lists only those that it grants.
+        if std::mem::replace(&mut self.count, shards.count) == 0 {
+            let unowned = (0..shards.count).map(|shard| v1::ShardOwner { shard, ..Default::default() });
+            for granted in std::mem::replace(&mut shards.owners, unowned.collect()) {
+                shards.owners[granted.shard as usize] = granted;
+            }
+            shards.whole = true;
+        }
+        Some(Kind::Shards(shards))
+    }
+
+    /// Moves to a position. Returns `None` if the watcher has already seen it.
+    fn advance(&mut self, position: EventId) -> Option<()> {
+        (Some(position) > self.at).then(|| self.at = Some(position))
+    }
+}
+
+/// Reads the owners of the selected shards.
+pub(super) async fn read(
+    router: &Router,
+    (partition, group): &GroupAddress,
+    selection: ShardSelection,
+    kind: ReadKind,
+    deadline: Deadline,
+) -> Result<v1::Shards, Rejection> {
+    let is_whole = selection == ShardSelection::All;
+    let read = router.read(partition, Query::Shards { group: group.clone(), selection }, kind, deadline).await?;
+    let QueryResult::Shards(view) = read.answer else { return Err(unexpected_reply("reading shards")) };
+    Ok(v1::Shards { whole: is_whole, stale_ms: read.stale_ms, ..whole(&view) })
+}
+
+/// Returns the position after all events that a whole list includes.
+pub(super) fn position_of(shards: &v1::Shards) -> EventId {
+    EventId { revision: Revision(shards.revision), ordinal: u32::MAX }
+}
+
+fn whole(ShardsView { count, rebalance_delay_ms, shards, members, revision }: &ShardsView) -> v1::Shards {
+    v1::Shards {
+        count: *count,
+        rebalance_delay_ms: *rebalance_delay_ms,
+        whole: true,
+        owners: shards.iter().map(shard_owner).collect(),
+        members: members.iter().map(owning_member).collect(),
+        revision: revision.0,
+        stale_ms: 0,
+    }
+}
+
+fn changes(ShardEvent { count, rebalance_delay_ms, changes, members }: &ShardEvent, revision: Revision) -> v1::Shards {
+    // An event also names former owners. One without changes names an owner that has new metadata.
+    let owners: BTreeSet<_> = changes.iter().filter_map(|change| change.shard.owner).collect();
+    let members = members.iter().filter(|member| changes.is_empty() || owners.contains(&member.id));
+
+    v1::Shards {
+        count: *count,
+        rebalance_delay_ms: *rebalance_delay_ms,
+        whole: false,
+        owners: changes.iter().map(|change| shard_owner(&change.shard)).collect(),
+        members: members.map(owning_member).collect(),
+        revision: revision.0,
+        stale_ms: 0,
+    }
+}
+
+fn shard_owner(&ShardView { shard, owner, token, release }: &ShardView) -> v1::ShardOwner {
+    let (member, token) = owner.map_or((0, 0), |owner| (owner.0, token.0));
+    v1::ShardOwner { shard, member, token, releasing: release.is_some() }
+}
+
+fn owning_member(member: &MemberView) -> v1::OwningMember {
+    let metadata = member.metadata.clone().into_iter().collect();
+    v1::OwningMember { id: member.id.0, sidecar: member.sidecar.0.clone(), metadata }
+}
+
+/// Converts the promise of one member's shards.
+pub(super) fn owned_shards(owned: OwnedShards) -> v1::OwnedShards {
+    let OwnedShards { cursor, is_whole, shards, lost, valid_ms, session } = owned;
+    let shards = shards.into_iter().map(|OwnedShard { shard, token, release_ms }| v1::OwnedShard {
+        shard,
+        token: token.0,
+        releasing: release_ms.is_some(),
+        release_ms: release_ms.unwrap_or(0),
+    });
+
+    let session = convert::session_state(session);
+    v1::OwnedShards { cursor, whole: is_whole, shards: shards.collect(), lost, valid_ms, session }
+}
+
+#[cfg(test)]
+mod tests {
+    use coterie_core::GroupName;
+
+    use super::*;
+
+    #[test]
+    fn s176_a_lagging_replica_does_not_take_a_watcher_back() {
+        let view = |revision| v1::Shards { count: 4, whole: true, revision, ..Default::default() };
+        let deletion = |revision| Event {
+            id: EventId { revision: Revision(revision), ordinal: 0 },
+            primitive: (&GroupName::from("g")).into(),
+            kind: EventKind::Group(GroupEvent::Deleted),
+        };
+        let mut reader = ReaderPosition::default();
+
+        assert_eq!(reader.whole(view(9)), Some(Kind::Shards(view(9))));
+        assert_eq!(reader.whole(view(5)), None);
+        assert_eq!(reader.event(&deletion(6)), None, "an earlier group of this name");
+        assert_eq!(reader.event(&deletion(10)), Some(Kind::Deleted(v1::Deleted {})));
+    }
+}
