@@ -20,7 +20,7 @@ pub mod wire;
 
 pub use harness::{run, run_shared, shared_cluster, shared_sidecars, unique_name};
 pub use wait::eventually;
-pub use wire::{Events, Failure, Grpc, Http, Messaging, Primitives, Queues, Wire};
+pub use wire::{Events, Failure, Grpc, Http, Messaging, Primitives, Queues, Sharding, Wire};
 
 /// Defines each test three times: over unary gRPC, over the gRPC operation stream, and over HTTP.
 ///

@@ -10,6 +10,7 @@ use super::messages::Messaging;
 use super::primitives::Primitives;
 use super::queues::Queues;
 use super::response::{CallResult, Events};
+use super::shards::{ShardParams, Sharding};
 
 /// An event that follows `joined` on a join stream.
 pub type JoinEvent = v1::join_stream_response::Kind;
@@ -23,12 +24,19 @@ pub struct JoinParams {
     pub zone: String,
     /// The time to live of a lease, or 0 for the default.
     pub ttl_ms: u64,
+    /// How the member takes shards, if it does.
+    pub shards: Option<ShardParams>,
 }
 
 impl JoinParams {
     /// Sets the metadata entry `name`.
     pub fn named(name: &str) -> Self {
         Self { metadata: BTreeMap::from([("name".to_owned(), name.to_owned())]), ..Self::default() }
+    }
+
+    /// Takes shards with the join.
+    pub fn taking(shards: ShardParams) -> Self {
+        Self { shards: Some(shards), ..Self::default() }
     }
 
     /// Sets the time to live of the lease.
@@ -75,7 +83,7 @@ pub struct Conditions {
 
 /// A client of the whole application API over one protocol. Cheap to clone.
 #[allow(async_fn_in_trait)]
-pub trait Wire: Primitives + Queues + Messaging + Clone + 'static {
+pub trait Wire: Primitives + Queues + Messaging + Sharding + Clone + 'static {
     /// Creates a client of the sidecar at `http://127.0.0.1:port`. The sidecar assigns client and request IDs.
     fn connect(endpoint: &str) -> Self;
     /// Returns a copy that sends this client ID and request ID (D11).

@@ -17,6 +17,7 @@ use super::response::{CallResult, Events, Failure};
 mod messages;
 mod primitives;
 mod queues;
+mod shards;
 
 /// A gRPC client that makes unary calls or, if `STREAMED`, sends each call through the operation stream.
 #[derive(Clone, Debug)]
@@ -247,9 +248,21 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
 }
 
 impl<const STREAMED: bool> Grpc<STREAMED> {
-    fn join_request(&self, group: &str, JoinParams { metadata, zone, ttl_ms }: JoinParams) -> v1::JoinRequest {
+    fn join_request(&self, group: &str, JoinParams { metadata, zone, ttl_ms, shards }: JoinParams) -> v1::JoinRequest {
         let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
         let metadata = metadata.into_iter().collect();
-        v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate: None, brief: false }
+        let shards = shards.unwrap_or_default();
+        v1::JoinRequest {
+            group,
+            partition_group,
+            metadata,
+            zone,
+            ttl_ms,
+            candidate: None,
+            brief: false,
+            shards: shards.count,
+            max_shards: shards.max,
+            rebalance_delay_ms: shards.delay_ms,
+        }
     }
 }

@@ -18,6 +18,7 @@ use super::sse::Parser;
 mod messages;
 mod primitives;
 mod queues;
+mod shards;
 
 /// An HTTP client.
 #[derive(Clone, Debug)]
@@ -304,8 +305,9 @@ fn query(parameters: &[Parameter]) -> String {
     if joined.is_empty() { joined } else { format!("?{joined}") }
 }
 
-fn body(JoinParams { metadata, zone, ttl_ms }: &JoinParams) -> Value {
-    let mut body = json!({ "metadata": metadata });
+fn body(JoinParams { metadata, zone, ttl_ms, shards }: &JoinParams) -> Value {
+    let mut body = shards.map_or(json!({}), json::shards::from_params);
+    body["metadata"] = json!(metadata);
     if !zone.is_empty() {
         body["zone"] = json!(zone);
     }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::groups::{Change, JoinEvent};
 
 pub(super) mod primitives;
+pub(super) mod shards;
 pub(super) mod transactions;
 
 pub(super) fn field<'a>(value: &'a Value, key: &str) -> &'a Value {
@@ -192,6 +193,7 @@ pub(super) fn join_event(name: &str, id: &str, data: &Value) -> JoinEvent {
     match name {
         "session" => JoinEvent::Session(session(field(data, "state")).into()),
         "self" => JoinEvent::Self_(self_state(data)),
+        "owned_shards" => JoinEvent::OwnedShards(shards::owned_shards(data)),
         _ => JoinEvent::Event(event(name, id, data)),
     }
 }

@@ -13,8 +13,18 @@ pub type ReceiveEvent = v1::receive_response::Kind;
 pub trait Messaging {
     /// Sends a message and waits for the response.
     async fn send(&self, to: &Inbox, value: Bytes) -> CallResult<v1::SendResponse>;
+    /// Sends a message to the owner of a key and waits for the response.
+    async fn send_to_owner(
+        &self,
+        group: &str,
+        key: &str,
+        connection: &str,
+        value: Bytes,
+    ) -> CallResult<v1::SendResponse>;
     /// Opens a receive stream.
     async fn receive(&self, inbox: &Inbox) -> CallResult<Events<ReceiveEvent>>;
+    /// Responds to a message with `not_owner`.
+    async fn decline(&self, message: u64) -> CallResult<()>;
     /// Replies to a message, or acks it if there is no value.
     async fn reply(&self, message: u64, value: Option<&'static str>) -> CallResult<()>;
 }

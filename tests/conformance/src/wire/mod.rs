@@ -10,6 +10,7 @@ mod operation_stream;
 pub mod primitives;
 pub mod queues;
 mod response;
+pub mod shards;
 mod sse;
 
 pub use groups::{Change, Conditions, JoinEvent, JoinParams, StreamMembership, Wire, ids};
@@ -19,3 +20,4 @@ pub use messages::Messaging;
 pub use primitives::Primitives;
 pub use queues::Queues;
 pub use response::{CallResult, Events, Failure};
+pub use shards::{ShardParams, Sharding};

@@ -32,7 +32,7 @@ pub(super) enum Transport {
     Streamed(Channel),
 }
 
-/// Returns the field number of a method in `v1::Operation` and `v1::Result`.
+/// Returns the field number of a method in `v1::Operation`.
 fn field(path: &str) -> Option<u32> {
     let (service, method) = path.strip_prefix("/coterie.v1.")?.split_once('/')?;
     Some(match (service, method) {
@@ -92,6 +92,13 @@ fn field(path: &str) -> Option<u32> {
         ("Groups", "SetCandidate") => 47,
         ("Groups", "Watch") => 48,
         ("Groups", "Self") => 49,
+        ("Groups", "TakeShards") => 70,
+        ("Groups", "SelfShards") => 71,
+        ("Groups", "ReleaseShards") => 72,
+        ("Groups", "GetShards") => 73,
+        ("Groups", "WatchShards") => 74,
+        ("Messages", "SendToOwner") => 75,
+        ("Tasks", "SubmitInSequence") => 76,
         _ => return None,
     })
 }

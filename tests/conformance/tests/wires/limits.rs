@@ -204,7 +204,7 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
 }
 
 /// Every path of the HTTP API.
-const PATHS: [&str; 58] = [
+const PATHS: [&str; 63] = [
     "/v1/maps",
     "/v1/locks",
     "/v1/queues",
@@ -222,6 +222,8 @@ const PATHS: [&str; 58] = [
     "/v1/groups/{group}/members/{member}/metadata",
     "/v1/groups/{group}/members/{member}/promote",
     "/v1/groups/{group}/members/{member}/renew",
+    "/v1/groups/{group}/members/{member}/shards",
+    "/v1/groups/{group}/members/{member}/shards/release",
     "/v1/groups/{group}/queues/{queue}",
     "/v1/groups/{group}/queues/{queue}/dead",
     "/v1/groups/{group}/queues/{queue}/dead/purge",
@@ -240,6 +242,9 @@ const PATHS: [&str; 58] = [
     "/v1/groups/{group}/queues/{queue}/waiting/purge",
     "/v1/groups/{group}/release",
     "/v1/groups/{group}/self",
+    "/v1/groups/{group}/shards",
+    "/v1/groups/{group}/shards/messages/{connection}",
+    "/v1/groups/{group}/shards/watch",
     "/v1/groups/{group}/step-down",
     "/v1/groups/{group}/terms",
     "/v1/groups/{group}/wait",

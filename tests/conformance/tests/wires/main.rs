@@ -13,6 +13,8 @@ mod locks;
 mod maps;
 mod messages;
 mod schedules;
+mod sequences;
+mod shards;
 mod shares;
 mod starts;
 mod tasks;

@@ -25,6 +25,19 @@ impl<const STREAMED: bool> Messaging for Grpc<STREAMED> {
         Ok(self.messages().send(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
+    async fn send_to_owner(
+        &self,
+        group: &str,
+        key: &str,
+        connection: &str,
+        value: Bytes,
+    ) -> CallResult<v1::SendResponse> {
+        let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
+        let (key, connection) = (key.to_owned(), connection.to_owned());
+        let message = v1::SendToOwnerRequest { group, partition_group, key, connection, value };
+        Ok(self.messages().send_to_owner(self.unary_request(message)).await.map_err(failure)?.into_inner())
+    }
+
     async fn receive(&self, inbox: &Inbox) -> CallResult<Events<ReceiveEvent>> {
         let Inbox { group, member, connection } = inbox.clone();
         let partition_group = self.partition_group.clone();
@@ -33,8 +46,13 @@ impl<const STREAMED: bool> Messaging for Grpc<STREAMED> {
         Ok(pump(stream, |response| response.kind.expect("the event has a kind")))
     }
 
+    async fn decline(&self, message: u64) -> CallResult<()> {
+        let message = v1::ReplyRequest { message, value: None, not_owner: true };
+        self.messages().reply(self.unary_request(message)).await.map_err(failure).map(|_| ())
+    }
+
     async fn reply(&self, message: u64, value: Option<&'static str>) -> CallResult<()> {
-        let message = v1::ReplyRequest { message, value: value.map(Bytes::from) };
+        let message = v1::ReplyRequest { message, value: value.map(Bytes::from), not_owner: false };
         self.messages().reply(self.unary_request(message)).await.map_err(failure).map(|_| ())
     }
 }

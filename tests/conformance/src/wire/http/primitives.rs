@@ -17,13 +17,14 @@ fn entry_path(map: &str, key: &str, action: &str, parameters: &[Parameter]) -> S
 }
 
 fn fenced(fence: Option<v1::Fence>) -> Parameter {
-    let fence =
-        fence.map(|v1::Fence { group, lock, partition_group: _, token, task }| match (group.is_empty(), task) {
-            (true, _) => format!("lock/{lock}/{token}"),
-            (false, 0) => format!("group/{group}/{token}"),
-            (false, task) => format!("task/{group}/{task}/{token}"),
-        });
-    ("fence", fence)
+    let text = |v1::Fence { group, lock, partition_group: _, token, task, shard, queue, sequence }| match shard {
+        Some(shard) => format!("shard/{group}/{shard}/{token}"),
+        None if !queue.is_empty() => format!("sequence/{group}/{queue}/{sequence}/{token}"),
+        None if group.is_empty() => format!("lock/{lock}/{token}"),
+        None if task == 0 => format!("group/{group}/{token}"),
+        None => format!("task/{group}/{task}/{token}"),
+    };
+    ("fence", fence.map(text))
 }
 
 fn header<T: FromStr>(headers: &HeaderMap, name: &str) -> Option<T> {

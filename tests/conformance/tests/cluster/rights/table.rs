@@ -4,7 +4,8 @@ use coterie_conformance::run;
 use coterie_core::command::listing::{ListKind, ListQuery};
 use coterie_core::command::{
     Absence, Command, Condition, DeadLetterSelection, EntryChange, Fence, FenceSource, GroupOp, LockOp, MapOp, Query,
-    QueueOp, RegistryOp, Reply, ScheduleOp, ScheduleStep, Settlement, Share, Transaction, encode,
+    QueueOp, RegistryOp, Reply, ScheduleOp, ScheduleStep, Settlement, ShardOp, ShardSelection, Share, Transaction,
+    encode,
 };
 use coterie_core::registry::{MemberKind, MemberRecord, PrimitiveAddress};
 use coterie_core::rights::Action;
@@ -71,7 +72,13 @@ fn on_session(claims: &Claims) -> Vec<Command> {
         Transaction { session: Some(session), ..Transaction::single("k".into(), Condition::Always, change) };
     let ephemeral = MapOp::Transact(Box::new(transaction));
     let share = claims.lock(LockOp::AcquireShare { session, wait: true, share: Share { permits: 1, of: None } });
-    [claims.requests(), [share, map(ephemeral.clone()), fenced(ephemeral)]].concat()
+    let take = ShardOp::Take { member: claims.member, count: 2, max: None, rebalance_delay_ms: None };
+    let others = [share, map(ephemeral.clone()), fenced(ephemeral), claims.group(GroupOp::Shards(take))];
+    [claims.requests().as_slice(), &others].concat()
+}
+
+fn release_shard(claims: &Claims) -> Command {
+    claims.group(GroupOp::Shards(ShardOp::Release { member: claims.member, shards: vec![(0, Token(1))] }))
 }
 
 fn ack(claims: &Claims, attempt: u32) -> Command {
@@ -94,6 +101,7 @@ fn commands(action: Action, name: &str, own: &Claims, other: &Claims) -> Vec<Com
         Action::EndOwnClaim => vec![
             own.lock(LockOp::Release(own.token)),
             ack(own, 1),
+            release_shard(own),
             own.queue(QueueOp::Leave([own.consumer].into())),
             own.group(GroupOp::Release(own.term)),
             own.group(GroupOp::Leave(own.member)),
@@ -140,6 +148,7 @@ fn commands(action: Action, name: &str, own: &Claims, other: &Claims) -> Vec<Com
         Action::ActForSidecar => {
             let ends = vec![
                 open_session(OTHER),
+                release_shard(other),
                 other.group(GroupOp::Release(other.term)),
                 Command::CloseSession(other.session),
             ];
@@ -152,6 +161,7 @@ fn commands(action: Action, name: &str, own: &Claims, other: &Claims) -> Vec<Com
                 Command::ExpireSessions(vec![other.session]),
                 Command::ExpireEntries,
                 own.group(GroupOp::ReleaseTimedOut(own.term)),
+                own.group(GroupOp::Shards(ShardOp::Rebalance)),
                 own.queue(QueueOp::AdvanceTime),
                 schedule(ScheduleOp::Advance { if_revision: Revision(1), step }),
                 Command::Registry(RegistryOp::SetTenancy {
@@ -186,8 +196,13 @@ async fn attempt(member: &PeerCaller, by: &PeerCaller, action: Action, call: &st
             let list = |kind| {
                 Query::List(Box::new(ListQuery { kind, prefix: String::new(), after: Default::default(), limit: 1 }))
             };
-            let data =
-                [Query::Entry { map: "m".into(), key: "k".into() }, Query::Lock("l".into()), list(ListKind::Groups)];
+            let group = member.claims_for(OTHER).await.name.as_str().into();
+            let data = [
+                Query::Entry { map: "m".into(), key: "k".into() },
+                Query::Lock("l".into()),
+                Query::Shards { group, selection: ShardSelection::All },
+                list(ListKind::Groups),
+            ];
             let registry = [Query::Primitive(address("map")), list(ListKind::RecordedMaps(SHOP.into()))];
             without_values([by.query(SHOP, &data).await, by.query(SYSTEM, &registry).await].concat())
         }
