@@ -34,6 +34,7 @@ final class Driver {
       case "group", "barrier" -> GroupCalls.group(request);
       case "member" -> GroupCalls.member(request);
       case "messages", "message" -> GroupCalls.messages(request);
+      case "shard" -> ShardCalls.run(request);
       case "map" -> MapCalls.map(request);
       case "counter", "limiter", "latch" -> MapCalls.numbers(request);
       case "lock", "guard" -> LockCalls.run(request);

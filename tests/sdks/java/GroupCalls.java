@@ -42,6 +42,7 @@ final class GroupCalls {
           throw new AssertionError("the callback panics");
         }
       }));
+      case "group.own_shards", "group.shards", "group.owner", "group.watch_shards" -> ShardCalls.run(request);
       case "barrier.enter" -> request.then(group.barrier(request.integer("count")).enter(options), GroupCalls::joined);
       case "barrier.wait" -> group.barrier(request.integer("count")).opened();
       default -> throw request.unknown();
@@ -68,6 +69,7 @@ final class GroupCalls {
     return switch (request.call()) {
       case "messages.send" -> group.messages(request.number("member")).producer(name).send(value);
       case "messages.send_to_leader" -> group.messages().producer(name).send(value);
+      case "messages.send_to_owner" -> group.messages().producer(name).sendToOwner(request.text("key"), value);
       case "messages.send_to_all" -> request.each(group.messages().producer(name).sendToAll(value),
           sent -> sent.error().map(error -> Request.fields("member", sent.member(), "error", Request.failure(error)))
               .orElse(Request.fields("member", sent.member(), "reply", sent.reply())));

@@ -23,7 +23,8 @@ final class QueueCalls {
     TaskService tasks = request.group().tasks();
     String name = request.text("name");
     TaskQueue queue = tasks.queue(name);
-    var texts = tasks.producer(name).withOptions(submitOptions(request));
+    String sequence = request.text("sequence");
+    var texts = tasks.producer(name).withOptions(submitOptions(request)).inSequence(sequence);
     var typed = tasks.producer(name, Request.JSON, Request.JSON).withOptions(submitOptions(request));
     long task = request.number("task");
 
@@ -32,9 +33,9 @@ final class QueueCalls {
           ? texts.enqueueOnce(request.text("key"), request.text("value"))
           : texts.enqueue(request.text("value")), QueueCalls::handle);
       case "queue.submitted" -> handle(texts.submitted(task));
-      case "queue.call" -> typed.submit(request.get("argument"));
+      case "queue.call" -> typed.inSequence(sequence).submit(request.get("argument"));
       case "queue.get" -> request.then(queue.get(), info -> Map.of("ready", info.ready(), "delayed", info.delayed(),
-          "held", info.held(), "dead", info.dead(), "consumers", info.consumers(),
+          "held", info.held(), "dead", info.dead(), "consumers", info.consumers(), "blocked", info.blocked(),
           "oldest_ms", Request.unixMs(info.oldest())));
       case "queue.consume" -> {
         var any = tasks.consumer(name).withCredit(request.integer("count"));
@@ -42,9 +43,11 @@ final class QueueCalls {
         yield request.follow(consumer.onTask(next -> request.emit(delivery(next, "handle", Request.keep(next)))));
       }
       case "queue.dead_letters" -> request.each(queue.deadLetters(), dead -> Map.of(
-          "id", dead.id(), "value", text(dead.value()), "attempts", dead.attempts(), "reason", dead.reason()));
+          "id", dead.id(), "value", text(dead.value()), "attempts", dead.attempts(), "reason", dead.reason(),
+          "sequence", dead.sequence().orElse("")));
       case "queue.waiting_tasks" -> request.each(queue.waitingTasks(), next -> Map.of(
-          "id", next.id(), "value", text(next.value()), "attempts", next.attempts(), "delayed", next.delayed()));
+          "id", next.id(), "value", text(next.value()), "attempts", next.attempts(), "delayed", next.delayed(),
+          "sequence", next.sequence().orElse(""), "blocked", next.blocked()));
       case "queue.redrive" -> request.has("task") ? queue.redrive(task) : queue.redrive();
       case "queue.purge" -> request.has("task") ? queue.purge(task) : queue.purge();
       case "queue.cancel" -> queue.cancel(task);
@@ -135,6 +138,7 @@ final class QueueCalls {
   private static Map<String, Object> delivery(Job<?> job, String field, Object content) {
     return Request.fields("id", job.id(), "value", job.value(), "attempt", job.attempt(),
         "attempts_used", job.attemptsUsed(), "max_attempts", job.maxAttempts(), "schedule", job.schedule().orElse(""),
+        "sequence", job.sequence().orElse(""), "sequence_token", job.sequenceToken(),
         "due_ms", Request.unixMs(job.due()), "fence", Request.keep(job.fence()), field, content);
   }
 

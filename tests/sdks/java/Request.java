@@ -190,6 +190,9 @@ final class Request {
       return answer.get();
     } catch (InterruptedException interrupt) {
       send("cancelled", event.get("callback"));
+      if (flag("lingers")) {
+        return answer.join();
+      }
       throw interrupt;
     }
   }

@@ -81,7 +81,7 @@ public final class Coterie implements AutoCloseable {
   }
 
   /**
-   * Ends the client's memberships, locks, subscriptions and calls. It first interrupts the work of leaders and
+   * Ends the client's memberships, locks, subscriptions and calls. It first interrupts the work of leaders, shards and
    * handlers, and waits for that for up to the client's timeout.
    */
   @Override

@@ -65,9 +65,9 @@ public final class DistributedGroup {
         LocalMember::abandon);
   }
 
-  /** Removes all members that have joined through this handle. To end {@link Election#lead}, cancel its future. */
+  /** Removes the members of this handle's joins. It ends neither {@link Election#lead} nor {@link #ownShards}. */
   public CompletableFuture<Void> leave() {
-    return CompletableFuture.allOf(memberships.stream().filter(member -> !member.isOwnedByLead)
+    return CompletableFuture.allOf(memberships.stream().filter(member -> !member.isManaged)
         .map(member -> new LocalMember(member).leave()).toArray(CompletableFuture[]::new));
   }
 
@@ -128,12 +128,51 @@ public final class DistributedGroup {
     return election;
   }
 
+  /**
+   * Joins, and runs the work on a thread of its own for each of the group's shards that this process owns.
+   *
+   * <p>The thread is interrupted when its shard must move or is lost. A shard is released only after its work and
+   * handlers have returned. Work that ends early runs again after a second. The worker waits for a missing sidecar or
+   * quorum, and joins again after a loss.
+   *
+   * @param count the group's number of shards, 1 to 4,096, which the first member fixes
+   */
+  public ShardWorker ownShards(int count, ShardWork work) {
+    return ownShards(count, ShardOptions.defaults(), work);
+  }
+
+  /** Works as {@link #ownShards(int, ShardWork)} does, with options. */
+  public ShardWorker ownShards(int count, ShardOptions options, ShardWork work) {
+    return new ShardWorker(new ShardRuns(this, count, options, work));
+  }
+
+  /** Reads the owners of all shards. */
+  public CompletableFuture<Shards> shards() {
+    var request = Wire.GetShardsRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup);
+    return caller.request(Route.GET_SHARDS, request, Shards::of);
+  }
+
+  /** Reads a key's shard and its owner. It fails with {@code member_unreachable} until a member takes shards. */
+  public CompletableFuture<ShardOwner> owner(String key) {
+    var request = Wire.GetShardsRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup)
+        .setKey(Arguments.text("key", key));
+    return caller.request(Route.GET_SHARDS, request, found -> Shards.of(found).owners().stream().findAny()
+        .orElseThrow(() -> Errors.temporary("member_unreachable", "no member of " + name + " has taken shards yet")));
+  }
+
+  /** Reports the owners of all shards, then those that change, and all again after a break. It ends with the group. */
+  public Subscription watchShards(Consumer<Shards> listener) {
+    Arguments.required("listener", listener);
+    return Subscription.start(caller.loop, subscription -> new ShardWatch(this,
+        shards -> subscription.deliver(() -> listener.accept(Shards.of(shards)))).start(subscription));
+  }
+
   /** Returns the group's task queues. They need a group that exists. */
   public TaskService tasks() {
     return tasks;
   }
 
-  /** Returns the messages to the leader, or to all members. */
+  /** Returns the messages to the leader, to a key's owner, or to all members. */
   public MessageClient messages() {
     return messages;
   }

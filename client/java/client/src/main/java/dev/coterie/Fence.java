@@ -2,7 +2,7 @@ package dev.coterie;
 
 import dev.coterie.internal.Wire;
 
-/** Shows that a writer leads a group, or holds a lock or a task. Pass it to {@link DistributedMap#fenced}. */
+/** Shows that a writer leads a group, or holds a shard, a lock or a task. Pass it to {@link DistributedMap#fenced}. */
 public final class Fence {
   final Wire.Fence wire;
 
@@ -10,7 +10,7 @@ public final class Fence {
     this.wire = wire.build();
   }
 
-  /** Returns the fencing token: the term, the lock's token or the task's attempt. */
+  /** Returns the fencing token: the term, the task's attempt, or the token of the lock, shard or sequence. */
   public long token() {
     return wire.getToken();
   }

@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.SynchronousQueue;
@@ -121,6 +122,11 @@ final class IoLoop {
 
   /** Starts a leader's work or a handler. The I/O thread lasts until it has returned. */
   <T> InterruptibleWork<T> start(Callable<T> body) {
+    return start(body, pool);
+  }
+
+  /** Starts work on a thread that the executor provides. */
+  <T> InterruptibleWork<T> start(Callable<T> body, Executor threads) {
     var work = new InterruptibleWork<>(body);
     if (isClosing) {
       work.interrupt(Errors.closed());
@@ -129,7 +135,7 @@ final class IoLoop {
     }
 
     running.add(work);
-    spawn(() -> {
+    threads.execute(() -> {
       work.run();
       execute(() -> {
         running.remove(work);

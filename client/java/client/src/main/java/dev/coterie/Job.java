@@ -45,7 +45,7 @@ public sealed class Job<T> permits Task {
 
   /** Returns the name of the schedule that submitted the task. */
   public final Optional<String> schedule() {
-    return Optional.of(wire.getSchedule()).filter(name -> !name.isEmpty());
+    return Values.name(wire.getSchedule());
   }
 
   /** Returns the due time for which a schedule submitted the task. */
@@ -53,8 +53,21 @@ public sealed class Job<T> permits Task {
     return Values.time(wire.getDueMs());
   }
 
-  /** Returns the fence of this attempt for {@link DistributedMap#fenced}. */
+  /** Returns the name of the task's sequence. */
+  public final Optional<String> sequence() {
+    return Values.name(wire.getSequence());
+  }
+
+  /** Returns a fencing token that rises with every delivery in the task's sequence, or 0 if it has none. */
+  public final long sequenceToken() {
+    return wire.getSequenceToken();
+  }
+
+  /** Returns this attempt's fence for {@link DistributedMap#fenced}. In a sequence, it also excludes earlier tasks. */
   public final Fence fence() {
+    if (sequence().isPresent()) {
+      return new Fence(queue.group().fence(sequenceToken()).setQueue(queue.name()).setSequence(wire.getSequence()));
+    }
     return new Fence(queue.group().fence(attempt()).setTask(id()));
   }
 }

@@ -12,8 +12,6 @@ import java.util.concurrent.CompletableFuture;
  * </pre>
  */
 final class Leading<T> {
-  private static final long FAILED_JOIN_PAUSE_MS = 1_000;
-
   private final Scope scope;
   private final DistributedGroup group;
   private final IoLoop loop;
@@ -31,7 +29,7 @@ final class Leading<T> {
 
   CompletableFuture<T> asNewMembers(JoinOptions options) {
     return loop.repeat(scope, error -> error == memberEnded, () -> join(options).thenCompose(member -> {
-      member.isOwnedByLead = true;
+      member.isManaged = true;
       return Futures.andFinally(as(member), () -> member.leave(new Scope()));
     }));
   }
@@ -43,13 +41,8 @@ final class Leading<T> {
   }
 
   private CompletableFuture<Membership> join(JoinOptions options) {
-    return Membership.join(scope, group, options).exceptionallyCompose(error -> {
-      if (!Errors.isTemporary(error) && !Errors.hasCode(error, "partition_group_unknown")) {
-        return CompletableFuture.failedFuture(error);
-      }
-      loop.warn("join failed, retrying group=" + group.name() + " error=" + Errors.unwrap(error).getMessage(), null);
-      return loop.delay(scope, FAILED_JOIN_PAUSE_MS).thenCompose(after -> CompletableFuture.failedFuture(memberEnded));
-    });
+    return Membership.join(scope, group, options).exceptionallyCompose(error -> Membership
+        .pauseAfterFailedJoin(scope, group, error).thenCompose(after -> CompletableFuture.failedFuture(memberEnded)));
   }
 
   private CompletableFuture<T> workForOneTerm(Membership member) {

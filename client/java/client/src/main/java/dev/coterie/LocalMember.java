@@ -60,7 +60,7 @@ public final class LocalMember extends GroupMember implements AutoCloseable {
     return group.caller.claim(null, scope -> new Leading<>(scope, group, work).as(membership), result -> {});
   }
 
-  /** Gives up a term at once. The member moves to the end of the election order. */
+  /** Gives up a term at once, unless it has not begun. The member moves to the end of the election order. */
   public CompletableFuture<Void> release(long term) {
     membership.renounceBegun(Arguments.atLeast("term", term, 1));
     return group.caller.run(Route.RELEASE, scope -> membership.release(scope, term));

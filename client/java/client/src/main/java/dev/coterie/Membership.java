@@ -16,8 +16,9 @@ import java.util.function.Supplier;
  * the process was paused. So a push can end leadership, but otherwise only triggers a Self call.
  */
 final class Membership extends GrpcCall {
+  private static final long FAILED_JOIN_PAUSE_MS = 1_000;
   private static final long FOLLOWER_INTERVAL_MS = 2_000;
-  /** A leader asks three times in each validity period, within these bounds. */
+  /** A leader or shard owner asks three times in each validity period, within these bounds. */
   private static final long INTERVAL_MIN_MS = 250;
   private static final long INTERVAL_MAX_MS = 1_000;
 
@@ -25,7 +26,9 @@ final class Membership extends GrpcCall {
   final Conditions changes = new Conditions();
   /** Completes away from the I/O thread. */
   final CompletableFuture<Void> reportedEnd = new CompletableFuture<>();
-  volatile boolean isOwnedByLead;
+  /** Whether a call of {@code lead} or {@code ownShards} decides when it leaves. */
+  volatile boolean isManaged;
+  Runnable onShardsPushed = () -> {};
 
   private final Caller caller;
   private final CompletableFuture<Membership> joined = new CompletableFuture<>();
@@ -34,8 +37,6 @@ final class Membership extends GrpcCall {
   private volatile Confirmation confirmation;
   private MemberInfo info;
   private volatile long term;
-  /** A term that was released before the member knew of it. It may be another group's, so it covers no earlier one. */
-  private long releasedAhead;
   private boolean isReleasing;
   private SessionState session = SessionState.LIVE;
   private Scope query = new Scope();
@@ -73,6 +74,20 @@ final class Membership extends GrpcCall {
     return result;
   }
 
+  /** Pauses before the next join, or fails if that cannot help. */
+  static CompletableFuture<Void> pauseAfterFailedJoin(Scope scope, DistributedGroup group, Throwable error) {
+    if (!Errors.isTemporary(error) && !Errors.hasCode(error, "partition_group_unknown")) {
+      return CompletableFuture.failedFuture(error);
+    }
+    IoLoop loop = group.caller.loop;
+    loop.warn("join failed, retrying group=" + group.name() + " error=" + Errors.unwrap(error).getMessage(), null);
+    return loop.delay(scope, FAILED_JOIN_PAUSE_MS);
+  }
+
+  static long confirmationIntervalMs(long validMs) {
+    return Math.min(Math.max(validMs / 3, INTERVAL_MIN_MS), INTERVAL_MAX_MS);
+  }
+
   private CompletableFuture<Membership> open(Scope scope, Deadline deadline) {
     WriteIds.WriteId id = caller.transport.ids.mint();
     describe(Call.shorten(Math.min(deadline.remainingMs(), CallPolicy.WRITE.attemptTimeoutMs())), id, scope);
@@ -106,9 +121,11 @@ final class Membership extends GrpcCall {
     renounced.accumulateAndGet(last, Math::max);
   }
 
-  /** As in the sidecar, the release of a future term gives up only those that have begun. Any thread may call it. */
+  /** Renounces a term if the member knows that it has begun. Any thread may call it. */
   void renounceBegun(long released) {
-    renounce(Math.min(released, term));
+    if (released <= term) {
+      renounce(released);
+    }
   }
 
   Leadership leadership() {
@@ -117,10 +134,15 @@ final class Membership extends GrpcCall {
   }
 
   CompletableFuture<Void> release(Scope scope, long released) {
-    renounceBegun(released);
-    if (released > term) {
-      releasedAhead = released;
+    if (released <= term) {
+      return releaseBegun(scope, released);
     }
+    return caller.call(scope, Route.GET_GROUP, group.getRequest())
+        .thenCompose(current -> released <= current.getTerm() ? releaseBegun(scope, released) : Futures.done());
+  }
+
+  private CompletableFuture<Void> releaseBegun(Scope scope, long released) {
+    renounce(released);
     changes.check();
     var request = Wire.ReleaseRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup);
     return caller.call(scope, Route.RELEASE, request.setTerm(released)).thenApply(after -> null);
@@ -151,6 +173,8 @@ final class Membership extends GrpcCall {
       setSession(SessionState.of(response.getSession()));
     } else if (response.hasSelf()) {
       onPush(response.getSelf());
+    } else if (response.hasOwnedShards()) {
+      onShardsPushed.run();
     }
   }
 
@@ -190,9 +214,6 @@ final class Membership extends GrpcCall {
     Deadline validity = sent.plus(state.getValidMs());
     term = state.getTerm();
     isReleasing = state.getReleasing();
-    if (term == releasedAhead) {
-      renounce(term);
-    }
     confirmation = state.getLeads() ? new Confirmation(term, validity) : null;
 
     expiry.cancel();
@@ -204,8 +225,7 @@ final class Membership extends GrpcCall {
       });
     }
 
-    long leaderIntervalMs = Math.min(Math.max(state.getValidMs() / 3, INTERVAL_MIN_MS), INTERVAL_MAX_MS);
-    queryAfter(state.getLeads() ? leaderIntervalMs : FOLLOWER_INTERVAL_MS);
+    queryAfter(state.getLeads() ? confirmationIntervalMs(state.getValidMs()) : FOLLOWER_INTERVAL_MS);
     if (state.getLeads() && term == renounced.get()) {
       release(new Scope(), term); // The release has failed, and no other member can lead until one arrives.
     }

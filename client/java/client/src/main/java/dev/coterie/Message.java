@@ -19,6 +19,11 @@ public final class Message<T, R> {
     return wire.getMessage();
   }
 
+  /** Returns the key to whose owner it was sent. That is empty for a message to a member or the leader. */
+  public String key() {
+    return wire.getKey();
+  }
+
   /** Decodes the payload. */
   public T value() {
     return Values.decode("value", topic.values(), wire.getValue());

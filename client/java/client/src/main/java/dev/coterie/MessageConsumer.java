@@ -20,8 +20,13 @@ public final class MessageConsumer<T, R> {
    */
   public Subscription onMessage(Consumer<Message<T, R>> listener) {
     Arguments.required("listener", listener);
-    Caller caller = topic.caller();
-    return Subscription.start(caller.loop, subscription -> new ResumingStream<>(caller.transport, Route.RECEIVE) {
+    return Subscription.start(topic.caller().loop, subscription -> stream(
+        message -> subscription.deliver(() -> listener.accept(new Message<>(topic, message)))).start(subscription));
+  }
+
+  /** Returns a stream that calls the sink on the I/O thread. */
+  ResumingStream<Wire.ReceiveResponse> stream(Consumer<Wire.DirectMessage> sink) {
+    return new ResumingStream<>(topic.caller().transport, Route.RECEIVE) {
       @Override
       MessageLite.Builder request() {
         return Wire.ReceiveRequest.newBuilder().setGroup(topic.groupName()).setPartitionGroup(topic.partitionGroup())
@@ -31,7 +36,7 @@ public final class MessageConsumer<T, R> {
       @Override
       void onMessage(Wire.ReceiveResponse response) {
         if (response.hasMessage()) {
-          subscription.deliver(() -> listener.accept(new Message<>(topic, response.getMessage())));
+          sink.accept(response.getMessage());
         } else {
           done.complete(null);
         }
@@ -44,6 +49,6 @@ public final class MessageConsumer<T, R> {
         }
         super.onBreak(error);
       }
-    }.start(subscription));
+    };
   }
 }

@@ -46,6 +46,15 @@ public final class MessageProducer<T, R> {
     return topic.caller().run(Route.SEND, scope -> send(scope, recipient, encoded), this::reply);
   }
 
+  /** Works as {@link #send} does, for the owner of a key's shard. It waits while the shard moves or has no owner. */
+  public CompletableFuture<R> sendToOwner(String key, T value) {
+    var request = Wire.SendToOwnerRequest.newBuilder().setGroup(topic.groupName())
+        .setPartitionGroup(topic.partitionGroup()).setConnection(topic.name()).setKey(Arguments.text("key", key))
+        .setValue(Values.encode("value", topic.values(), value));
+    return topic.caller().run(
+        Route.SEND_TO_OWNER, scope -> topic.caller().call(scope, Route.SEND_TO_OWNER, request, timeoutMs), this::reply);
+  }
+
   /** Sends a message to every member of the group, and returns their outcomes in join order. */
   public CompletableFuture<List<MemberResult<R>>> sendToAll(T value) {
     ByteString encoded = Values.encode("value", topic.values(), value);

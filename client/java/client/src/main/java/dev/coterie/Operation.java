@@ -59,7 +59,7 @@ final class Operation<R> {
 
   /** Hands the call its result, which is this field of the message Result. */
   void finish(int field, byte[] batch, int offset, int length) throws IOException {
-    if (field == call.route.field()) {
+    if (field == call.route.resultField()) {
       call.succeed(call.route.parser().get().parseFrom(batch, offset, length));
     } else if (field == Wire.Result.FAILURE_FIELD_NUMBER) {
       Wire.Failure failure = Wire.Failure.parser().parseFrom(batch, offset, length);

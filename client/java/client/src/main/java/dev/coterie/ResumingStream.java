@@ -9,10 +9,10 @@ import java.util.concurrent.Executor;
 abstract class ResumingStream<M> {
   /** Completing it closes the stream. */
   final CompletableFuture<Void> done = new CompletableFuture<>();
+  Runnable onOpen = () -> {};
   private final Transport transport;
   private final Route<M> route;
   private Executor reader = Runnable::run;
-  private Runnable onOpen = () -> {};
   private GrpcCall current;
   private boolean wasOpen;
   private int failures;

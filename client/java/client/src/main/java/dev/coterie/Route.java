@@ -7,10 +7,15 @@ import java.util.function.Supplier;
 /**
  * A method of the API.
  *
- * @param field its number in the messages Operation and Result, or 0 if it gets an HTTP/2 stream of its own
+ * @param field its number in the message Operation, or 0 if it gets an HTTP/2 stream of its own
+ * @param resultField its number in the message Result
  * @param parser is lazy, so that only the messages in use are initialized
  */
-record Route<R>(String method, int field, CallPolicy policy, Supplier<Parser<R>> parser) {
+record Route<R>(String method, int field, int resultField, CallPolicy policy, Supplier<Parser<R>> parser) {
+  Route(String method, int field, CallPolicy policy, Supplier<Parser<R>> parser) {
+    this(method, field, field, policy, parser);
+  }
+
   static final Route<Wire.StatusResponse> STATUS =
       new Route<>("ClusterInfo/Status", 0, CallPolicy.READ, Wire.StatusResponse::parser);
 
@@ -48,6 +53,17 @@ record Route<R>(String method, int field, CallPolicy policy, Supplier<Parser<R>>
       new Route<>("Groups/WaitForMembers", 68, CallPolicy.WAIT, Wire.WaitForMembersResponse::parser);
   static final Route<Wire.GroupEvent> WATCH_GROUP =
       new Route<>("Groups/Watch", 0, CallPolicy.WAIT, Wire.GroupEvent::parser);
+
+  static final Route<Wire.Shards> GET_SHARDS =
+      new Route<>("Groups/GetShards", 73, CallPolicy.READ, Wire.Shards::parser);
+  static final Route<Wire.ReleaseShardsResponse> RELEASE_SHARDS =
+      new Route<>("Groups/ReleaseShards", 72, CallPolicy.RELEASE, Wire.ReleaseShardsResponse::parser);
+  static final Route<Wire.OwnedShards> SELF_SHARDS =
+      new Route<>("Groups/SelfShards", 71, CallPolicy.RENEWAL, Wire.OwnedShards::parser);
+  static final Route<Wire.TakeShardsResponse> TAKE_SHARDS =
+      new Route<>("Groups/TakeShards", 70, CallPolicy.RELEASE, Wire.TakeShardsResponse::parser);
+  static final Route<Wire.ShardsEvent> WATCH_SHARDS =
+      new Route<>("Groups/WatchShards", 0, CallPolicy.WAIT, Wire.ShardsEvent::parser);
 
   static final Route<Wire.AcquireResponse> ACQUIRE =
       new Route<>("Locks/Acquire", 13, CallPolicy.ACQUIRE, Wire.AcquireResponse::parser);
@@ -95,6 +111,8 @@ record Route<R>(String method, int field, CallPolicy policy, Supplier<Parser<R>>
       new Route<>("Messages/Reply", 33, CallPolicy.MESSAGE, Wire.ReplyResponse::parser);
   static final Route<Wire.SendResponse> SEND =
       new Route<>("Messages/Send", 31, CallPolicy.MESSAGE, Wire.SendResponse::parser);
+  static final Route<Wire.SendResponse> SEND_TO_OWNER =
+      new Route<>("Messages/SendToOwner", 75, SEND.field, CallPolicy.MESSAGE, Wire.SendResponse::parser);
 
   static final Route<Wire.SettleResponse> ACK =
       new Route<>("Tasks/Ack", 23, CallPolicy.SETTLEMENT, Wire.SettleResponse::parser);
@@ -136,6 +154,8 @@ record Route<R>(String method, int field, CallPolicy policy, Supplier<Parser<R>>
       new Route<>("Tasks/Start", 64, CallPolicy.SETTLEMENT, Wire.StartResponse::parser);
   static final Route<Wire.TaskState> SUBMIT =
       new Route<>("Tasks/Submit", 20, CallPolicy.WRITE, Wire.TaskState::parser);
+  static final Route<Wire.TaskState> SUBMIT_IN_SEQUENCE =
+      new Route<>("Tasks/SubmitInSequence", 76, SUBMIT.field, CallPolicy.WRITE, Wire.TaskState::parser);
   static final Route<Wire.TaskState> WAIT_TASK =
       new Route<>("Tasks/Wait", 21, CallPolicy.WAIT, Wire.TaskState::parser);
 }

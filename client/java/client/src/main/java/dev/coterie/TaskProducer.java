@@ -7,15 +7,29 @@ import java.util.concurrent.CompletableFuture;
 public final class TaskProducer<T, R> {
   private final Topic<T, R> queue;
   private final Wire.SubmitRequest options;
+  private final Route<Wire.TaskState> route;
 
   TaskProducer(Topic<T, R> queue, SubmitOptions options) {
-    this.queue = queue;
-    this.options = options.wire;
+    this(queue, options.wire, "");
   }
 
-  /** Returns another producer of the same queue, whose tasks have these options. */
+  private TaskProducer(Topic<T, R> queue, Wire.SubmitRequest options, String sequence) {
+    this.queue = queue;
+    this.options = options.toBuilder().setSequence(sequence).build();
+    route = sequence.isEmpty() ? Route.SUBMIT : Route.SUBMIT_IN_SEQUENCE;
+  }
+
+  /** Returns another producer of the same queue and sequence, whose tasks have these options. */
   public TaskProducer<T, R> withOptions(SubmitOptions other) {
-    return new TaskProducer<>(queue, Arguments.required("options", other));
+    return new TaskProducer<>(queue, Arguments.required("options", other).wire, options.getSequence());
+  }
+
+  /**
+   * Returns a producer whose tasks start one at a time, in the order in which the cluster accepts them. So wait for one
+   * {@link #enqueue} before the next. An empty name stands for no sequence.
+   */
+  public TaskProducer<T, R> inSequence(String sequence) {
+    return new TaskProducer<>(queue, options, Arguments.text("sequence", sequence));
   }
 
   /**
@@ -27,16 +41,16 @@ public final class TaskProducer<T, R> {
   public CompletableFuture<R> submit(T value) {
     var request = request(value);
     if (options.getCompleteWhen() == Wire.CompleteWhen.COMPLETE_WHEN_ACCEPTED) {
-      return queue.caller().request(Route.SUBMIT, request, accepted -> null);
+      return queue.caller().request(route, request, accepted -> null);
     }
-    return queue.caller().run(Route.SUBMIT,
-        scope -> queue.caller().call(scope, Route.SUBMIT, request).thenCompose(state -> handle(state).settled(scope)),
+    return queue.caller().run(route,
+        scope -> queue.caller().call(scope, route, request).thenCompose(state -> handle(state).settled(scope)),
         SubmittedTask::reply);
   }
 
   /** Submits a task, and completes as soon as the cluster has committed it. */
   public CompletableFuture<SubmittedTask<R>> enqueue(T value) {
-    return queue.caller().request(Route.SUBMIT, request(value), this::handle);
+    return queue.caller().request(route, request(value), this::handle);
   }
 
   /** Enqueues a task unless one with this idempotency key was submitted, in which case it returns that one. */
@@ -44,7 +58,7 @@ public final class TaskProducer<T, R> {
     if (Arguments.text("key", key).isEmpty()) {
       throw new IllegalArgumentException("key: is empty; pass an idempotency key, or use enqueue");
     }
-    return queue.caller().request(Route.SUBMIT, request(value).setKey(key), this::handle);
+    return queue.caller().request(route, request(value).setKey(key), this::handle);
   }
 
   /** Returns the task with this ID, which another process may have submitted. */
@@ -59,6 +73,9 @@ public final class TaskProducer<T, R> {
   public CompletableFuture<ScheduleInfo> setSchedule(String name, T value, Schedule schedule) {
     if (options.getDelayMs() != 0 || options.getMember() != 0 || options.getEveryone()) {
       throw new IllegalArgumentException("options: a schedule has no delay and no recipient; use another producer");
+    }
+    if (!options.getSequence().isEmpty()) {
+      throw new IllegalArgumentException("sequence: a schedule has none; use another producer");
     }
     var request = Arguments.required("schedule", schedule).wire.toBuilder()
         .setGroup(queue.groupName()).setPartitionGroup(queue.partitionGroup()).setQueue(queue.name())

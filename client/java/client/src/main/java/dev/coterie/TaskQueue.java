@@ -3,6 +3,7 @@ package dev.coterie;
 import dev.coterie.internal.Wire;
 import java.time.Instant;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /** Inspects and repairs a queue. Its values are bytes, because a task may have failed for being undecodable. */
@@ -13,11 +14,12 @@ public final class TaskQueue {
   private final String name;
 
   /** A task that has failed. Its member is 0 if it was for any consumer. */
-  public record DeadLetter(long id, byte[] value, int attempts, String reason, long member) {}
+  public record DeadLetter(
+      long id, byte[] value, int attempts, String reason, long member, Optional<String> sequence) {}
 
-  /** A task that is ready or delayed. Its member is 0 if it is for any consumer. */
-  public record WaitingTask(
-      long id, byte[] value, boolean delayed, int priority, int attempts, long member, Instant submitted) {}
+  /** A task that is ready, delayed, or blocked by its sequence. Its member is 0 if it is for any consumer. */
+  public record WaitingTask(long id, byte[] value, boolean delayed, int priority, int attempts, long member,
+      Instant submitted, Optional<String> sequence, boolean blocked) {}
 
   TaskQueue(DistributedGroup owner, String name) {
     this.name = name;
@@ -38,8 +40,8 @@ public final class TaskQueue {
     return caller.list(Route.LIST_DEAD, request,
         page -> page.getMore() ? request.setAfter(page.getLetters(page.getLettersCount() - 1).getTask()) : null,
         Wire.ListDeadResponse::getLettersList,
-        dead -> new DeadLetter(
-            dead.getTask(), dead.getValue().toByteArray(), dead.getAttempts(), dead.getReason(), dead.getMember()));
+        dead -> new DeadLetter(dead.getTask(), dead.getValue().toByteArray(), dead.getAttempts(), dead.getReason(),
+            dead.getMember(), Values.name(dead.getSequence())));
   }
 
   /** Turns up to 10,000 dead letters into tasks again, and returns their number. */
@@ -70,7 +72,8 @@ public final class TaskQueue {
         Wire.ListWaitingResponse::getTasksList,
         task -> new WaitingTask(task.getTask(), task.getValue().toByteArray(),
             task.getStatus() == Wire.TaskStatus.TASK_STATUS_DELAYED, task.getPriority(), task.getAttempts(),
-            task.getMember(), Instant.ofEpochMilli(task.getSubmittedMs())));
+            task.getMember(), Instant.ofEpochMilli(task.getSubmittedMs()), Values.name(task.getSequence()),
+            task.getBlocked()));
   }
 
   /** Cancels a task if it is ready or delayed, and returns whether it did. */

@@ -60,6 +60,10 @@ final class Values {
     }
   }
 
+  static Optional<String> name(String name) {
+    return name.isEmpty() ? Optional.empty() : Optional.of(name);
+  }
+
   static Optional<Instant> time(long unixMs) {
     return unixMs == 0 ? Optional.empty() : Optional.of(Instant.ofEpochMilli(unixMs));
   }

@@ -157,7 +157,7 @@ class ElectionTest extends SidecarFixture {
     long term = member.guard().orElseThrow();
 
     member.release(term + 1_000_000).get();
-    assertTrue(member.guard().orElse(0) != term);
+    awaitEquals(term, () -> member.guard().orElse(0));
     member.release(term).get();
 
     awaitEquals(term + 1, () -> member.guard().orElse(0));
