@@ -7,7 +7,7 @@ import { fileURLToPath, URL } from "node:url";
 import protobuf from "protobufjs";
 
 /** The unsigned 64-bit fields that are far below 2^53. */
-const QUANTITY = /Ms$|^(ready|held|dead|delayed|consumers|count|entries|permits|limit|dataLosses)$/;
+const QUANTITY = /Ms$|^(ready|held|dead|delayed|blocked|consumers|count|entries|permits|limit|dataLosses)$/;
 /** The message fields that a sidecar may leave out. */
 const OPTIONAL = new Set([".coterie.v1.GetEntryResponse.entry"]);
 const SCALARS = {
@@ -46,6 +46,9 @@ const doc = ({ comment }) => (comment ? `/** ${comment.replaceAll("\n", " ").rep
 const isMessage = (field) => field.resolvedType instanceof protobuf.Type;
 const isVariant = (field) => Boolean(field.partOf) && !field.partOf.name.startsWith("_");
 const tag = (field) => field.id * 8 + (isMessage(field) || ["string", "bytes"].includes(field.type) ? 2 : 0);
+const packedTag = (field) => field.id * 8 + 2;
+const labels = (field) =>
+  [...new Set([tag(field), field.repeated ? packedTag(field) : tag(field)])].map((each) => `case ${each}:`).join(" ");
 
 function scalar({ type, name }) {
   if (type !== "uint64" || !QUANTITY.test(name)) return type;
@@ -106,6 +109,8 @@ function output(field) {
   const [kind, initial, value] = element(field);
   const target = `message.${field.name}`;
   if (field.map) return ["Record<string, string>", "{}", `read.pair(reader, ${target})`];
+  if (field.repeated && tag(field) !== packedTag(field))
+    return [`${kind}[]`, "[]", `read.numbers(reader, tag, () => ${target}.push(${value}))`];
   if (field.repeated) return [`${kind}[]`, "[]", `${target}.push(${value})`];
   if (isVariant(field)) return [kind, "", `Object.assign(message, { kind: "${field.name}", ${field.name}: ${value} })`];
   if (field.partOf || OPTIONAL.has(field.fullName)) return [`${kind} | undefined`, "undefined", `${target} = ${value}`];
@@ -125,7 +130,7 @@ function decoder(type) {
       `export function decode${type.name}(reader: Reader, end: number): types.${type.name} {`,
       `const message: types.${type.name} = { ${plain.map(([field, , initial]) => `${field.name}: ${initial}`).join(", ")} };`,
       "while (reader.pos < end) { const tag = reader.uint32(); switch (tag) {",
-      ...fields.map(([field, , , read]) => `case ${tag(field)}: ${read}; break;`),
+      ...fields.map(([field, , , read]) => `${labels(field)} ${read}; break;`),
       "default: reader.skipType(tag & 7); } }",
       "return message; }",
     );
@@ -136,8 +141,10 @@ function method(service, rpc) {
   const operation = api.Operation.fieldsArray.find((field) =>
     field.comment?.startsWith(`Calls \`${service.name}.${rpc.name}\``),
   );
+  const resultName = operation?.comment.match(/Its result is `(\w+)`/)?.[1];
+  const result = resultName ? api.Result.fields[protobuf.util.camelCase(resultName)] : operation;
   const [encode, decode] = [encoder(rpc.resolvedRequestType), decoder(rpc.resolvedResponseType)];
-  return `${rpc.name}: { name: "${service.name}/${rpc.name}", field: ${operation?.id ?? 0}, encode: ${encode}, decode: ${decode} }`;
+  return `${rpc.name}: { name: "${service.name}/${rpc.name}", field: ${operation?.id ?? 0}, resultField: ${result?.id ?? 0}, encode: ${encode}, decode: ${decode} }`;
 }
 
 decoder(api.Failure);

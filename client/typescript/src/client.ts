@@ -128,7 +128,7 @@ export class Client implements AsyncDisposable {
   /**
    * Ends the client's memberships, locks and streams. Running and later calls fail with `closed`.
    *
-   * It first aborts the work of each `lead`, and waits for that for up to `timeoutMs`.
+   * It first aborts the work of each `lead` and `ownShards`, and waits for that for up to `timeoutMs`.
    */
   close(): Promise<void> {
     return this.#connection.close();

@@ -22,6 +22,7 @@ export interface RequestId {
  * | `deadline_exceeded` | A read or a message got no response in time. |
  * | `closed` | The client was closed. |
  * | `not_leader` | The member does not lead. |
+ * | `not_owner` | The work on a shard must stop. |
  * | `task_failed` | The submitted task became a dead letter. The message is the reason. |
  */
 export class CoterieError extends Error {

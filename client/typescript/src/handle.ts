@@ -2,7 +2,7 @@ import { checkOptions, checkText, WRITE, type WriteOptions } from "./arguments";
 import type { FenceInput, ReplicationInput } from "./generated/messages";
 import type { Connection } from "./transport/connection";
 
-/** Shows a map that the writer leads a group, or holds a lock or a task. Each of those has a method `fence()`. */
+/** Shows a map that the writer leads a group, or holds a shard, a lock or a task. Each of those has a method `fence()`. */
 export type Fence = Readonly<FenceInput & { token: bigint }>;
 
 export interface HandleOptions {

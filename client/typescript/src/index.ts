@@ -3,6 +3,7 @@
 export { Client, type ClientOptions, type ListOptions } from "./client";
 export { bytesCodec, type Codec, type CodecOptions, jsonCodec, textCodec, type Value } from "./codec";
 export { CoterieError, hasCode, PermanentError, type RequestId, type RetryAdvice } from "./errors";
+export { type ShardOwner, shardOf, type Shards } from "./shard/owners";
 export { retry, type RetryOptions, type RetryPolicy } from "./retry";
 
 export type { CallOptions, ReadOptions, WriteOptions } from "./arguments";
@@ -19,6 +20,7 @@ export type {
   Member as MemberInfo,
   MemberState as MemberEnd,
   Missed,
+  OwningMember,
   Queue as QueueInfo,
   Replication,
   Schedule,
@@ -46,6 +48,8 @@ export type { ConsumeOptions, Queue, ScheduleOptions, SubmitOptions, TypedQueue 
 export type { Submitted } from "./queue/submitted";
 export type { Task } from "./queue/task";
 export type { Worker, WorkerOptions } from "./queue/worker";
+export type { ShardOptions } from "./shard/own";
+export type { Shard, ShardHandler, ShardWork } from "./shard/run";
 export type { Subscription } from "./subscription";
 export type { Logger, RequestSpan, Tracer } from "./telemetry";
 export type { Deadline } from "./validity";

@@ -35,7 +35,7 @@ testWithSidecar("a member that has released a future term can lead again", async
   const { term } = await member.elected();
 
   await member.release(term + 1_000_000n);
-  assert.notEqual(member.guard(), term);
+  await until(() => member.guard(), term);
   await member.release(term);
 
   await until(() => member.guard(), term + 1n);

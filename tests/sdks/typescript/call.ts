@@ -10,7 +10,7 @@ export type Arguments = Record<
 > &
   Record<"id" | "client" | "handle" | "fence" | "count" | "limit" | "permits" | "periodMs" | "holdMs", number> &
   Record<"member" | "task" | "term" | "by" | "ifRevision", bigint> &
-  Record<"candidate" | "panics" | "permanent", boolean> &
+  Record<"candidate" | "panics" | "permanent" | "lingers", boolean> &
   Record<"argument" | "result", unknown> & {
     error?: string;
     code?: string;
@@ -100,17 +100,17 @@ export class Call extends AbortController {
   }
 
   /** Reports that the SDK has called the application, and waits until the scenario says how that call ends. */
-  callBack(event: object, signal: AbortSignal): Promise<Arguments> {
+  callBack(event: object, signal?: AbortSignal): Promise<Arguments> {
     return new Promise((resolve, reject) => {
       const cancel = (): void => {
         this.send("cancelled", callback);
-        reject(signal.reason as Error);
+        if (!this.args.lingers) reject(signal?.reason as Error);
       };
       const callback = keep((answer: Arguments) => {
-        signal.removeEventListener("abort", cancel);
+        signal?.removeEventListener("abort", cancel);
         resolve(answer);
       });
-      signal.addEventListener("abort", cancel);
+      signal?.addEventListener("abort", cancel);
       this.send("event", { ...event, callback });
     });
   }

@@ -7,12 +7,14 @@ import { groups } from "./groups";
 import { locks } from "./locks";
 import { maps } from "./maps";
 import { queues } from "./queues";
+import { shards } from "./shards";
 
 const calls: Calls = {
   ...groups,
   ...locks,
   ...maps,
   ...queues,
+  ...shards,
   "client.connect": (_, args) => keep(new Client(args.endpoint, pick(args, "timeoutMs"))),
   "client.close": (call) => call.object<Client>().close(),
   "callback.return": (call, args) => call.object<(answer: Arguments) => void>()(args),

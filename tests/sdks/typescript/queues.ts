@@ -3,7 +3,7 @@ import { type Call, type Calls, collect, keep, pick } from "./call";
 import { group } from "./groups";
 
 const TASK = ["maxAttempts", "priority", "retentionMs", "holdMs"];
-const SUBMIT = [...TASK, "key", "completeWhen", "delayMs", "member", "everyone"];
+const SUBMIT = [...TASK, "key", "completeWhen", "delayMs", "member", "everyone", "sequence"];
 const SCHEDULE = [...TASK, "cron", "timeZone", "intervalMs", "missed", "graceMs"];
 
 const queue = (call: Call): Queue => group(call).queue(call.args.name);
@@ -11,7 +11,18 @@ const submitted = (task: Submitted): object => ({ id: task.id, handle: keep(task
 
 function delivery(task: Task | Job<unknown>): object {
   return {
-    ...pick(task, "id", "value", "attempt", "attemptsUsed", "maxAttempts", "schedule", "dueMs"),
+    ...pick(
+      task,
+      "id",
+      "value",
+      "attempt",
+      "attemptsUsed",
+      "maxAttempts",
+      "schedule",
+      "dueMs",
+      "sequence",
+      "sequenceToken",
+    ),
     fence: keep(task.fence()),
   };
 }
@@ -30,7 +41,7 @@ export const queues: Calls = {
   "client.queues": (call) => collect(call.client.queues(call.options("group")), (item) => pick(item, "name", "ready")),
   "queue.submit": async (call, { value }) => submitted(await queue(call).submit(value, call.options(...SUBMIT))),
   "queue.submitted": (call, { task }) => submitted(queue(call).submitted(task)),
-  "queue.call": (call, { argument }) => queue(call).typed().call(argument, call.options()),
+  "queue.call": (call, { argument }) => queue(call).typed().call(argument, call.options("sequence")),
   "queue.get": (call) => queue(call).get(call.options()),
   "queue.consume": (call, { count }) =>
     call.stream(queue(call).consume({ credit: count, ...call.options("member") }), (task) => ({
@@ -38,18 +49,21 @@ export const queues: Calls = {
       handle: keep(task),
     })),
   "queue.dead_letters": (call) =>
-    collect(queue(call).deadLetters(call.options()), ({ task, value, attempts, reason }) => ({
+    collect(queue(call).deadLetters(call.options()), ({ task, value, attempts, reason, sequence }) => ({
       id: task,
       value,
       attempts,
       reason,
+      sequence,
     })),
   "queue.waiting_tasks": (call) =>
-    collect(queue(call).waitingTasks(call.options()), ({ task, value, attempts, status }) => ({
+    collect(queue(call).waitingTasks(call.options()), ({ task, value, attempts, status, sequence, blocked }) => ({
       id: task,
       value,
       attempts,
       delayed: status === "delayed",
+      sequence,
+      blocked,
     })),
   "queue.redrive": (call, { task }) => queue(call).redrive(task ?? "all", call.options()),
   "queue.purge": (call, { task }) => queue(call).purge(task ?? "all", call.options()),

@@ -5,19 +5,24 @@ import {
   checkBigInt,
   checkFunction,
   checkOptions,
+  checkText,
   invalid,
   READ,
   type ReadOptions,
   WRITE,
   type WriteOptions,
 } from "../arguments";
-import { hasCode, isTransient, messageOf } from "../errors";
+import { CoterieError, hasCode, isTransient, messageOf } from "../errors";
 import type { GroupConfigInput, Group as GroupInfo, Member as MemberInfo, TermRecord } from "../generated/messages";
 import { Groups } from "../generated/methods";
 import { CREATE, type CreateOptions, Handle } from "../handle";
 import type { Handler } from "../queue/handler";
 import { Queue, SCHEDULE, type ScheduleOptions } from "../queue/queue";
 import { Worker, type WorkerOptions } from "../queue/worker";
+import { ShardWorker, type ShardOptions } from "../shard/own";
+import { ownerChanges, type ShardOwner, type Shards, shardsOf } from "../shard/owners";
+import type { ShardWork } from "../shard/run";
+import { Scope } from "../signals";
 import { Subscription } from "../subscription";
 import { Barrier } from "./barrier";
 import { type GroupAddress, JOIN, type JoinOptions, type LeaderWork, Member } from "./member";
@@ -156,6 +161,51 @@ export class Group extends Handle {
         if (!member.signal.aborted || error !== member.signal.reason) throw error;
       }
     }
+  }
+
+  /**
+   * Joins, and runs `work` for each of the group's `count` shards that this process owns. Call it on every replica.
+   *
+   * A shard is released only after its work and handlers have settled. Work that ends early runs again after a second.
+   * The call waits and joins again as {@link lead} does. When the signal is aborted, it hands the shards over and resolves.
+   */
+  async ownShards(count: number, work: ShardWork, options: ShardOptions = {}): Promise<void> {
+    const worker = new ShardWorker(this, count, work, options);
+    using stop = new Scope(options.signal, this.connection.closing);
+    const own = async (): Promise<void> => {
+      try {
+        while (!stop.signal.aborted)
+          await this.#throughStartup("join", () => worker.ownAsNewMember(stop.signal), stop.signal);
+      } catch (error) {
+        if (!stop.signal.aborted) throw error;
+      } finally {
+        await worker.settled();
+      }
+    };
+
+    await this.connection.keepOpenFor(this.connection.untraced(own));
+    if (!options.signal?.aborted) stop.signal.throwIfAborted();
+  }
+
+  /** Reads the owners of all shards. */
+  async shards(options: ReadOptions = {}): Promise<Shards> {
+    const request = { ...this.address, ...checkOptions(options, READ) };
+    return shardsOf(await this.connection.read(Groups.GetShards, request, options));
+  }
+
+  /** Reads the shard of a key, and its owner. Fails with `member_unreachable` if no member has taken shards yet. */
+  async owner(key: string, options: ReadOptions = {}): Promise<ShardOwner> {
+    const request = { ...this.address, ...checkOptions(options, READ), key: checkText("key", key) };
+    const [owner] = shardsOf(await this.connection.read(Groups.GetShards, request, options)).owners;
+    if (owner) return owner;
+    throw new CoterieError("member_unreachable", `no member of "${this.name}" has taken shards yet`, "later");
+  }
+
+  /** Yields the owners of all shards, then those that change, and all again after a break. It ends with the group. */
+  watchShards(options: CallOptions = {}): Subscription<Shards> {
+    return new Subscription([checkOptions(options, CALL).signal, this.connection.closed], (signal) =>
+      ownerChanges(this.connection, this.address, signal),
+    );
   }
 
   /**

@@ -16,9 +16,13 @@ import { decode, encode } from "../transport/fields";
 import { Deadline, now, refreshOnRead, Validity } from "../validity";
 
 const FOLLOWER_INTERVAL_MS = 2_000;
-/** A leader confirms its leadership three times in each validity period, within these bounds. */
 const INTERVAL_MS_MIN = 250;
 const INTERVAL_MS_MAX = 1_000;
+
+/** @internal A leader or shard owner asks three times in each validity period, within bounds. */
+export function confirmationIntervalMs(validMs = 0): number {
+  return Math.min(Math.max(validMs / 3, INTERVAL_MS_MIN), INTERVAL_MS_MAX);
+}
 
 /** A member's leadership in one term. */
 export interface Leadership {
@@ -54,6 +58,8 @@ export class Member implements AsyncDisposable {
   readonly id: bigint;
   /** The member's details at the time of the join. */
   readonly info: MemberInfo;
+  /** @internal */
+  onShardsPushed: () => void = ignore;
 
   readonly #connection: Connection;
   readonly #address: GroupAddress;
@@ -63,8 +69,6 @@ export class Member implements AsyncDisposable {
   #tenure: Tenure | undefined;
   /** The member must not act in this term or an earlier one, even if the sidecar still reports it as leader. */
   #releasedTerm = 0n;
-  /** A term that was released before the member led in it. It may be another group's, so it covers no earlier one. */
-  #releasedAhead = 0n;
   /** Each is aborted to wake its waiters, and then replaced. */
   #changed = new AbortController();
   #pushed = new AbortController();
@@ -177,12 +181,12 @@ export class Member implements AsyncDisposable {
     }
   }
 
-  /** Releases the leadership of a term. The member stays in the group, at the end of the election order. */
+  /** Releases a term, and ignores one that has not begun. The member stays, at the end of the election order. */
   async release(term: bigint): Promise<void> {
-    // As in the sidecar, the release of a future term gives up only those that have begun.
-    const latest = this.#tenure?.term ?? 0n;
-    if (checkBigInt("term", term) > latest) this.#releasedAhead = term;
-    if (term >= latest) this.#releasedTerm = latest;
+    const isKnown = checkBigInt("term", term) <= this.#releasedTerm || term <= (this.#tenure?.term ?? 0n);
+    if (!isKnown && term > (await this.#connection.read(Groups.Get, this.#address)).term) return;
+
+    if (term > this.#releasedTerm) this.#releasedTerm = term;
     if (this.#tenure && this.#tenure.term <= term) this.#depose("it has released its term");
     await this.#connection.write(Groups.Release, { ...this.#address, term });
   }
@@ -214,6 +218,7 @@ export class Member implements AsyncDisposable {
     for (let message; (message = await this.#call.next());) {
       const response = decode(Groups.JoinStream, message);
       if (response.kind === "session") this.#setSession(response.session);
+      if (response.kind === "ownedShards") this.onShardsPushed();
       if (response.kind === "self") {
         this.#restrict(response.self);
         this.#pushed.abort();
@@ -238,7 +243,7 @@ export class Member implements AsyncDisposable {
       this.#setSession(state?.session ?? "suspended");
       if (state && this.session !== "lost") await this.#apply(state, sent.plus(state.validMs));
 
-      const leaderIntervalMs = Math.min(Math.max((state?.validMs ?? 0) / 3, INTERVAL_MS_MIN), INTERVAL_MS_MAX);
+      const leaderIntervalMs = confirmationIntervalMs(state?.validMs);
       await outlasts(state?.leads === false ? FOLLOWER_INTERVAL_MS : leaderIntervalMs, pushed);
     }
   }
@@ -248,7 +253,7 @@ export class Member implements AsyncDisposable {
     this.#restrict(state);
     if (!state.leads || this.signal.aborted) return;
 
-    if (term <= this.#releasedTerm || term === this.#releasedAhead) {
+    if (term <= this.#releasedTerm) {
       await this.release(term).catch(ignore);
     } else if (this.#tenure?.validity.holds()) {
       this.#tenure.validity.extend(deadline);

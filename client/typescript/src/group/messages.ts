@@ -1,6 +1,7 @@
 import { CALL, type CallOptions, checkBigInt, checkOptions, checkText } from "../arguments";
 import { checkValue, type Value } from "../codec";
 import { CoterieError } from "../errors";
+import type { DirectMessage } from "../generated/messages";
 import * as methods from "../generated/methods";
 import { Subscription } from "../subscription";
 import { reopening } from "../transport/resume";
@@ -12,6 +13,8 @@ const FAN_OUT_MAX = 256;
 /** A received message. Its sender waits for a response, which fails with `message_unknown` if it comes too late. */
 export interface Message {
   readonly value: Buffer;
+  /** The key to whose owner it was sent. Empty: it was sent to a member or the leader. */
+  readonly key: string;
   reply(value: Value): Promise<void>;
   /** Responds without a value. */
   ack(): Promise<void>;
@@ -48,6 +51,18 @@ export class Messages {
     return this.#send(undefined, value, options);
   }
 
+  /** Sends to the owner of a key's shard, like {@link send}. It waits while the shard moves or has no owner. */
+  async sendToOwner(key: string, value: Value, options: CallOptions = {}): Promise<Buffer | undefined> {
+    const { connection, address } = this.group;
+    const request = {
+      ...address,
+      connection: this.name,
+      key: checkText("key", key),
+      value: checkValue("value", value),
+    };
+    return (await connection.once(methods.Messages.SendToOwner, request, checkOptions(options, CALL))).reply;
+  }
+
   /** Sends to every member, and returns each reply or error, in join order. */
   async sendToAll(value: Value, options: CallOptions = {}): Promise<MemberReply[]> {
     checkValue("value", value);
@@ -71,21 +86,42 @@ export class Messages {
 
   /** Yields the messages for a member of this sidecar. It ends when the member leaves or another receiver replaces it. */
   receive(member: bigint, options: CallOptions = {}): Subscription<Message> {
+    const deliveries = this.deliveries.bind(this, checkBigInt("member", member));
+    const signals = [checkOptions(options, CALL).signal, this.group.connection.closed];
+    return new Subscription<Message>(signals, async function* (signal) {
+      for await (const [message] of deliveries(signal)) yield message;
+    });
+  }
+
+  /** @internal Yields each message with its form on the wire. */
+  async *deliveries(
+    member: bigint,
+    signal: AbortSignal,
+    onRegistered?: () => void,
+  ): AsyncGenerator<[Message, DirectMessage], void> {
     const { connection, address } = this.group;
-    const request = { ...address, connection: this.name, member: checkBigInt("member", member) };
+    const request = { ...address, connection: this.name, member };
     const respond = async (message: bigint, value?: Value): Promise<void> => {
       await connection.once(methods.Messages.Reply, { message, value }, {});
     };
 
-    return new Subscription<Message>([checkOptions(options, CALL).signal, connection.closed], async function* (signal) {
-      const ends = ["member_unknown", "group_unknown"];
-      for await (const item of reopening(connection, methods.Messages.Receive, () => request, signal, ends)) {
-        if (item?.response.kind === "session") return;
-        if (item?.response.kind !== "message") continue;
-        const { message, value } = item.response.message;
-        yield { value, reply: (reply) => respond(message, reply), ack: () => respond(message) };
-      }
-    });
+    const ends = ["member_unknown", "group_unknown"];
+    for await (const item of reopening(
+      connection,
+      methods.Messages.Receive,
+      () => request,
+      signal,
+      ends,
+      onRegistered,
+    )) {
+      if (item?.response.kind === "session") return;
+      if (item?.response.kind !== "message") continue;
+      const { message, value, key } = item.response.message;
+      yield [
+        { value, key, reply: (reply) => respond(message, reply), ack: () => respond(message) },
+        item.response.message,
+      ];
+    }
   }
 
   async #send(member: bigint | undefined, value: Value, options: CallOptions): Promise<Buffer | undefined> {

@@ -56,7 +56,11 @@ export class DistributedMap extends Handle {
   /** Returns a handle whose writes fail with `stale_term` once the map has seen a newer fence of the same source. */
   fenced(fence: Fence): DistributedMap {
     const fenced = new DistributedMap(this.connection, this.name, { partitionGroup: this.partitionGroup });
-    fenced.#fence = checkOptions(fence, ["group", "lock", "partitionGroup", "task", "token"], "fence");
+    fenced.#fence = checkOptions(
+      fence,
+      ["group", "lock", "partitionGroup", "task", "token", "shard", "queue", "sequence"],
+      "fence",
+    );
     checkBigInt("fence.token", fence.token);
     return fenced;
   }

@@ -13,7 +13,10 @@ import type { Queue } from "./queue";
 import { CREDIT_MAX, type Task } from "./task";
 
 /** A task with its decoded value. The worker settles it. */
-export interface Job<T> extends Pick<Task, "id" | "attempt" | "attemptsUsed" | "maxAttempts" | "schedule" | "dueMs"> {
+export interface Job<T> extends Pick<
+  Task,
+  "id" | "attempt" | "attemptsUsed" | "maxAttempts" | "schedule" | "dueMs" | "sequence" | "sequenceToken"
+> {
   readonly value: T;
   /** Is aborted when the task is lost, or the grace of a stop is over. The handler's outcome is then discarded. */
   readonly signal: AbortSignal;
@@ -92,7 +95,7 @@ export class QueueHandler<T, R> {
     }
 
     try {
-      const { id, attempt, attemptsUsed, schedule, dueMs } = task;
+      const { id, attempt, attemptsUsed, schedule, dueMs, sequence, sequenceToken } = task;
       const maxAttempts = Math.min(task.maxAttempts, this.#backoff?.attempts ?? Infinity);
       const value = convert("decode the value", () => this.#codec.decode(task.value));
       const result = await this.handler({
@@ -103,6 +106,8 @@ export class QueueHandler<T, R> {
         maxAttempts,
         schedule,
         dueMs,
+        sequence,
+        sequenceToken,
         signal,
         fence: () => task.fence(),
       });

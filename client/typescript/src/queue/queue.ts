@@ -23,7 +23,7 @@ import { Submitted } from "./submitted";
 import { CREDIT_MAX, deliveries, type QueueAddress, type Task } from "./task";
 
 const TASK = ["maxAttempts", "priority", "retentionMs", "holdMs"] as const;
-const SUBMIT = [...TASK, "key", "completeWhen", "delayMs", "member", "everyone"] as const;
+const SUBMIT = [...TASK, "key", "completeWhen", "delayMs", "member", "everyone", "sequence"] as const;
 export const SCHEDULE = [...TASK, "cron", "timeZone", "intervalMs", "missed", "graceMs"] as const;
 
 export interface SubmitOptions extends Pick<wire.SubmitRequestInput, (typeof SUBMIT)[number]>, WriteOptions {}
@@ -45,7 +45,8 @@ export class Queue extends Handle {
   async submit(value: Value, options: SubmitOptions = {}): Promise<Submitted> {
     checkNotZero(checkOptions(options, [...WRITE, ...SUBMIT]), "maxAttempts", "member");
     const request = { ...this.address, ...options, value: checkValue("value", value), detached: true };
-    const state = await this.connection.write(Tasks.Submit, request, options);
+    const method = options.sequence ? Tasks.SubmitInSequence : Tasks.Submit;
+    const state = await this.connection.write(method, request, options);
     return new Submitted(this, state.task, (reply) => reply, state);
   }
 

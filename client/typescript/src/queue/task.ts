@@ -40,6 +40,10 @@ export class Task {
   readonly schedule: string;
   /** For the task of a schedule, its due time in Unix milliseconds. */
   readonly dueMs: number;
+  /** The task's sequence. Empty: it has none. */
+  readonly sequence: string;
+  /** A fencing token that rises with every delivery in the sequence. `0n`: the task has no sequence. */
+  readonly sequenceToken: bigint;
   /** @internal */
   readonly heartbeatTimeoutMs: number;
   readonly #connection: Connection;
@@ -56,11 +60,14 @@ export class Task {
     this.maxAttempts = task.maxAttempts;
     this.schedule = task.schedule;
     this.dueMs = task.dueMs;
+    this.sequence = task.sequence;
+    this.sequenceToken = task.sequenceToken;
     this.heartbeatTimeoutMs = task.heartbeatTimeoutMs;
   }
 
-  /** Returns the fence of this attempt, for `map.fenced`. */
+  /** Returns the fence of this attempt, for `map.fenced`. In a sequence, it also excludes the earlier tasks. */
   fence(): Fence {
+    if (this.sequence) return { ...this.#address, sequence: this.sequence, token: this.sequenceToken };
     const { group, partitionGroup } = this.#address;
     return { group, partitionGroup, task: this.id, token: BigInt(this.attempt) };
   }

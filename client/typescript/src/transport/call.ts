@@ -12,6 +12,7 @@ const GRPC_UNIMPLEMENTED = "12";
 /** One gRPC call. It has one reader, which either awaits `next` or sets `onChange`. */
 export class Call implements ChannelCall {
   onChange: () => void = ignore;
+  onAccepted: () => void = ignore;
   /** Whether the sidecar has responded without rejecting the call. */
   isAccepted = false;
   isOpen = true;
@@ -55,7 +56,8 @@ export class Call implements ChannelCall {
     stream.on("response", (headers) => {
       status = headers;
       this.isAccepted = headers[":status"] === 200 && !("grpc-status" in headers);
-      if (!this.isAccepted) finish();
+      if (this.isAccepted) this.onAccepted();
+      else finish();
     });
     stream.on("trailers", (trailers: http2.IncomingHttpHeaders) => (status = trailers));
     stream.on("data", (chunk: Buffer) => this.#receive(chunk));

@@ -26,10 +26,21 @@ type Lane = "calls" | "settlements" | "upkeep" | "waits";
 
 const inLane = (lane: Lane, ...methods: object[]): [object, Lane][] => methods.map((method) => [method, lane]);
 const LANES = new Map([
-  ...inLane("settlements", Messages.Reply, Tasks.Start, Tasks.Ack, Tasks.Fail, Tasks.Requeue, Tasks.Extend),
+  ...inLane(
+    "settlements",
+    Groups.ReleaseShards,
+    Messages.Reply,
+    Tasks.Start,
+    Tasks.Ack,
+    Tasks.Fail,
+    Tasks.Requeue,
+    Tasks.Extend,
+  ),
   ...inLane(
     "upkeep",
     Groups.Self,
+    Groups.SelfShards,
+    Groups.TakeShards,
     Groups.Release,
     Groups.Leave,
     Locks.Renew,
@@ -44,6 +55,7 @@ const LANES = new Map([
     Maps.TakePermits,
     Maps.WaitForNumber,
     Messages.Send,
+    Messages.SendToOwner,
     Tasks.Wait,
   ),
 ]);
@@ -94,7 +106,7 @@ export class Connection {
     return this.#closing.signal;
   }
 
-  /** Delays a close until a leader's work has settled, because the end of the connection elects its successor. */
+  /** Delays a close until the work of a leader or shard owner has settled, because its successor starts then. */
   keepOpenFor<T>(work: T | Promise<T>): Promise<T> {
     const running: Promise<T> = Promise.resolve(work).finally(() => this.#leaderWork.delete(running));
     this.#leaderWork.add(running);

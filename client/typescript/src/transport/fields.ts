@@ -7,8 +7,10 @@ import { checkValue } from "../codec";
 export interface Method<Q, A> {
   /** `Service/Method`. */
   readonly name: string;
-  /** Its field in `Operation` and `Result`. 0: it is only a unary call. */
+  /** Its field in `Operation`. 0: it is only a unary call. */
   readonly field: number;
+  /** Its field in `Result`. */
+  readonly resultField: number;
   readonly encode: Encoder<Q>;
   readonly decode: (reader: Reader, end: number) => A;
 }
@@ -109,6 +111,11 @@ export const read = {
   sint64(reader: Reader): bigint {
     const zigzag = read.uint64(reader);
     return (zigzag >> 1n) ^ -(zigzag & 1n);
+  },
+  /** Reads each number of a repeated field, which may be packed. */
+  numbers(reader: Reader, tag: number, readOne: () => void): void {
+    if (tag === varintTag(tag >>> 3)) return readOne();
+    for (const end = reader.uint32() + reader.pos; reader.pos < end;) readOne();
   },
   pair(reader: Reader, record: Record<string, string>): void {
     const pair = { key: "", value: "" };

@@ -229,7 +229,7 @@ export class OperationStream {
     const operation = seek(TAGS.id) && this.#sent.get(read.quantity(reader));
     if (operation) {
       const { request } = operation;
-      if (seek(bytesTag(request.method.field))) {
+      if (seek(bytesTag(request.method.resultField))) {
         const response = request.method.decode(reader, reader.uint32() + reader.pos);
         if (this.#settle(operation)) operation.resolve(response);
         else request.onLate?.(response);

@@ -1,5 +1,5 @@
 // Server streams that reopen after a broken connection.
-import { hasCode, isTransient } from "../errors";
+import { hasCode, ignore, isTransient } from "../errors";
 import type { SessionState } from "../generated/messages";
 import { STREAM_BACKOFF } from "../retry";
 import { onAbort } from "../signals";
@@ -17,11 +17,13 @@ export async function* reopening<Q, A>(
   request: () => NoInfer<Q>,
   signal: AbortSignal,
   ends: string[] = [],
+  onAccepted: () => void = ignore,
 ): AsyncGenerator<{ response: A; call: Call } | undefined, void> {
   let wasOpen = false;
   for (let failures = 1; ; failures++) {
     signal.throwIfAborted();
     const call = connection.open(method.name, encode(method, request()));
+    call.onAccepted = onAccepted;
     const unsubscribe = onAbort(signal, () => call.end());
     try {
       for (let message; (message = await call.next()); failures = 1) {
