@@ -8,7 +8,6 @@
 use std::fmt::Debug;
 
 use coterie_core::Primitive;
-use coterie_core::command;
 use coterie_fuzz::Input;
 use coterie_proto::peer::frame::Body;
 use coterie_proto::{admin, peer, v1};
@@ -29,7 +28,7 @@ coterie_fuzz::fuzz_target!(init: coterie_fuzz::seeds(seeds), |bytes: &[u8]| {
         2 => drop(round_trip::<peer::Formation>(bytes)),
         3 => drop(round_trip::<peer::SnapshotMessage>(bytes)),
         4 => drop(round_trip::<peer::WatchRequest>(bytes).map(|asked| Primitive::parse(&asked.key))),
-        5 => drop(round_trip::<peer::WatchFrame>(bytes).map(|told| watch_frame(&told.frame))),
+        5 => drop(round_trip::<peer::WatchFrame>(bytes).map(|told| watch_frame(&told))),
         6 => drop(round_trip::<v1::OperationBatch>(bytes).map(|batch| batch.operations.iter().for_each(operation))),
         _ => drop(round_trip::<admin::PartitionGroupSpec>(bytes)),
     }
@@ -85,10 +84,9 @@ fn operation(operation: &v1::Operation) {
     }
 }
 
-fn watch_frame(bytes: &[u8]) {
-    let Ok(frame) = command::decode::<PeerWatchFrame>("watch frame", bytes) else { return };
-    let _ =
-        command::decode::<PeerWatchFrame>("watch frame", &command::encode(&frame)).expect("an encoded value decodes");
+fn watch_frame(message: &peer::WatchFrame) {
+    let Ok(frame) = PeerWatchFrame::decode(message) else { return };
+    let _ = PeerWatchFrame::decode(&frame.encode()).expect("an encoded value decodes");
 }
 
 fn seed(which: u8, message: &impl Message) -> Vec<u8> {
@@ -159,7 +157,7 @@ fn seeds() -> Vec<Vec<u8>> {
         seed(2, &formation),
         seed(3, &snapshot),
         seed(4, &watch),
-        seed(5, &peer::WatchFrame { frame: command::encode(&PeerWatchFrame::Staleness(300)).into() }),
+        seed(5, &PeerWatchFrame::Staleness(300).encode()),
         seed(6, &v1::OperationBatch { operations: vec![operation] }),
         seed(7, &partition_group),
     ]

@@ -184,7 +184,8 @@ mod tests {
         feed.consumers.insert(ConsumerId(7), LocalConsumer::new(sender, watch::channel(live).1, None));
         feed.record_gap(Revision(20_000));
         assert!(waiting.try_recv() == Err(oneshot::error::TryRecvError::Closed) && feed.complete_after == task(20_000));
-        let delivery = |attempt| Delivery { consumer: ConsumerId(7), task: task(5), attempt, value: "a".into() };
+        let delivery =
+            |attempt| Delivery { consumer: ConsumerId(7), task: task(5), attempt, value: "a".into(), sequence: None };
         for attempt in [1, 1, 2] {
             feed.deliver(Revision(20_001), &delivery(attempt), DeliveryDetails::default());
         }
@@ -201,7 +202,13 @@ mod tests {
         let ((sender, mut tasks), live) =
             (mpsc::unbounded_channel(), SessionStatus { state: SessionState::Live, valid_until_ms: 9 });
         let mut consumer = LocalConsumer::new(sender, watch::channel(live).1, None);
-        let delivery = |task| Delivery { consumer: ConsumerId(7), task: TaskId(task), attempt: 1, value: "a".into() };
+        let delivery = |task| Delivery {
+            consumer: ConsumerId(7),
+            task: TaskId(task),
+            attempt: 1,
+            value: "a".into(),
+            sequence: None,
+        };
         consumer.deliver(delivery(1), DeliveryDetails::default());
         for task in 2..DELIVERIES_KEPT as u64 * 2 {
             consumer.deliver(delivery(task), DeliveryDetails::default());

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::command::{self, Outcome, Query, QueryResult};
+use coterie_core::command::{self, Outcome, Query, QueryResult, SequenceFields as _};
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection, Revision};
 use coterie_proto::peer;
 use coterie_proto::peer::frame::Body;
@@ -368,12 +368,12 @@ impl Router {
         let peer::QueryResponse { result, revision, stale_ms } = response;
         match result {
             Some(peer::query_response::Result::Answers(peer::Answers { answers })) => {
-                let decode = |bytes: &[u8]| match command::decode::<QueryResult>("answer", bytes) {
+                let decode = |bytes: &[u8], sequences: &[u8]| match decode_answer(bytes, sequences) {
                     Ok(answer) => AttemptResult::Done(Read { answer, revision: Revision(revision), stale_ms }),
                     Err(error) => AttemptResult::Rejected(Rejection::new(ErrorCode::Internal, error.to_string())),
                 };
                 let results = answers.into_iter().map(|answer| match answer.result {
-                    Some(peer::queried::Result::Answer(bytes)) => decode(&bytes),
+                    Some(peer::queried::Result::Answer(bytes)) => decode(&bytes, &answer.sequences),
                     Some(peer::queried::Result::Failure(failure)) => as_read_result(failed(failure)),
                     None => AttemptResult::NotLeader(None),
                 });
@@ -427,6 +427,11 @@ fn rejected<T>(rejection: Rejection) -> AttemptResult<T> {
         ErrorCode::DeadlineExceeded | ErrorCode::ShuttingDown => AttemptResult::NotLeader(None),
         _ => AttemptResult::Rejected(rejection),
     }
+}
+
+fn decode_answer(bytes: &[u8], sequences: &[u8]) -> Result<QueryResult, command::Error> {
+    let mut answer: QueryResult = command::decode("answer", bytes)?;
+    answer.decode_sequence_fields(sequences).map(|()| answer)
 }
 
 /// Turns an unknown outcome into a plain retry, because a read changes nothing.

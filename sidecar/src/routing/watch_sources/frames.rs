@@ -2,8 +2,9 @@
 //! is the view itself.
 
 use coterie_core::Revision;
-use coterie_core::command::{Entries, EntryPage, Event, MapView, PrimitiveView, WatchScope};
+use coterie_core::command::{self, Entries, EntryPage, Event, MapView, PrimitiveView, SequenceFields as _, WatchScope};
 use coterie_core::limits::PAGE_BYTES_MAX;
+use coterie_proto::peer;
 use coterie_replication::WatchItem;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,24 @@ pub enum PeerWatchFrame {
 }
 
 impl PeerWatchFrame {
+    /// Encodes the frame.
+    pub fn encode(mut self) -> peer::WatchFrame {
+        let sequences = if let Self::Event(event) = &mut self { event.encode_sequence_fields() } else { Vec::new() };
+        peer::WatchFrame { frame: command::encode(&self).into(), sequences: sequences.into() }
+    }
+
+    /// Decodes the output of [`PeerWatchFrame::encode`].
+    ///
+    /// # Errors
+    /// The bytes are malformed.
+    pub fn decode(message: &peer::WatchFrame) -> Result<Self, command::Error> {
+        let mut frame = command::decode("watch frame", &message.frame)?;
+        if let Self::Event(event) = &mut frame {
+            event.decode_sequence_fields(&message.sequences)?;
+        }
+        Ok(frame)
+    }
+
     /// Returns the frames that carry an item to another sidecar.
     pub fn from_item(item: WatchItem, scope: &WatchScope) -> Vec<Self> {
         let mut frames = Vec::new();

@@ -207,9 +207,22 @@ pub fn lock(view: LockView, partition_group: String) -> v1::Lock {
 
 /// Converts a queue.
 pub fn queue(id: QueueId, status: QueueStatus, partition_group: String, revision: Revision) -> v1::Queue {
-    let QueueStatus { delayed, ready, held, dead, consumers, oldest_ms } = status;
+    let QueueStatus { delayed, ready, held, dead, consumers, oldest_ms, blocked } = status;
     let (name, group, revision) = (id.queue.0, id.group.0, revision.0);
-    v1::Queue { name, group, partition_group, ready, held, dead, consumers, oldest_ms, revision, stale_ms: 0, delayed }
+    v1::Queue {
+        name,
+        group,
+        partition_group,
+        ready,
+        held,
+        dead,
+        consumers,
+        oldest_ms,
+        revision,
+        stale_ms: 0,
+        delayed,
+        blocked,
+    }
 }
 
 /// Converts one term of a group.

@@ -90,6 +90,10 @@ metrics! {
         "Elections in the groups of the partitions that this member leads, by why the previous term ended.";
     MEMBERSHIPS = gauge "coterie_memberships" ["presence"]
         "Group memberships that this sidecar holds.";
+    SHARDS_OWNED = gauge "coterie_shards_owned" []
+        "Shards that the group members on this sidecar own.";
+    SHARD_RELEASE_TIMEOUTS = counter "coterie_shard_release_timeouts_total" []
+        "Shards that this sidecar has taken from its group members, because they did not release them in time.";
     CERTIFICATE_EXPIRY = gauge "coterie_certificate_expiry_timestamp_seconds" []
         "When the sidecar's certificate expires, in Unix seconds. Absent without TLS.";
     MEMORY_LIMIT = gauge "coterie_memory_limit_bytes" []
@@ -116,10 +120,12 @@ metrics! {
         "1 if the group has a leader.";
     GROUP_LEADER_INFO = gauge "coterie_group_leader_info" ["partition_group", "group", "leader"]
         "1, with the name of the leader's sidecar as a label. Absent without a leader.";
+    GROUP_SHARDS = gauge "coterie_group_shards" ["partition_group", "group", "state"]
+        "Shards of a group that are `owned`, `releasing` or `unowned`. Absent for a group without shards.";
     GROUPS_OMITTED = gauge "coterie_groups_omitted" []
         "Groups that this member does not report, because it has too many.";
     QUEUE_TASKS = gauge "coterie_queue_tasks" ["partition_group", "group", "queue", "state"]
-        "Tasks of a queue that are `ready`, `delayed`, `held` or `dead`.";
+        "Tasks of a queue that are `ready`, `delayed`, `blocked` by an earlier task of their sequence, `held` or `dead`.";
     QUEUE_CONSUMERS = gauge "coterie_queue_consumers" ["partition_group", "group", "queue"]
         "Consumers of a queue.";
     QUEUE_OLDEST = gauge "coterie_queue_oldest_timestamp_seconds" ["partition_group", "group", "queue"]

@@ -5,6 +5,7 @@
 
 use coterie_core::capacity::{MemoryUsage, VolumeUsage};
 use coterie_core::command::{Presence, QueueStatus};
+use coterie_core::machine::ShardStatus;
 use coterie_core::machine::group_leadership::GroupLeadership;
 use coterie_core::{PartitionGroupName, QueueId};
 use coterie_env::{CauseCounter, Causes, Latencies, LatencyHistogram};
@@ -15,6 +16,7 @@ use prometheus::proto::{self, MetricType};
 
 use super::catalog::{self, Metric};
 use super::led_partitions::LedPartitions;
+use crate::applications::presence::ShardCounts;
 use crate::applications::sessions::losses::{ExpiryCause, LossCause};
 use crate::base::state::SidecarState;
 use crate::services::api::counters::RequestCounters;
@@ -33,6 +35,7 @@ pub(super) struct Scrape<'a> {
     pub(super) relayed_peers: usize,
     pub(super) sessions: usize,
     pub(super) memberships: [(Presence, usize); 3],
+    pub(super) shards: ShardCounts,
     pub(super) certificate_expires_s: Option<u64>,
     pub(super) memory: MemoryUsage,
     pub(super) volume: Option<VolumeUsage>,
@@ -76,6 +79,8 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
     text.causes(&catalog::GROUP_ELECTIONS, elections, election_causes());
     let memberships = scrape.memberships.map(|(presence, number)| ([presence_label(presence)], count(number)));
     text.family(&catalog::MEMBERSHIPS, memberships);
+    text.single(&catalog::SHARDS_OWNED, Some(count(scrape.shards.owned)));
+    text.single(&catalog::SHARD_RELEASE_TIMEOUTS, Some(scrape.shards.timed_out_releases));
     text.single(&catalog::CERTIFICATE_EXPIRY, scrape.certificate_expires_s);
     text.single(&catalog::MEMORY_LIMIT, scrape.memory.limit_bytes);
     text.single(&catalog::MEMORY_RESIDENT, Some(scrape.memory.resident_bytes));
@@ -85,6 +90,7 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
     text.single(&catalog::VOLUME_FREE, scrape.volume.map(|volume| volume.free_bytes));
     text.single(&catalog::VOLUME_RESERVED, scrape.volume.map(|volume| volume.required_free_bytes()));
     text.groups(&scrape.led.groups);
+    text.shards(&scrape.led.shards);
     text.single(&catalog::GROUPS_OMITTED, Some(count(scrape.led.groups_omitted)));
     text.queues(&scrape.led.queues);
     text.0
@@ -185,12 +191,27 @@ impl Text {
         self.family(&catalog::GROUP_LEADER_INFO, leaders);
     }
 
+    fn shards(&mut self, groups: &[(PartitionGroupName, ShardStatus)]) {
+        let samples = groups.iter().flat_map(|(partition_group, it)| {
+            let owned = it.count - it.releasing - it.unowned;
+            let states = [("owned", owned), ("releasing", it.releasing), ("unowned", it.unowned)];
+            states.map(|(state, shards)| ([partition_group.as_str(), it.group.as_str(), state], count(shards)))
+        });
+        self.family(&catalog::GROUP_SHARDS, samples);
+    }
+
     fn queues(&mut self, queues: &[(PartitionGroupName, QueueId, QueueStatus)]) {
         let labelled = queues.iter().map(|(partition_group, id, status)| {
             ([partition_group.as_str(), id.group.as_str(), id.queue.as_str()], status)
         });
         let tasks = labelled.clone().flat_map(|([partition_group, group, queue], it)| {
-            let states = [("ready", it.ready), ("delayed", it.delayed), ("held", it.held), ("dead", it.dead)];
+            let states = [
+                ("ready", it.ready),
+                ("delayed", it.delayed),
+                ("blocked", it.blocked),
+                ("held", it.held),
+                ("dead", it.dead),
+            ];
             states.map(|(state, count)| ([partition_group, group, queue, state], count))
         });
         self.family(&catalog::QUEUE_TASKS, tasks);
@@ -265,6 +286,7 @@ mod tests {
         };
         let queue = QueueStatus { ready: 4, delayed: 1, consumers: 2, oldest_ms: 17_999, ..QueueStatus::default() };
         let crew = GroupLeadership { group: "crew".into(), term: Term(7), leader: Some("member-2".into()), members: 2 };
+        let shards = ShardStatus { group: "crew".into(), count: 8, unowned: 1, releasing: 2, takers: 2 };
         let requests = RequestCounters::default();
         for latency_ms in [None, Some(250), Some(500)] {
             requests.count("join", latency_ms.map(Duration::from_millis), &Ok(()));
@@ -278,6 +300,7 @@ mod tests {
                 queues: vec![("data".into(), QueueId { group: "g".into(), queue: "mail".into() }, queue)],
                 groups: vec![("data".into(), crew)],
                 groups_omitted: 0,
+                shards: vec![("data".into(), shards)],
                 lags: vec![(PartitionId::system(), "member-2".into(), 6)],
             },
             requests: &requests,
@@ -287,6 +310,7 @@ mod tests {
             relayed_peers: 1,
             sessions: 2,
             memberships: [(Presence::Stream, 5), (Presence::Lease, 0), (Presence::Probe, 1)],
+            shards: ShardCounts { owned: 3, timed_out_releases: 4 },
             certificate_expires_s: Some(1_800_000_000),
             memory: MemoryUsage { limit_bytes: Some(600), resident_bytes: 90, state_bytes: 70 },
             volume: Some(VolumeUsage { free_bytes: 500, snapshot_bytes: 50, segment_bytes: 10 }),
@@ -305,6 +329,11 @@ mod tests {
             "coterie_request_duration_seconds_sum{op=\"join\"} 0.75",
             "coterie_request_duration_seconds_count{op=\"join\"} 2",
             "coterie_group_term{partition_group=\"data\",group=\"crew\"} 7",
+            "coterie_group_shards{partition_group=\"data\",group=\"crew\",state=\"owned\"} 5",
+            "coterie_group_shards{partition_group=\"data\",group=\"crew\",state=\"releasing\"} 2",
+            "coterie_group_shards{partition_group=\"data\",group=\"crew\",state=\"unowned\"} 1",
+            "coterie_shards_owned 3",
+            "coterie_shard_release_timeouts_total 4",
             "coterie_memory_resident_bytes 90",
             "coterie_machine_version 3",
             "coterie_supported_machine_version 4",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_core::command::{self, Query, QueryResult};
+use coterie_core::command::{self, Query, QueryResult, SequenceFields as _};
 use coterie_core::rights::{Intent, query_target};
 use coterie_core::{ErrorCode, Rejection};
 use coterie_proto::peer;
@@ -19,7 +19,7 @@ impl Service {
         use peer::query_response::Result as Answer;
         let (result, revision, stale_ms) = match self.read_queries(by, request).await {
             Ok(read) => {
-                let answers = read.answer.iter().map(queried).collect();
+                let answers = read.answer.into_iter().map(queried).collect();
                 (Answer::Answers(peer::Answers { answers }), read.revision.0, read.stale_ms)
             }
             Err(ProposeError::NotLeader(leader)) => (Answer::NotLeader(not_leader(leader)), 0, 0),
@@ -83,10 +83,12 @@ fn take_refused_queries(rights: &Rights<'_>, queries: &mut Vec<Query>) -> Vec<(u
     refused
 }
 
-fn queried(answer: &Result<QueryResult, Rejection>) -> peer::Queried {
-    let result = match answer {
-        Ok(answer) => peer::queried::Result::Answer(command::encode(answer).into()),
-        Err(rejection) => peer::queried::Result::Failure(failure(rejection)),
+fn queried(answer: Result<QueryResult, Rejection>) -> peer::Queried {
+    let (result, sequences) = match answer {
+        Ok(mut answer) => {
+            (peer::queried::Result::Answer(command::encode(&answer).into()), answer.encode_sequence_fields())
+        }
+        Err(rejection) => (peer::queried::Result::Failure(failure(&rejection)), Vec::new()),
     };
-    peer::Queried { result: Some(result) }
+    peer::Queried { result: Some(result), sequences: sequences.into() }
 }

@@ -296,7 +296,7 @@ mod tests {
                 Body::Query(_) => {
                     self.reads.fetch_add(1, Ordering::Relaxed);
                     let result = Some(peer::queried::Result::Answer(vec![0; self.bytes].into()));
-                    let answers = peer::Answers { answers: vec![peer::Queried { result }] };
+                    let answers = peer::Answers { answers: vec![peer::Queried { result, ..peer::Queried::default() }] };
                     let result = Some(peer::query_response::Result::Answers(answers));
                     Some(Body::Queried(peer::QueryResponse { result, revision: 0, stale_ms: 0 }))
                 }

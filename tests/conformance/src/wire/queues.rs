@@ -89,6 +89,17 @@ impl Queue {
         v1::SubmitRequest { group, queue, value: Bytes::from_static(value.as_bytes()), ..v1::SubmitRequest::default() }
     }
 
+    /// Builds a request that submits this value in a sequence, and returns once it is accepted.
+    pub fn task_in(&self, sequence: &str, value: &'static str) -> v1::SubmitRequest {
+        v1::SubmitRequest { sequence: sequence.to_owned(), detached: true, ..self.task(value) }
+    }
+
+    /// Builds the fence of a task in a sequence.
+    pub fn sequence_fence(&self, task: &v1::Task) -> Option<v1::Fence> {
+        let (group, queue, sequence) = (self.group.clone(), self.name.clone(), task.sequence.clone());
+        Some(v1::Fence { group, queue, sequence, token: task.sequence_token, ..v1::Fence::default() })
+    }
+
     /// Builds a request that sets a schedule with a cron expression.
     pub fn cron(&self, schedule: &str, cron: &str) -> v1::SetScheduleRequest {
         let (group, queue, schedule) = (self.group.clone(), self.name.clone(), schedule.to_owned());

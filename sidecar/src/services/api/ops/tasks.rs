@@ -2,7 +2,7 @@
 
 use coterie_core::command::{
     DeadLetter, DeadLetterSelection, Delivery, DeliveryDetails, MemberResult, Query, QueryResult, QueueOp, Reply,
-    TaskResult, TaskStatus,
+    TaskResult, TaskSequence, TaskStatus,
 };
 use coterie_core::limits::CREDIT_MAX;
 use coterie_core::{MemberId, QueueId, QueueName, TaskId, names, validate};
@@ -65,7 +65,7 @@ impl Ops {
         let session_timeout_ms = self.backend().session_timeout_ms;
         let wrap = |kind| v1::ConsumeResponse { kind: Some(kind) };
         let tasks = futures_util::stream::unfold(consumer, move |mut consumer: Consumer| async move {
-            let (Delivery { consumer: _, task, attempt, value }, details) = consumer.next().await?;
+            let (Delivery { consumer: _, task, attempt, value, sequence }, details) = consumer.next().await?;
             let DeliveryDetails { attempts_used, attempts_max: max_attempts, hold_ms, due } = details;
             let (schedule, due_ms) = due.map_or((String::new(), 0), |due| (due.schedule.to_string(), due.due_ms));
             let heartbeat_timeout_ms = if hold_ms == 0 { session_timeout_ms } else { hold_ms.min(session_timeout_ms) };
@@ -79,6 +79,8 @@ impl Ops {
                 max_attempts,
                 hold_ms,
                 heartbeat_timeout_ms,
+                sequence: sequence_name(sequence.as_deref()),
+                sequence_token: sequence.map_or(0, |sequence| sequence.token.0),
             };
             Some((wrap(Kind::Task(task)), consumer))
         });
@@ -136,9 +138,16 @@ impl Ops {
             let router = &self.backend().router;
             let read = router.read(&address.partition, query, ReadKind::Linearizable, caller.deadline).await?;
             let QueryResult::DeadLetters(page) = read.answer else { return Err(unexpected_reply()) };
-            let letter = |DeadLetter { task, value, attempts, reason, member }| {
+            let letter = |DeadLetter { task, value, attempts, reason, member, sequence }| {
                 let member = member.map_or(0, |member| member.0);
-                v1::DeadLetter { task: task.0, value, attempts, reason, member }
+                v1::DeadLetter {
+                    task: task.0,
+                    value,
+                    attempts,
+                    reason,
+                    member,
+                    sequence: sequence_name(sequence.as_deref()),
+                }
             };
             Ok(v1::ListDeadResponse { letters: page.letters.into_iter().map(letter).collect(), more: page.more })
         })
@@ -203,6 +212,10 @@ impl Ops {
         let generation = self.backend().cluster_view.generation(&partition);
         QueueAddress { partition, generation, queue: QueueId { group, queue: QueueName::from(queue) } }
     }
+}
+
+fn sequence_name(sequence: Option<&TaskSequence>) -> String {
+    sequence.map(|sequence| sequence.name.to_string()).unwrap_or_default()
 }
 
 fn tag(text: &str) -> Result<Uuid> {

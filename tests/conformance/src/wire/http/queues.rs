@@ -81,6 +81,8 @@ fn consumed(name: &str, _: &str, data: &Value) -> ConsumeEvent {
             hold_ms: number(data, "hold_ms"),
             heartbeat_timeout_ms: number(data, "heartbeat_timeout_ms"),
             value: bytes(data, "value"),
+            sequence: text(data, "sequence"),
+            sequence_token: number(data, "sequence_token"),
         }),
         "session" => ConsumeEvent::Session(session(field(data, "state")).into()),
         other => panic!("unknown consume event {other:?}"),
@@ -118,6 +120,9 @@ impl Queues for Http {
         }
         if member != 0 {
             query += &format!("&member={member}");
+        }
+        if !request.sequence.is_empty() {
+            query += &format!("&sequence={}", segment(&request.sequence));
         }
         if everyone {
             query += "&everyone=true";
@@ -202,6 +207,8 @@ impl Queues for Http {
             attempts: count(value, "attempts"),
             member: number(value, "member"),
             submitted_ms: number(value, "submitted_ms"),
+            sequence: text(value, "sequence"),
+            blocked: flag(value, "blocked"),
         };
         Ok(v1::ListWaitingResponse { tasks: list(&page, "tasks", task), more: flag(&page, "more") })
     }
@@ -228,6 +235,7 @@ impl Queues for Http {
             partition_group: text(&value, "partition_group"),
             ready: number(&value, "ready"),
             delayed: number(&value, "delayed"),
+            blocked: number(&value, "blocked"),
             held: number(&value, "held"),
             dead: number(&value, "dead"),
             consumers: number(&value, "consumers"),
@@ -244,6 +252,7 @@ impl Queues for Http {
             value: bytes(value, "value"),
             attempts: count(value, "attempts"),
             reason: text(value, "reason"),
+            sequence: text(value, "sequence"),
             member: number(value, "member"),
         };
         Ok(v1::ListDeadResponse { letters: list(&value, "letters", letter), more: flag(&value, "more") })

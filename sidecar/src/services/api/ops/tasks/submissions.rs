@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use coterie_core::command::{
-    Addressee, AwaitMode, Command, QueueOp, Reply, Submission, TaskResult, TaskStatus, TaskTimes,
+    Addressee, AwaitMode, Command, QueueOp, Refusal, Reply, Submission, TaskResult, TaskStatus, TaskTimes,
 };
 use coterie_core::limits::ATTEMPTS_DEFAULT;
-use coterie_core::{ErrorCode, MemberId, TaskId, validate};
+use coterie_core::{ErrorCode, MemberId, TaskId, names, validate, version};
 use coterie_proto::v1;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -31,14 +31,20 @@ impl PendingSubmission {
 
     /// Validates a request and returns its command.
     pub(in crate::services::api) fn prepare(
+        ops: &Ops,
         address: QueueAddress,
         request: v1::SubmitRequest,
     ) -> Result<(Command, Self)> {
-        let detached = request.detached;
+        let (detached, sequence) = (request.detached, sequence(ops, &request)?);
         let submission = submission(request)?;
         let waits = !detached && submission.awaits != AwaitMode::Nothing;
         let is_delayed = submission.times.delay_ms > 0;
-        Ok((address.command(QueueOp::Submit(submission)), Self { address, waits, is_delayed }))
+
+        let op = match sequence {
+            Some(sequence) => QueueOp::SubmitInSequence(Box::new(submission), sequence),
+            None => QueueOp::Submit(submission),
+        };
+        Ok((address.command(op), Self { address, waits, is_delayed }))
     }
 
     /// Completes the submission of a new task.
@@ -124,7 +130,7 @@ impl Ops {
             let Backend { router, tasks, .. } = &**self.backend();
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
             router.check_queue_name(&address.partition, &address.queue, caller.deadline).await?;
-            let (command, pending) = PendingSubmission::prepare(address, request)?;
+            let (command, pending) = PendingSubmission::prepare(self, address, request)?;
             tasks.await_departures(&pending.address, caller.deadline).await;
             let (_, reply) = router.write(caller.request, &pending.address.partition, command, caller.deadline).await?;
             pending.finish(self, reply, caller.deadline).await
@@ -153,6 +159,21 @@ pub(super) fn attempts_max(given: u32) -> Result<u32> {
 /// Validates the `priority` of a request.
 pub(super) fn priority(given: u32) -> Result<u8> {
     u8::try_from(given).map_err(|_| invalid("priority", format_args!("is {given}; choose 0 to 255")))
+}
+
+/// Validates the `sequence` of a request. Two spellings of one name would be two sequences, whose tasks run side by side.
+fn sequence(ops: &Ops, request: &v1::SubmitRequest) -> Result<Option<Arc<str>>> {
+    if request.sequence.is_empty() {
+        return Ok(None);
+    }
+
+    validate::sequence("sequence", &request.sequence)?;
+    names::check_new("sequence", &request.sequence)?;
+    if request.everyone {
+        return Err(Refusal::BroadcastInSequence.into());
+    }
+    ops.require_version("sequence: a task in a sequence", version::SEQUENCES)?;
+    Ok(Some(request.sequence.as_str().into()))
 }
 
 fn submission(request: v1::SubmitRequest) -> Result<Submission> {

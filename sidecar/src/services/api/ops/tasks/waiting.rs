@@ -5,7 +5,7 @@ use coterie_core::command::{Query, QueryResult, QueueOp, Reply, WaitingTask};
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 
-use super::{OperationClass, Ops, Result, page_limit, task, unexpected_reply};
+use super::{OperationClass, Ops, Result, page_limit, sequence_name, task, unexpected_reply};
 use crate::services::api::call::ParsedMetadata;
 
 impl Ops {
@@ -67,8 +67,9 @@ impl Ops {
 }
 
 fn to_wire(waiting: WaitingTask) -> v1::WaitingTask {
-    let WaitingTask { task, value, is_delayed, priority, attempts, member, submitted_ms } = waiting;
+    let WaitingTask { task, value, is_delayed, priority, attempts, member, submitted_ms, sequence } = waiting;
     let status = if is_delayed { v1::TaskStatus::Delayed } else { v1::TaskStatus::Ready };
     let (status, priority, member) = (status.into(), priority.into(), member.map_or(0, |member| member.0));
-    v1::WaitingTask { task: task.0, value, status, priority, attempts, member, submitted_ms }
+    let (sequence, blocked) = (sequence_name(sequence.as_deref()), sequence.is_some_and(|it| it.is_blocked));
+    v1::WaitingTask { task: task.0, value, status, priority, attempts, member, submitted_ms, sequence, blocked }
 }
