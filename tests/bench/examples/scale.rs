@@ -1,5 +1,5 @@
 //! What a join costs as its group grows, a lock as names accumulate, and an entry as its map grows: `make bench-scale`.
-//! Also what the hand-over of a lock costs as its waiters grow.
+//! Also what the hand-over of a lock costs as its waiters grow, and a task as the sequences of its queue do.
 //!
 //! Prints one row per step. CPU time and memory are those of all sidecars together. Beside the load, one writer puts a key in a
 //! loop, which shows whether other requests are stalled.
@@ -8,12 +8,13 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Parser, ValueEnum};
 use coterie_bench::machine;
 use coterie_cli::local::{HomeDir, LocalCluster, Plan, READY_TIMEOUT};
 use coterie_core::config::builder::Profile;
 use coterie_proto::v1;
+use coterie_proto::v1::consume_response::Kind;
 use coterie_proto::v1::groups_client::GroupsClient;
 use coterie_proto::v1::locks_client::LocksClient;
 use coterie_proto::v1::maps_client::MapsClient;
@@ -27,6 +28,11 @@ use tonic::transport::Channel;
 
 /// The hand-overs that one step measures.
 const HAND_OVERS: usize = 2_000;
+/// The tasks that one step measures.
+const TASKS: usize = 100_000;
+const GROUP: &str = "workers";
+const QUEUE: &str = "orders";
+const CREDIT: u32 = 128;
 const JOINS_IN_FLIGHT: usize = 8;
 const OPERATIONS_IN_FLIGHT: usize = 256;
 /// Longer than any run, so that the entries accumulate.
@@ -38,7 +44,7 @@ const TIMEOUT_MS: u64 = 60_000;
 #[derive(Parser)]
 struct Options {
     load: Load,
-    /// The total number of joins, lock names, entries or waiters.
+    /// The total number of joins, lock names, entries, waiters or sequences.
     #[arg(long, default_value_t = 10_000)]
     count: usize,
     /// Rows of the table.
@@ -47,7 +53,7 @@ struct Options {
     /// Members of the cluster. The load goes through the first.
     #[arg(long, default_value_t = 3)]
     sidecars: usize,
-    /// Client sidecars, over which the waiters are spread instead.
+    /// Client sidecars, over which the waiters are spread instead. Tasks go through the first.
     #[arg(long, default_value_t = 0)]
     clients: usize,
     /// The sidecar binary to measure.
@@ -72,6 +78,10 @@ enum Load {
     Entries,
     /// Puts such entries with a time to live.
     ExpiringEntries,
+    /// Acks tasks and submits as many, while each sequence has two.
+    Sequences,
+    /// The same tasks without their sequences.
+    Tasks,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -114,6 +124,10 @@ async fn main() -> Result<()> {
             await_grants(grants.subscribe(), numbers.end).await?;
             measured = HAND_OVERS;
         }
+        if matches!(load, Load::Sequences | Load::Tasks) {
+            add_backlog(&waiter_channels[0], numbers.clone(), load).await?;
+            measured = TASKS;
+        }
 
         let (started, cpu_before) = (Instant::now(), cpu()?);
         let running = match load {
@@ -121,6 +135,7 @@ async fn main() -> Result<()> {
             Load::FullJoins => tokio::spawn(join(channel, numbers.clone(), false)),
             Load::Locks => tokio::spawn(stream(channel, numbers.clone(), acquire)),
             Load::HandOvers => tokio::spawn(await_grants(grants.subscribe(), HAND_OVERS)),
+            Load::Sequences | Load::Tasks => tokio::spawn(work(waiter_channels[0].clone())),
             Load::Entries => tokio::spawn(stream(channel, numbers.clone(), |id| put_entry(id, 0))),
             Load::ExpiringEntries => tokio::spawn(stream(channel, numbers.clone(), |id| put_entry(id, TTL_MS))),
         };
@@ -133,7 +148,7 @@ async fn main() -> Result<()> {
         let (rejected, seconds) = (running.await??, started.elapsed().as_secs_f64());
         let cpu_ms = (cpu()? - cpu_before).as_secs_f64() * 1e3 / measured as f64;
         let (done, mib, slowest_ms) = (numbers.end, memory_mib()?, slowest.as_millis());
-        println!("| {done} | {rejected} | {seconds:.1} | {cpu_ms:.2} | {mib:.0} | {slowest_ms} |");
+        println!("| {done} | {rejected} | {seconds:.1} | {cpu_ms:.3} | {mib:.0} | {slowest_ms} |");
     }
     Ok(())
 }
@@ -158,7 +173,7 @@ async fn join(channel: Channel, mut numbers: Range<usize>, brief: bool) -> Resul
         for _ in numbers.by_ref().take(JOINS_IN_FLIGHT - joins.len()) {
             let mut groups = GroupsClient::new(channel.clone());
             joins.spawn(async move {
-                let request = v1::JoinRequest { group: "workers".into(), brief, ..Default::default() };
+                let request = v1::JoinRequest { group: GROUP.into(), brief, ..Default::default() };
                 let mut stream = groups.join_stream(with_timeout(request)).await?.into_inner();
                 stream.message().await?;
                 tokio::spawn(async move { while let Ok(Some(_)) = stream.message().await {} });
@@ -207,10 +222,72 @@ fn put_entry(id: u64, ttl_ms: u64) -> Request {
     Request::Put(v1::PutRequest { map: "entries".into(), value: key.clone().into(), key, ttl_ms, ..Default::default() })
 }
 
+fn submit(sequence: String) -> Request {
+    let (group, queue, complete_when) = (GROUP.into(), QUEUE.into(), v1::CompleteWhen::Accepted.into());
+    Request::Submit(v1::SubmitRequest {
+        group,
+        queue,
+        sequence,
+        complete_when,
+        value: vec![0; 16].into(),
+        ..Default::default()
+    })
+}
+
+/// Submits two tasks for each number.
+async fn add_backlog(channel: &Channel, numbers: Range<usize>, load: Load) -> Result<()> {
+    GroupsClient::new(channel.clone())
+        .create(v1::CreateGroupRequest { group: GROUP.into(), ..Default::default() })
+        .await?;
+
+    let request: fn(u64) -> Request = match load {
+        // Reversed bits scatter the names, so that consecutive tasks are not neighbours in an index.
+        Load::Sequences => |id| submit(format!("{:016x}", id.reverse_bits())),
+        _ => |_| submit(String::new()),
+    };
+    for _ in 0..2 {
+        let rejected = stream(channel.clone(), numbers.clone(), request).await?;
+        ensure!(rejected == 0, "{rejected} submissions were rejected");
+    }
+    Ok(())
+}
+
+/// Acks [`TASKS`] tasks, and replaces each with one of its sequence. Returns the number of rejections, which is 0 because one
+/// ends the run.
+async fn work(channel: Channel) -> Result<usize> {
+    let (batches, outgoing) = mpsc::unbounded_channel();
+    let mut results = OperationsClient::new(channel).stream(UnboundedReceiverStream::new(outgoing)).await?.into_inner();
+    let consume = v1::ConsumeRequest { group: GROUP.into(), queue: QUEUE.into(), credit: CREDIT, ..Default::default() };
+    let (mut requests, mut ids, mut taken, mut answered) = (vec![Request::Consume(consume)], 1.., 0, 0);
+    while answered < 2 * TASKS {
+        let operations = requests.drain(..).zip(&mut ids).map(|(request, id)| operation(id, request)).collect();
+        batches.send(v1::OperationBatch { operations })?;
+        for v1::Result { id: _, response } in results.message().await?.context("the stream ended")?.results {
+            match response {
+                Some(Response::Consume(event)) if taken < TASKS => {
+                    let Some(Kind::Task(v1::Task { task, attempt, sequence, .. })) = event.kind else {
+                        bail!("the consumer has ended")
+                    };
+                    let (group, queue) = (GROUP.into(), QUEUE.into());
+                    let ack = v1::AckRequest { group, queue, task, attempt, ..Default::default() };
+                    requests.extend([Request::Ack(ack), submit(sequence)]);
+                    taken += 1;
+                }
+                Some(Response::Ack(_) | Response::Submit(_)) => answered += 1,
+                Some(Response::Failure(failure)) => bail!("a request was rejected: {failure:?}"),
+                _ => {}
+            }
+        }
+    }
+    Ok(0)
+}
+
+fn operation(id: u64, request: Request) -> v1::Operation {
+    v1::Operation { id, request: Some(request), timeout_ms: TIMEOUT_MS, ..Default::default() }
+}
+
 /// Sends a request for each number, and releases the locks that it gets. Returns the number of rejected requests.
 async fn stream(channel: Channel, mut numbers: Range<usize>, request: fn(u64) -> Request) -> Result<usize> {
-    let operation =
-        |id, request| v1::Operation { id, request: Some(request), timeout_ms: TIMEOUT_MS, ..Default::default() };
     let (batches, outgoing) = mpsc::unbounded_channel();
     let mut results = OperationsClient::new(channel).stream(UnboundedReceiverStream::new(outgoing)).await?.into_inner();
     let (mut operations, mut in_flight, mut rejected) = (Vec::new(), 0, 0);
@@ -226,7 +303,7 @@ async fn stream(channel: Channel, mut numbers: Range<usize>, request: fn(u64) ->
                     let release = v1::ReleaseLockRequest { lock: lock_name(id), token, ..Default::default() };
                     operations.push(operation(id, Request::ReleaseLock(release)));
                 }
-                Some(Response::ReleaseLock(_) | Response::Put(_)) => in_flight -= 1,
+                Some(Response::ReleaseLock(_) | Response::Put(_) | Response::Submit(_)) => in_flight -= 1,
                 Some(Response::Failure(_)) => (in_flight, rejected) = (in_flight - 1, rejected + 1),
                 other => bail!("unexpected response {other:?}"),
             }
