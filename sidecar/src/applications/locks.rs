@@ -263,7 +263,10 @@ impl Claim for LockClaim {
     fn abandon(self, attempt: ClaimAttempt, outcome: ClaimOutcome) {
         let Self { locks, acquire, tracked: _ } = self;
         match outcome {
-            Ok((_, Reply::LockRequest(LockRequestView { lock, token, session: _, state }))) => {
+            // A request that was resent through another sidecar may be held there.
+            Ok((_, Reply::LockRequest(LockRequestView { lock, token, session, state })))
+                if session == attempt.session.id() =>
+            {
                 let key = TokenKey { partition: acquire.partition, lock, token };
                 // A retry of the request may own the token by now.
                 let tokens = locks.tokens();
