@@ -180,6 +180,28 @@ tests:
               runbook_url: pages/CoterieQuotaFillingUp.md
       - {eval_time: 6m, alertname: CoterieQuotaFillingUp, exp_alerts: []}
 
+  - name: unowned shards fire, also through a failover; owned shards and a restart of all owners do not
+    interval: 10s
+    input_series:
+      - series: coterie_group_shards{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data", group="devices", state="unowned"}
+        values: 3+0x14 stale
+      - series: coterie_group_shards{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="data", group="devices", state="unowned"}
+        values: _x15 3+0x20 0
+      - series: coterie_group_shards{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="data", group="carts", state="owned"}
+        values: 8+0x36
+      - series: coterie_group_shards{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-1", partition_group="data", group="mail", state="unowned"}
+        values: 0+0x20 8+0x12 0+0x2
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieShardsUnowned, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieShardsUnowned
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders, partition_group: data, group: devices}
+            exp_annotations:
+              summary: The group devices of shop/orders has no owner for 3 of its shards.
+              runbook_url: pages/CoterieShardsUnowned.md
+      - {eval_time: 6m, alertname: CoterieShardsUnowned, exp_alerts: []}
+
   - name: free space close to the reserve fires
     interval: 10s
     input_series:

@@ -80,6 +80,16 @@ groups:
         annotations:
           summary: The Cluster {{ $labels.namespace }}/{{ $labels.coterie_cluster }} is degraded.
 
+      - alert: CoterieShardsUnowned
+        expr: |
+          max by (namespace, coterie_cluster, partition_group, group) (coterie_group_shards{job="coterie-sidecars", state="unowned"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.coterie_cluster }} has no owner for
+            {{ $value }} of its shards.
+
       - alert: CoterieMemoryFillingUp
         expr: |
           max by (namespace, coterie_cluster, pod) (

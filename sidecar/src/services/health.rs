@@ -88,6 +88,7 @@ async fn scrape(State(sources): State<Sources>) -> Response {
         relayed_peers: sources.context.peers().relayed().len(),
         sessions: sources.sessions.count(),
         memberships: sources.presences.counts(),
+        shards: sources.presences.shard_counts(),
         certificate_expires_s: sources
             .context
             .certificate_expires_s()

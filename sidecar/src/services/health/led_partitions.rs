@@ -1,8 +1,8 @@
 //! What only the leader of a partition reports, so that each queue, group and follower has one series.
 
 use coterie_core::command::QueueStatus;
-use coterie_core::machine::Machine;
 use coterie_core::machine::group_leadership::GroupLeadership;
+use coterie_core::machine::{Machine, ShardStatus};
 use coterie_core::{MemberName, PartitionGroupName, PartitionId, QueueId};
 
 use crate::base::limits::METRICS_GROUPS_MAX;
@@ -15,6 +15,8 @@ pub(super) struct LedPartitions {
     /// At most [`METRICS_GROUPS_MAX`].
     pub(super) groups: Vec<(PartitionGroupName, GroupLeadership)>,
     pub(super) groups_omitted: usize,
+    /// At most [`METRICS_GROUPS_MAX`]. Groups with unowned shards come first, so that the limit hides no alert.
+    pub(super) shards: Vec<(PartitionGroupName, ShardStatus)>,
     /// The log entries that each other replica lacks.
     pub(super) lags: Vec<(PartitionId, MemberName, u64)>,
 }
@@ -38,6 +40,10 @@ impl LedPartitions {
         let room = METRICS_GROUPS_MAX - self.groups.len();
         self.groups.extend(machine.group_leaderships().take(room).map(|group| (partition_group.clone(), group)));
         self.groups_omitted += machine.group_count().saturating_sub(room);
+
+        self.shards.extend(machine.shard_statuses().map(|status| (partition_group.clone(), status)));
+        self.shards.sort_by_key(|(_, status)| status.unowned == 0);
+        self.shards.truncate(METRICS_GROUPS_MAX);
     }
 
     /// While a member's data directory is replaced, a membership may have its name twice. A scrape must not.

@@ -8,6 +8,7 @@ use coterie_client::{Client, JoinOptions};
 use coterie_conformance::harness::{
     grpc, member_names, partition_leader, prepare_cluster, primary_backup_groups, start, start_cluster,
 };
+use coterie_conformance::wire::shards::{ShardParams, Sharding as _};
 use coterie_conformance::{Wire as _, eventually, run};
 use coterie_core::config::builder::Group;
 use futures_util::future::try_join_all;
@@ -61,6 +62,27 @@ fn metrics_time_each_request_and_follow_a_groups_leader() {
         member.leave().await.expect("leave");
         sums_to(&cluster, ALL, "group_has_leader", 0.0..=0.0).await;
         assert!(samples(&cluster, ALL, leader).await.is_empty());
+    });
+}
+
+#[test]
+fn metrics_show_unowned_shards_and_releases_that_time_out() {
+    run(async {
+        let cluster = start_cluster().await;
+        let client = Client::connect(&cluster.endpoint(0)).expect("a valid endpoint");
+        let member = client.group("crew").join(JoinOptions::default()).await.expect("join");
+        let wire = grpc(&cluster, 0);
+        let unowned = r#"group_shards{partition_group="data",group="crew",state="unowned"}"#;
+
+        // The member ignores the request to release two shards.
+        for (max, timeouts) in [(5, 0.0), (3, 2.0)] {
+            let params = ShardParams { count: 8, max: Some(max), delay_ms: None };
+            wire.take_shards("crew", member.id().0, params).await.expect("take shards");
+            let owned = f64::from(max);
+            sums_to(&cluster, ALL, unowned, 8.0 - owned..=8.0 - owned).await;
+            sums_to(&cluster, &[0], "shards_owned", owned..=owned).await;
+            sums_to(&cluster, &[0], "shard_release_timeouts_total", timeouts..=timeouts).await;
+        }
     });
 }
 

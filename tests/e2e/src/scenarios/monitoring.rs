@@ -17,13 +17,14 @@ use crate::process;
 use crate::prometheus::{self, Prometheus, items, text};
 
 /// The alerts that wait for minutes. They wait 10 s here, and tests/monitoring checks their defaults.
-const SHORTENED: [&str; 9] = [
+const SHORTENED: [&str; 10] = [
     "CoterieBackupFailing",
     "CoterieClusterUnavailable",
     "CoterieClusterDegraded",
     "CoterieWritesRejected",
     "CoterieMemoryFillingUp",
     "CoterieQuotaFillingUp",
+    "CoterieShardsUnowned",
     "CoterieVolumeFillingUp",
     "CoterieCertificatesExpiring",
     "CoterieOperatorDown",
@@ -53,8 +54,14 @@ fn cause_everything(context: &Context<'_>) -> Result<()> {
     context.kube.apply(&partition_group_in_memory("cache", CLUSTER).to_string())?;
     context.kube.wait_condition((PARTITION_GROUPS, "cache"), "Ready", "True", READY_TIMEOUT)?;
     let prometheus = Prometheus::start(context)?;
+    context.step("the only member of a group takes three of its four shards");
+    let api = Api::open(&context.kube, "orders-0")?;
+    let join = json!({"shards": 4, "max_shards": 3, "ttl_ms": 3_600_000});
+    api.request("POST", "/v1/groups/devices/members", Some(&join))?.ok()?;
     query_dashboard(context, &prometheus)?;
     let mut alerts = AlertWatch { context, prometheus, fired: BTreeSet::new() };
+    alerts.wait_firing("CoterieShardsUnowned", CLUSTER)?;
+    api.request("DELETE", "/v1/groups/devices", None)?.ok()?;
     alerts.wait_only(&[])?;
 
     super::backups::schedule_failing(context)?;
