@@ -14,7 +14,9 @@ use crate::checkers::locks::Hold;
 use crate::checkers::messages::Messages;
 use crate::checkers::removals::RemovableClaim;
 use crate::checkers::schedules::Schedules;
+use crate::checkers::sequences::Sequences;
 use crate::checkers::sessions::Sessions;
+use crate::checkers::shards::Shards;
 use crate::checkers::tasks::Tasks;
 use crate::checkers::transactions::TransactionRecord;
 use crate::checkers::watches::RecordsByWatcher;
@@ -50,7 +52,7 @@ pub struct Observations {
     pub holds: Vec<Hold>,
     /// The periods in which group members could act as the leader.
     pub claims: Vec<LeaderClaim>,
-    /// The writes that leaders fenced with their terms.
+    /// The writes with a fence.
     pub fenced: Vec<Fenced>,
     /// The session states that members and watchers observed.
     pub sessions: Sessions,
@@ -60,6 +62,10 @@ pub struct Observations {
     pub progress: Progress,
     /// The tasks.
     pub tasks: Tasks,
+    /// The tasks in sequences.
+    pub sequences: Sequences,
+    /// The shards and their owners.
+    pub shards: Shards,
     /// The messages.
     pub messages: Messages,
     /// The tasks for everyone, by value.
@@ -94,6 +100,11 @@ impl Observations {
     /// Returns whether every accepted task has a result, and no submission is in flight.
     pub fn are_tasks_done(&self) -> bool {
         self.submitting == 0 && self.tasks.open().is_empty()
+    }
+
+    /// Returns whether the run stops, and every task of a sequence that can have its turn has had it.
+    pub fn are_sequences_drained(&self) -> bool {
+        self.is_stopping && self.submitting == 0 && self.sequences.open() == 0
     }
 
     /// Returns the operations that were or may have been applied.

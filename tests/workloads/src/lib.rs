@@ -21,6 +21,7 @@ pub mod broadcasts;
 mod call;
 pub mod checkers;
 pub mod context;
+mod fences;
 pub mod groups;
 pub mod history;
 #[cfg(feature = "real")]
@@ -39,15 +40,18 @@ pub mod rng;
 pub mod schedules;
 #[cfg(feature = "real")]
 mod sdk;
+pub mod sequences;
+pub mod shards;
 pub mod tasks;
 pub mod totals;
 pub mod transactions;
 pub mod watches;
 
 /// The maps of the clients. None of them may lose an acknowledged write.
-pub const MAPS: [&str; 3] = [registers::MAP, transactions::MAP, lifetimes::MAP];
+pub const MAPS: [&str; 4] = [registers::MAP, transactions::MAP, lifetimes::MAP, fences::MAP];
 
-/// Starts the clients of one sidecar, as tasks of the current runtime. A test adds those of [`removals`] by itself.
+/// Starts the clients of one sidecar, as tasks of the current runtime. A test adds those of [`removals`], [`shards`] and
+/// [`sequences`] by itself.
 pub fn start(context: &ClientContext) {
     registers::start(context);
     locks::start(context);
@@ -99,5 +103,6 @@ pub fn check(observations: &Observations) -> Result<()> {
         terms::check(primitive, &all)?;
         identities::check(primitive, &all)?;
     }
-    Ok(())
+    checkers::shards::check(&observations.shards)?;
+    checkers::sequences::check(&observations.sequences)
 }

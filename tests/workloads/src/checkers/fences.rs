@@ -1,4 +1,4 @@
-//! A write fenced with a term is rejected once the leader of a later term has written (S39, D19).
+//! A fenced write is rejected once the holder of a higher term or token has written (S39, D19).
 
 use std::collections::BTreeMap;
 
@@ -7,28 +7,28 @@ use anyhow::{Result, bail};
 /// An acknowledged write that carried a fence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fenced {
-    /// The group whose leader wrote.
-    pub group: String,
-    /// The leader's term.
-    pub term: u64,
-    /// The revision of the write. All leaders write to one map.
+    /// The group, shard or sequence that issued the token.
+    pub source: String,
+    /// The term or token.
+    pub token: u64,
+    /// The revision of the write. All go to one map.
     pub revision: u64,
 }
 
-/// Checks the writes of all leaders.
+/// Checks all fenced writes.
 ///
 /// # Errors
-/// A write of an earlier term that follows one of a later term.
+/// A write with a lower token that follows one with a higher token.
 pub fn check(writes: &[Fenced]) -> Result<()> {
     let mut in_order: Vec<&Fenced> = writes.iter().collect();
     in_order.sort_by_key(|write| write.revision);
     let mut latest: BTreeMap<&str, u64> = BTreeMap::new();
-    for Fenced { group, term, revision } in in_order {
-        let latest = latest.entry(group).or_default();
-        if term < latest {
-            bail!("group {group}: the leader of term {term} wrote after that of term {latest}, at {revision}");
+    for Fenced { source, token, revision } in in_order {
+        let latest = latest.entry(source).or_default();
+        if token < latest {
+            bail!("{source}: the holder of token {token} wrote after that of token {latest}, at {revision}");
         }
-        *latest = *term;
+        *latest = *token;
     }
     Ok(())
 }
@@ -39,11 +39,11 @@ mod tests {
 
     #[test]
     fn a_former_leader_that_writes_after_the_next_one_is_found() {
-        let write = |group: &str, term, revision| Fenced { group: group.to_owned(), term, revision };
+        let write = |source: &str, token, revision| Fenced { source: source.to_owned(), token, revision };
         let right = [write("g", 2, 30), write("g", 1, 10), write("g", 1, 20), write("h", 1, 40)];
         check(&right).expect("each group has terms of its own");
         let error =
             check(&[&right[..], &[write("g", 1, 31)]].concat()).expect_err("the history is invalid").to_string();
-        assert!(error.contains("term 1 wrote after that of term 2"), "{error}");
+        assert!(error.contains("token 1 wrote after that of token 2"), "{error}");
     }
 }
