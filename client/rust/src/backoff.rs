@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::error::{Error, Retry};
 use crate::retry::RetryPolicy;
 
 /// The first backoff on the shared stream. It doubles up to [`STREAM_BACKOFF_MAX`].
@@ -34,5 +35,16 @@ impl Backoff {
         let failures = self.failures.saturating_add(1);
         tokio::time::sleep(self.policy.pause(failures)).await;
         self.failures = failures;
+    }
+}
+
+/// Repeats a write through an outage. A second one must have no effect, as when it names a task's attempt or a token.
+pub(crate) async fn repeat<T, F: Future<Output = Result<T, Error>>>(send: impl Fn() -> F) -> Result<T, Error> {
+    let mut backoff = Backoff::default();
+    loop {
+        match send().await {
+            Err(error) if error.retry() != Retry::Never || error.code() == "expired" => backoff.wait().await,
+            result => return result,
+        }
     }
 }

@@ -5,7 +5,7 @@ use coterie_proto::v1;
 use crate::connection::Client;
 use crate::error::Error;
 use crate::lock::{Lock, LockInfo};
-use crate::queue::QueueInfo;
+use crate::queue::{Queue, QueueInfo};
 use crate::types::{Consistency, GroupInfo};
 
 /// The largest page size that a sidecar accepts.
@@ -50,7 +50,7 @@ pub struct LockSummary {
     pub permits: u64,
 }
 
-/// A queue in a listing.
+/// A queue in a listing, or from [`Queue::summary`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueSummary {
@@ -62,6 +62,8 @@ pub struct QueueSummary {
     pub partition_group: String,
     /// The queue's task and consumer counts.
     pub info: QueueInfo,
+    /// The number of tasks that wait for an earlier task of their sequence. They do not count as ready.
+    pub blocked: u64,
 }
 
 /// Stored names that look the same but differ in their bytes.
@@ -144,6 +146,13 @@ impl Lock {
     }
 }
 
+impl Queue {
+    /// Reads the queue like [`Queue::get`], together with its number of blocked tasks.
+    pub async fn summary(&self) -> Result<QueueSummary, Error> {
+        Ok(self.read().await?.into())
+    }
+}
+
 /// Collects all pages. `read` returns the page after a cursor and the next cursor, which is empty on the last page.
 async fn all_pages<W, T: From<W>, F>(read: impl Fn(String) -> F) -> Result<Vec<T>, Error>
 where
@@ -176,7 +185,13 @@ impl From<v1::Lock> for LockSummary {
 impl From<v1::Queue> for QueueSummary {
     fn from(queue: v1::Queue) -> Self {
         let info = QueueInfo::from(&queue);
-        Self { name: queue.name, group: queue.group, partition_group: queue.partition_group, info }
+        Self {
+            name: queue.name,
+            group: queue.group,
+            partition_group: queue.partition_group,
+            info,
+            blocked: queue.blocked,
+        }
     }
 }
 

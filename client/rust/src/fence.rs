@@ -6,10 +6,10 @@ use crate::group::Group;
 use crate::lock::guard::LockGuard;
 use crate::member::Member;
 use crate::queue::Task;
-use crate::types::Term;
+use crate::types::{Term, Token};
 
-/// A fencing token for map writes. It identifies the writer as the leader of a group, or as the holder of a lock or a
-/// task. See [`crate::Map::fenced`].
+/// A fencing token for map writes. It identifies the writer as the leader of a group, or as the holder of a shard, a
+/// lock or a task. See [`crate::Map::fenced`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fence(pub(crate) v1::Fence);
 
@@ -18,6 +18,12 @@ impl Fence {
     pub fn leader(group: &Group, term: Term) -> Self {
         let (group, partition_group) = group.address();
         Self(v1::Fence { group, partition_group, token: term.0, ..v1::Fence::default() })
+    }
+
+    /// Returns the fence of the owner that was granted a shard with `token`. See [`crate::Shard::fence`].
+    pub fn shard(group: &Group, shard: u32, token: Token) -> Self {
+        let (group, partition_group) = group.address();
+        Self(v1::Fence { group, partition_group, token: token.0, shard: Some(shard), ..v1::Fence::default() })
     }
 
     /// Returns the fence of the lock's holder.
@@ -30,10 +36,17 @@ impl Fence {
     ///
     /// Each entry remembers the last task that wrote it, and rejects earlier attempts of that task. So write each
     /// task's result to its own key, and write an empty value instead of deleting the key.
+    ///
+    /// For a task in a sequence, the entry also rejects the sequence's earlier tasks, so they can share a key.
     pub fn task(task: &Task) -> Self {
         let (group, partition_group) = task.group().address();
-        let token = u64::from(task.attempt());
-        Self(v1::Fence { group, partition_group, token, task: task.id(), lock: String::new() })
+        let fence = v1::Fence { group, partition_group, ..v1::Fence::default() };
+        Self(match task.sequence().zip(task.sequence_token()) {
+            Some((sequence, Token(token))) => {
+                v1::Fence { queue: task.queue().to_owned(), sequence: sequence.to_owned(), token, ..fence }
+            }
+            None => v1::Fence { task: task.id(), token: task.attempt().into(), ..fence },
+        })
     }
 }
 

@@ -1,5 +1,5 @@
-//! The Rust SDK for Coterie: membership, leader election, task queues, messages, maps and locks, through the local
-//! sidecar.
+//! The Rust SDK for Coterie: membership, leader election, shards, task queues, messages, maps and locks, through the
+//! local sidecar.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), coterie_client::Error> {
@@ -17,10 +17,12 @@
 //! | connect to the sidecar | [`Client`], [`ClientOptions`] |
 //! | join, read or configure a group | [`Group`], [`JoinOptions`], [`GroupInfo`] |
 //! | act as leader | [`Member::lead`], [`Member::guard`], [`Leadership`], [`SessionState`] |
+//! | divide work among the members | [`Group::own_shards`], [`Shard`], [`Group::owner`], [`Group::watch_shards`], [`Messages::send_to_owner`] |
 //! | follow a group's changes | [`Watch`], [`Event`], [`Listener`], [`Group::on_leader`] |
 //! | keep an up-to-date member list | [`View`] |
 //! | run tasks with retries, replies and dead letters | [`Queue`], [`Submitted`], [`Consumer`], [`Task`], [`WaitingTasks`], [`DeadLetters`] |
 //! | run handlers for tasks, with typed values | [`Worker`], [`HandlerError`], [`TypedQueue`], [`Json`], [`Raw`] |
+//! | run tasks in order for each key | [`Queue::in_sequence`], [`Task::fence`] |
 //! | submit a task at each due time | [`Queue::set_schedule`], [`ScheduleOptions`] |
 //! | send messages to members | [`Messages`], [`Receiver`], [`Message`] |
 //! | store, compare-and-set and watch keys | [`Map`], [`Entry`], [`Pages`], [`MapWatch`], [`Fence`] |
@@ -85,6 +87,10 @@ pub use queue::waiting::{WaitingTask, WaitingTasks};
 pub use queue::{CompleteWhen, Consumer, MemberEnd, Queue, QueueInfo, SubmitOptions, Submitted, Task, To};
 pub use request_id::RequestId;
 pub use retry::RetryPolicy;
+pub use shards::owners::{OwningMember, ShardOwner, Shards, ShardsEvent, ShardsWatch};
+pub use shards::shard::Shard;
+pub use shards::shard_of;
+pub use shards::worker::ShardWorker;
 pub use status::{QuotaUsage, Status, StatusMember, StatusPartition, StatusPartitionGroup};
 pub use subscription::Subscription;
 pub use terms::TermRecord;
@@ -124,6 +130,7 @@ mod request_id;
 mod resend;
 mod resume;
 mod retry;
+mod shards;
 mod status;
 mod subscription;
 mod terms;

@@ -24,11 +24,11 @@ use leadership::{Leadership, ReleaseState, release};
 use monitor::MembershipMonitor;
 use options::{JoinOptions, JoinPresence};
 
-mod lead;
+pub(crate) mod lead;
 pub(crate) mod leadership;
-mod monitor;
+pub(crate) mod monitor;
 pub(crate) mod options;
-mod presence;
+pub(crate) mod presence;
 
 /// A membership in a group, returned by [`Group::join`]. Dropping it leaves the group.
 ///
@@ -127,10 +127,15 @@ impl Member {
     }
 
     /// Releases the leadership of `term`. From this call on, [`Member::guard`] never returns that term. The member
-    /// stays in the group and moves to the end of the election order.
+    /// stays in the group and moves to the end of the election order. A term that has not begun is ignored.
     ///
     /// If the call fails or you drop the future, the SDK retries the release in the background.
     pub async fn release(&self, term: Term) -> Result<(), Error> {
+        // This member may yet lead in a future term.
+        let known = self.leadership.borrow().term;
+        if term > known && term > self.group.term().await? {
+            return Ok(());
+        }
         release(&self.group, &self.state, term).await
     }
 

@@ -14,7 +14,7 @@ use crate::error::{CallKind, Error};
 use crate::group::Group;
 use crate::operations::OperationClass;
 use crate::reconnect::ReconnectingStream;
-use crate::types::MemberId;
+use crate::types::{MemberId, Token};
 
 /// How many messages `send_to_all` keeps in flight: half of a sidecar's limit.
 const BROADCAST_CONCURRENCY: usize = 256;
@@ -82,6 +82,19 @@ impl Messages {
         Ok(self.send_to(0, value.into()).await?.reply)
     }
 
+    /// Sends a message to the owner of a key's shard, like [`Messages::send`]. While the shard has no owner or moves,
+    /// waits for the next one. The owner handles it with [`crate::ShardWorker::receive`].
+    ///
+    /// # Errors
+    /// The same as [`Messages::send`].
+    pub async fn send_to_owner(&self, key: &str, value: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
+        let (group, partition_group) = self.group.address();
+        let (key, connection, value) = (key.to_owned(), self.connection.to_string(), value.into());
+        let bytes = value.len();
+        let request = Request::SendToOwner(v1::SendToOwnerRequest { group, partition_group, key, connection, value });
+        Ok(self.exchange(request, bytes).await?.reply)
+    }
+
     /// Sends a message to every member, at most 256 at a time. Returns each member's reply or error, in join order.
     ///
     /// # Errors
@@ -105,6 +118,10 @@ impl Messages {
         let connection = self.connection.to_string();
         let bytes = value.len();
         let request = Request::Send(v1::SendRequest { group, partition_group, member, connection, value });
+        self.exchange(request, bytes).await
+    }
+
+    async fn exchange(&self, request: Request, bytes: usize) -> Result<v1::SendResponse, Error> {
         match self.group.client().operations().send_at_most_once(request, OperationClass::Message(bytes)).await? {
             Response::Send(response) => Ok(response),
             _ => Err(Error::Protocol { missing: "reply" }),
@@ -115,6 +132,12 @@ impl Messages {
     /// which ends any earlier receiver of that member and connection name.
     pub fn receive(&self, member: MemberId) -> Receiver {
         Receiver { messages: self.clone(), member, stream: ReconnectingStream::default() }
+    }
+
+    /// Returns a receiver that the sidecar has registered.
+    pub(crate) async fn register(self, member: MemberId) -> Result<Receiver, Error> {
+        let stream = ReconnectingStream::opened(self.clone().open(member).await?);
+        Ok(Receiver { messages: self, member, stream })
     }
 
     async fn open(self, member: MemberId) -> Result<Streaming<v1::ReceiveResponse>, Error> {
@@ -171,6 +194,23 @@ impl Message {
         &self.message.value
     }
 
+    /// Returns the key of a message from [`Messages::send_to_owner`].
+    pub fn key(&self) -> Option<&str> {
+        Some(self.message.key.as_str()).filter(|key| !key.is_empty())
+    }
+
+    /// Returns the shard of the key, and the token under which the sidecar has found this member to own it.
+    pub(crate) fn shard(&self) -> (u32, Token) {
+        (self.message.shard, Token(self.message.token))
+    }
+
+    /// Leaves the message to the next owner of its shard. If that fails, the sender times out.
+    pub(crate) fn pass_on(self) {
+        let request = Request::Reply(v1::ReplyRequest { message: self.message.message, value: None, not_owner: true });
+        let operations = self.group.client().operations().clone();
+        tokio::spawn(async move { operations.send_at_most_once(request, OperationClass::Settle(0)).await });
+    }
+
     /// Sends a reply. You may keep the message and reply later.
     ///
     /// # Errors
@@ -189,7 +229,7 @@ impl Message {
 
     async fn respond(self, value: Option<Bytes>) -> Result<(), Error> {
         let bytes = value.as_ref().map_or(0, Bytes::len);
-        let request = Request::Reply(v1::ReplyRequest { message: self.message.message, value });
+        let request = Request::Reply(v1::ReplyRequest { message: self.message.message, value, not_owner: false });
         self.group.client().operations().send_at_most_once(request, OperationClass::Settle(bytes)).await.map(drop)
     }
 }

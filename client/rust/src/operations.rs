@@ -217,9 +217,10 @@ impl Operations {
         let deadline = self.deadline();
         let permit = self.permit(class, deadline).await?;
         let undo = matches!(class, OperationClass::Message(_)).then(nothing_to_undo);
+        let feature = feature(&request);
         let attempt = Attempt { request, identity: None, permit, send_by: deadline, deadline, undo };
         match self.attempt(attempt).await {
-            Outcome::Response(Response::Failure(failure), _) => Err(rejection(failure)),
+            Outcome::Response(Response::Failure(failure), _) => Err(name_missing_feature(rejection(failure), feature)),
             Outcome::Response(response, _) => Ok(response),
             Outcome::Broken(message) => Err(Error::Disconnected { message }),
             Outcome::NotSent => Err(self.timeout_error(CallKind::Read, None)),
@@ -252,7 +253,7 @@ impl Operations {
             let attempt = Attempt { request, identity, permit, send_by: deadline, deadline, undo: None };
             self.result(self.attempt(attempt).await, kind)
         };
-        resend::until(deadline, attempt).await.map_err(|error| name_missing_feature(error, &request))
+        resend::until(deadline, attempt).await.map_err(|error| name_missing_feature(error, feature(&request)))
     }
 
     /// Sends a wait without a time limit, and repeats it after each transient error. Dropping the future cancels it.
@@ -275,7 +276,9 @@ impl Operations {
                     return Ok(());
                 }
                 Ok(_) => return Err(Error::Protocol { missing: "end of the wait" }),
-                Err(error) if error.retry() == Retry::Never => return Err(name_missing_feature(error, &request)),
+                Err(error) if error.retry() == Retry::Never => {
+                    return Err(name_missing_feature(error, feature(&request)));
+                }
                 Err(_) => backoff.wait().await,
             }
             if let Some(read) = &read {
@@ -412,12 +415,12 @@ fn nothing_to_undo() -> Undo {
 }
 
 /// Explains the error of a sidecar that is older than the operation. It decodes an operation without a request.
-fn name_missing_feature(error: Error, request: &Request) -> Error {
+fn name_missing_feature(error: Error, feature: &str) -> Error {
     match error {
         Error::Refused(refusal)
             if refusal.code == "invalid_argument" && refusal.message.starts_with("request: is missing") =>
         {
-            Error::unsupported(feature(request))
+            Error::unsupported(feature)
         }
         other => other,
     }
@@ -431,6 +434,8 @@ fn feature(request: &Request) -> &'static str {
         Request::Transact(_) | Request::Touch(_) => "entries that expire",
         Request::Add(_) => "adding to an entry",
         Request::SetSchedule(_) | Request::DeleteSchedule(_) | Request::ListSchedules(_) => "schedules",
+        Request::GetShards(_) | Request::SendToOwner(_) => "shards",
+        Request::SubmitInSequence(_) => "sequences",
         _ => "this call",
     }
 }

@@ -33,6 +33,11 @@ impl<R> Default for ReconnectingStream<R> {
 }
 
 impl<R: Send + 'static> ReconnectingStream<R> {
+    /// Starts with a stream that is open.
+    pub(crate) fn opened(stream: Streaming<R>) -> Self {
+        Self { stream: Some(stream), was_open: true, ..Self::default() }
+    }
+
     /// Returns a token that is cancelled once `next` has seen the end of the latest stream.
     pub(crate) fn ended(&self) -> CancellationToken {
         self.ended.clone()

@@ -110,6 +110,10 @@ fn method(operation: &v1::Operation) -> &'static str {
         Some(Request::TakePermits(_)) => "coterie.v1.Maps/TakePermits",
         Some(Request::WaitForNumber(_)) => "coterie.v1.Maps/WaitForNumber",
         Some(Request::WaitForMembers(_)) => "coterie.v1.Groups/WaitForMembers",
+        Some(Request::GetShards(_)) => "coterie.v1.Groups/GetShards",
+        Some(Request::ReleaseShards(_)) => "coterie.v1.Groups/ReleaseShards",
+        Some(Request::SendToOwner(_)) => "coterie.v1.Messages/SendToOwner",
+        Some(Request::SubmitInSequence(_)) => "coterie.v1.Tasks/SubmitInSequence",
         _ => "coterie.v1.Operations/Stream",
     }
 }

@@ -24,7 +24,7 @@ pub struct MemberId(pub u64);
 pub struct Revision(pub u64);
 
 /// The fencing token of a lock holder. It is greater than the tokens of all earlier holders, even if the lock was free
-/// in between.
+/// in between. The owners of a shard and the deliveries in a sequence have such tokens too.
 ///
 /// Pass it to the resource that the lock protects, and let the resource reject any token lower than the highest it has
 /// seen.

@@ -14,7 +14,12 @@ use crate::error::{Error, Retry};
 use crate::group::Group;
 use crate::types::Term;
 
-const FAILED_JOIN_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const FAILED_JOIN_PAUSE: Duration = Duration::from_secs(1);
+
+/// Returns whether a join has failed for want of a sidecar, a quorum or a partition group.
+pub(crate) fn can_join_later(error: &Error) -> bool {
+    error.retry() != Retry::Never || error.code() == "partition_group_unknown"
+}
 
 impl Group {
     /// Joins the group, runs `work` while its member leads, and then leaves. Returns the result of `work`, which runs as
@@ -39,7 +44,7 @@ impl Group {
                         return Ok(returned);
                     }
                 }
-                Err(error) if error.retry() != Retry::Never || error.code() == "partition_group_unknown" => {
+                Err(error) if can_join_later(&error) => {
                     tracing::warn!(group = self.name(), %error, "join failed, retrying");
                     tokio::time::sleep(FAILED_JOIN_PAUSE).await;
                 }

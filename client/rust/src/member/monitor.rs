@@ -21,7 +21,12 @@ const FOLLOWER_INTERVAL: Duration = Duration::from_secs(2);
 /// A leader confirms its leadership three times per validity period, and at least this often.
 const LEADER_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The timeout of a Self call.
-const SELF_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const SELF_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns when to confirm a leadership or shards that are valid for `granted`.
+pub(crate) fn confirm_interval(granted: Duration) -> Duration {
+    (granted / 3).clamp(RETRY_DELAY, LEADER_INTERVAL_MAX)
+}
 
 pub(super) struct MembershipMonitor {
     group: Group,
@@ -131,7 +136,7 @@ impl MembershipMonitor {
         let valid_until = at.after(granted);
         let leads = state.leads && !valid_until.is_past();
         self.set(Leadership { leads, term: Term(state.term), valid_until, releasing: state.releasing });
-        let interval = if leads { (granted / 3).clamp(RETRY_DELAY, LEADER_INTERVAL_MAX) } else { FOLLOWER_INTERVAL };
+        let interval = if leads { confirm_interval(granted) } else { FOLLOWER_INTERVAL };
         self.next_query = Instant::now() + interval;
         false
     }

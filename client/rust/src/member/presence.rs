@@ -18,10 +18,10 @@ use crate::types::{MemberId, SessionState};
 use crate::watch::GroupPart;
 
 /// The delay before a failed Self call or renewal is retried.
-pub(super) const RETRY_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// What keeps the membership alive.
-pub(super) enum PresenceSource {
+pub(crate) enum PresenceSource {
     /// The membership ends with this stream.
     Stream(Box<Streaming<v1::JoinStreamResponse>>),
     /// The membership ends unless the lease is renewed.
@@ -36,7 +36,7 @@ pub(super) enum PresenceSource {
     },
 }
 
-pub(super) async fn join_stream(
+pub(crate) async fn join_stream(
     group: &Group,
     options: JoinOptions,
 ) -> Result<(v1::JoinResponse, PresenceSource), Error> {
@@ -80,11 +80,11 @@ fn join_request(group: &Group, options: JoinOptions, ttl_ms: u64) -> v1::JoinReq
     let JoinOptions { metadata, zone, presence: _, declines } = options;
     let metadata = metadata.into_iter().collect();
     let (zone, candidate) = (zone.unwrap_or_default(), Some(!declines));
-    v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate, brief: true }
+    v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate, brief: true, ..Default::default() }
 }
 
 /// An event of a [`PresenceSource`].
-pub(super) enum PresenceEvent {
+pub(crate) enum PresenceEvent {
     /// The sidecar pushed this member's state.
     SelfState(v1::SelfState),
     /// The session's state, from a push or a renewal.
@@ -100,7 +100,7 @@ pub(super) enum PresenceEvent {
 impl PresenceSource {
     /// Returns the next event, and renews a lease when that is due. Cancel safe: the next call repeats a cancelled
     /// renewal.
-    pub(super) async fn next(&mut self, group: &Group, member: MemberId) -> PresenceEvent {
+    pub(crate) async fn next(&mut self, group: &Group, member: MemberId) -> PresenceEvent {
         match self {
             Self::Stream(stream) => match stream.message().await {
                 Ok(Some(v1::JoinStreamResponse { kind: Some(kind) })) => from_stream(kind),
@@ -130,6 +130,7 @@ fn from_stream(kind: v1::join_stream_response::Kind) -> PresenceEvent {
         Kind::Session(state) => {
             PresenceEvent::Session(v1::SessionState::try_from(state).unwrap_or(v1::SessionState::Unspecified).into())
         }
+        Kind::OwnedShards(_) => PresenceEvent::Changed,
         Kind::Joined(_) | Kind::Event(_) => PresenceEvent::Irrelevant,
     }
 }

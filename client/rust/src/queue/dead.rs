@@ -28,7 +28,7 @@ pub struct DeadLetter {
 
 impl From<v1::DeadLetter> for DeadLetter {
     fn from(letter: v1::DeadLetter) -> Self {
-        let v1::DeadLetter { task, value, attempts, reason, member } = letter;
+        let v1::DeadLetter { task, value, attempts, reason, member, sequence: _ } = letter;
         Self { id: task, value, attempts, reason, member: MemberId::from_wire(member) }
     }
 }
@@ -50,11 +50,11 @@ impl Queue {
         self.change_dead(task, Request::Purge).await
     }
 
-    async fn dead_page(&self, after: u64) -> Result<(Vec<DeadLetter>, bool), Error> {
+    async fn dead_page(&self, after: u64) -> Result<(Vec<v1::DeadLetter>, bool), Error> {
         let (group, partition_group, queue) = self.address();
         let request = v1::ListDeadRequest { group, partition_group, queue, after, limit: 0 };
         match self.group.client().operations().read(Request::ListDead(request)).await? {
-            Response::ListDead(page) => Ok((page.letters.into_iter().map(Into::into).collect(), page.more)),
+            Response::ListDead(page) => Ok((page.letters, page.more)),
             _ => Err(Error::Protocol { missing: "page" }),
         }
     }
@@ -77,12 +77,21 @@ impl Queue {
 #[derive(Debug)]
 pub struct DeadLetters {
     queue: Queue,
-    listing: Listing<DeadLetter>,
+    listing: Listing<v1::DeadLetter>,
 }
 
 impl DeadLetters {
     /// Returns the next dead letter, or `None` after the last. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<DeadLetter, Error>> {
-        self.listing.next(|after| self.queue.dead_page(after), |letter| letter.id).await
+        Some(self.next_with_sequence().await?.map(|(letter, _)| letter))
+    }
+
+    /// Returns the next dead letter like [`DeadLetters::next`], with the name of its sequence if it has one.
+    pub async fn next_with_sequence(&mut self) -> Option<Result<(DeadLetter, Option<String>), Error>> {
+        let letter = self.listing.next(|after| self.queue.dead_page(after), |letter| letter.task).await?;
+        Some(letter.map(|letter| {
+            let sequence = Some(letter.sequence.clone()).filter(|name| !name.is_empty());
+            (letter.into(), sequence)
+        }))
     }
 }

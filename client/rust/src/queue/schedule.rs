@@ -147,10 +147,10 @@ impl Queue {
         value: impl Into<Bytes>,
     ) -> Result<Schedule, Error> {
         let SubmitOptions { max_attempts, priority, complete_when, delay, retention, hold, to } = self.options;
-        if !delay.is_zero() || to != To::Anyone || complete_when == CompleteWhen::Replied {
+        if !delay.is_zero() || to != To::Anyone || complete_when == CompleteWhen::Replied || self.sequence.is_some() {
             return Err(Error::invalid(
                 "options",
-                "the tasks of a schedule have no delay, recipient or required reply",
+                "the tasks of a schedule have no delay, recipient, sequence or required reply",
             ));
         }
         let ScheduleOptions { cron, time_zone, interval, missed, grace } = options;

@@ -33,6 +33,15 @@ impl Queue {
 }
 
 impl<T, R, C> TypedQueue<T, R, C> {
+    /// Returns a handle that submits to a sequence, like [`Queue::in_sequence`].
+    #[must_use]
+    pub fn in_sequence(&self, sequence: &str) -> Self
+    where
+        C: Clone,
+    {
+        Self { queue: self.queue.in_sequence(sequence), ..self.clone() }
+    }
+
     /// Returns a handle that uses another codec.
     pub fn with_codec<D>(&self, codec: D) -> TypedQueue<T, R, D> {
         TypedQueue { queue: self.queue.clone(), codec, types: PhantomData }

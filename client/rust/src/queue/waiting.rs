@@ -12,7 +12,7 @@ use super::listing::Listing;
 use crate::error::Error;
 use crate::types::MemberId;
 
-/// A task that is ready or delayed.
+/// A task that is ready, delayed or blocked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WaitingTask {
@@ -30,6 +30,10 @@ pub struct WaitingTask {
     pub member: Option<MemberId>,
     /// When the task was submitted.
     pub submitted: SystemTime,
+    /// The task's sequence, if it has one.
+    pub sequence: Option<String>,
+    /// Whether the task waits for an earlier task of its sequence.
+    pub blocked: bool,
 }
 
 impl From<v1::WaitingTask> for WaitingTask {
@@ -42,18 +46,20 @@ impl From<v1::WaitingTask> for WaitingTask {
             attempts: task.attempts,
             member: MemberId::from_wire(task.member),
             submitted: SystemTime::UNIX_EPOCH + Duration::from_millis(task.submitted_ms),
+            sequence: Some(task.sequence).filter(|name| !name.is_empty()),
+            blocked: task.blocked,
         }
     }
 }
 
 impl Queue {
-    /// Lists the ready and delayed tasks in submission order. The list is read page by page, so it may reflect
+    /// Lists the waiting tasks in submission order. The list is read page by page, so it may reflect
     /// concurrent changes.
     pub fn waiting_tasks(&self) -> WaitingTasks {
         WaitingTasks { queue: self.clone(), listing: Listing::new() }
     }
 
-    /// Cancels a task if it is ready or delayed, and returns whether it did. The producer gets [`Error::TaskFailed`]
+    /// Cancels a task if it is waiting, and returns whether it did. The producer gets [`Error::TaskFailed`]
     /// with the reason `cancelled`.
     pub async fn cancel(&self, task: u64) -> Result<bool, Error> {
         let (group, partition_group, queue) = self.address();
@@ -61,7 +67,7 @@ impl Queue {
         Ok(self.cancel_waiting(Request::CancelTask(request)).await? > 0)
     }
 
-    /// Cancels all ready and delayed tasks, at most 10,000 per call. Returns how many were cancelled.
+    /// Cancels all waiting tasks, at most 10,000 per call. Returns how many were cancelled.
     pub async fn purge_waiting(&self) -> Result<u64, Error> {
         let (group, partition_group, queue) = self.address();
         self.cancel_waiting(Request::PurgeWaiting(v1::PurgeWaitingRequest { group, partition_group, queue })).await

@@ -7,8 +7,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::handler::{Handler, HandlerError};
 use super::heartbeat::Heartbeat;
-use crate::backoff::Backoff;
-use crate::error::{Error, Retry};
+use crate::backoff::repeat;
+use crate::error::Error;
 use crate::queue::Task;
 use crate::released;
 use crate::retry::RetryPolicy;
@@ -101,17 +101,6 @@ async fn give_back<F: Future<Output = Result<(), Error>>>(task: &Task, send: imp
         && !error.is_task_lost()
     {
         log(task, &error, "task settlement failed");
-    }
-}
-
-/// Repeats a start or a settlement through an outage. A second one cannot apply, because each names its attempt.
-async fn repeat<F: Future<Output = Result<(), Error>>>(send: impl Fn() -> F) -> Result<(), Error> {
-    let mut backoff = Backoff::default();
-    loop {
-        match send().await {
-            Err(error) if error.retry() != Retry::Never || error.code() == "expired" => backoff.wait().await,
-            result => return result,
-        }
     }
 }
 

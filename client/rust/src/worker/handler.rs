@@ -13,7 +13,7 @@ use crate::error::panic_message;
 use crate::queue::Task;
 
 /// Why the handler of a [`crate::Worker`] failed. `?` turns any error or string into one after which the task is
-/// requeued.
+/// requeued. A [`crate::ShardWorker`] takes the same errors, and only reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandlerError {
     reason: String,

@@ -14,6 +14,7 @@ mod messages;
 mod older_sidecar;
 mod proxy;
 mod schedules;
+mod shards;
 mod shares;
 mod tasks;
 mod testing;

@@ -1,4 +1,4 @@
-//! The SDK beside a sidecar that knows no shares, lifetimes, adds, transactions, schedules or waits.
+//! The SDK beside a sidecar that knows no shares, lifetimes, adds, transactions, schedules, waits, shards or sequences.
 
 use std::time::Duration;
 
@@ -40,7 +40,10 @@ fn without_additions(mut batch: OperationBatch) -> OperationBatch {
                 | Request::SetSchedule(_)
                 | Request::DeleteSchedule(_)
                 | Request::ListSchedules(_)
-                | Request::TakePermits(_),
+                | Request::TakePermits(_)
+                | Request::GetShards(_)
+                | Request::SendToOwner(_)
+                | Request::SubmitInSequence(_),
             ) => operation.request = None,
             _ => {}
         }
@@ -73,6 +76,9 @@ fn what_an_older_sidecar_lacks_fails_by_name_and_leaves_nothing_behind() {
             ("schedules", queue.set_schedule("s", ScheduleOptions::every(hour), "").await.err()),
             ("schedules", queue.schedules().await.err()),
             ("schedules", queue.delete_schedule("s").await.err()),
+            ("sequences", queue.in_sequence("s").submit("").await.err()),
+            ("shards", client.group(&name).owner("key").await.err()),
+            ("shards", client.group(&name).messages("c").send_to_owner("key", "").await.err()),
         ];
         for (feature, error) in failures {
             let error = error.expect(feature);

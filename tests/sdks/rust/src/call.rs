@@ -63,16 +63,26 @@ impl Call {
     }
 
     /// Reports that the SDK has called the application, and waits until the scenario says how that call ends.
-    pub(crate) async fn call_back(&self, mut event: Value) -> Request {
-        let (callback, answer): (Callback, _) = oneshot::channel();
+    pub(crate) async fn call_back(&self, event: Value) -> Request {
+        self.call_back_past(event, std::future::pending()).await
+    }
+
+    /// Like [`Call::call_back`]. When `cancelled` completes, it reports that and goes on waiting.
+    pub(crate) async fn call_back_past(&self, mut event: Value, cancelled: impl Future<Output = ()>) -> Request {
+        let (callback, mut answer): (Callback, _) = oneshot::channel();
         let handle = self.keep(callback);
         event["callback"] = handle.into();
         self.send("event", event);
 
         let mut report = ReportCancellation { call: self, callback: Some(handle) };
-        let answer = answer.await.unwrap_or_default();
-        report.callback = None;
-        answer
+        tokio::select! {
+            answer = &mut answer => {
+                report.callback = None;
+                return answer.unwrap_or_default();
+            }
+            () = cancelled => drop(report),
+        }
+        answer.await.unwrap_or_default()
     }
 
     fn objects(&self) -> MutexGuard<'_, HashMap<u64, Object>> {

@@ -27,6 +27,9 @@ pub(crate) async fn run(call: &Arc<Call>) -> Outcome {
             let answer = member.lead(|term| call.call_back(json!({"term": term.0}))).await?;
             return answer.error.map_or(Ok(answer.result), |_| Err(rejection("callback_failed")));
         }
+        "group.own_shards" | "group.shards" | "group.owner" | "group.watch_shards" => {
+            return crate::shards::run(call).await;
+        }
         "member.release" => call.object::<Member>()?.release(Term(request.term)).await?,
         "member.leave" => call.take::<Member>()?.leave().await?,
         "member.ended" => {
@@ -90,6 +93,7 @@ async fn run_on(handle: Group, call: &Arc<Call>) -> Outcome {
         "barrier.wait" => json!(barrier.wait().await.map(drop)?),
         "messages.send" => json!(messages.send(id, request.value()).await?.map(text)),
         "messages.send_to_leader" => json!(messages.send_to_leader(request.value()).await?.map(text)),
+        "messages.send_to_owner" => json!(messages.send_to_owner(&request.key, request.value()).await?.map(text)),
         "messages.send_to_all" => {
             let answers = messages.send_to_all(request.value()).await?.into_iter();
             let answers = answers.map(|(member, answer)| match answer {

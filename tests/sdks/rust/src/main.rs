@@ -7,6 +7,7 @@ mod locks;
 mod maps;
 mod queues;
 mod request;
+mod shards;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,10 +41,11 @@ fn main() -> std::io::Result<()> {
 
 async fn respond(call: Arc<Call>) {
     // A worker takes the cancellation as its signal to stop. Every other call is dropped.
+    let is_worker = matches!(call.request.call.as_str(), "worker.run" | "group.own_shards");
     let outcome = tokio::select! {
         biased;
         outcome = Box::pin(dispatch(&call)) => outcome,
-        () = call.cancelled.cancelled(), if call.request.call != "worker.run" => Err(rejection("cancelled")),
+        () = call.cancelled.cancelled(), if !is_worker => Err(rejection("cancelled")),
     };
     match outcome {
         Ok(result) => call.send("result", result),
@@ -55,6 +57,7 @@ async fn dispatch(call: &Arc<Call>) -> Outcome {
     match call.request.call.split('.').next().unwrap_or_default() {
         "group" | "member" | "barrier" | "messages" | "message" => groups::run(call).await,
         "map" | "counter" | "limiter" | "latch" => maps::run(call).await,
+        "shard" => shards::run(call).await,
         "lock" | "guard" => locks::run(call).await,
         "queue" | "submitted" | "task" | "worker" => queues::run(call).await,
         _ => run(call).await,

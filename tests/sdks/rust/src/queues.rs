@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use coterie_client::{
-    CompleteWhen, HandlerError, MemberEnd, MemberId, Missed, Queue, Schedule, ScheduleOptions, SubmitOptions,
-    Submitted, Task, To,
+    CompleteWhen, HandlerError, MemberEnd, MemberId, Missed, Queue, QueueSummary, Schedule, ScheduleOptions,
+    SubmitOptions, Submitted, Task, To,
 };
 use serde_json::{Value, json};
 
@@ -30,7 +30,7 @@ pub(crate) async fn run(call: &Arc<Call>) -> Outcome {
         "worker.run" => work(call).await?,
         _ => {
             let queue = call.client()?.group(&request.group).queue(&request.name);
-            run_on(queue.with_options(submit_options(request)), call).await?
+            run_on(queue.with_options(submit_options(request)).in_sequence(&request.sequence), call).await?
         }
     })
 }
@@ -44,10 +44,10 @@ async fn run_on(queue: Queue, call: &Call) -> Outcome {
         "queue.submitted" => submitted(queue.submitted(request.task.unwrap_or_default())),
         "queue.call" => queue.typed::<Value, Value>().call(&request.argument).await?,
         "queue.get" => {
-            let info = queue.get().await?;
+            let QueueSummary { info, blocked, .. } = queue.summary().await?;
             json!({
                 "ready": info.ready, "delayed": info.delayed, "held": info.held, "dead": info.dead,
-                "consumers": info.consumers, "oldest_ms": unix_ms(info.oldest),
+                "consumers": info.consumers, "oldest_ms": unix_ms(info.oldest), "blocked": blocked,
             })
         }
         "queue.consume" => {
@@ -64,9 +64,12 @@ async fn run_on(queue: Queue, call: &Call) -> Outcome {
         }
         "queue.dead_letters" => {
             let (mut letters, mut listed) = (queue.dead_letters(), Vec::new());
-            while let Some(dead) = letters.next().await.transpose()? {
+            while let Some((dead, sequence)) = letters.next_with_sequence().await.transpose()? {
                 let value = text(dead.value);
-                listed.push(json!({"id": dead.id, "value": value, "attempts": dead.attempts, "reason": dead.reason}));
+                listed.push(json!({
+                    "id": dead.id, "value": value, "attempts": dead.attempts, "reason": dead.reason,
+                    "sequence": sequence.unwrap_or_default(),
+                }));
             }
             listed.into()
         }
@@ -74,7 +77,10 @@ async fn run_on(queue: Queue, call: &Call) -> Outcome {
             let (mut tasks, mut listed) = (queue.waiting_tasks(), Vec::new());
             while let Some(task) = tasks.next().await.transpose()? {
                 let value = text(task.value);
-                listed.push(json!({"id": task.id, "value": value, "attempts": task.attempts, "delayed": task.delayed}));
+                listed.push(json!({
+                    "id": task.id, "value": value, "attempts": task.attempts, "delayed": task.delayed,
+                    "sequence": task.sequence.unwrap_or_default(), "blocked": task.blocked,
+                }));
             }
             listed.into()
         }
@@ -109,13 +115,7 @@ async fn work(call: &Arc<Call>) -> Outcome {
 async fn handle(call: Arc<Call>, value: Value, task: Task) -> Result<Value, HandlerError> {
     let mut event = delivery(&call, &task, value);
     event["queue"] = task.queue().into();
-    let answer = call.call_back(event).await;
-    match answer.error {
-        None => Ok(answer.result),
-        Some(error) if answer.panics => panic!("{error}"),
-        Some(error) if answer.permanent => Err(HandlerError::permanent(error)),
-        Some(error) => Err(error.into()),
-    }
+    call.call_back(event).await.into_handled()
 }
 
 fn delivery(call: &Call, task: &Task, value: Value) -> Value {
@@ -127,6 +127,8 @@ fn delivery(call: &Call, task: &Task, value: Value) -> Value {
         "max_attempts": task.max_attempts(),
         "schedule": task.schedule().unwrap_or_default(),
         "due_ms": unix_ms(task.due()),
+        "sequence": task.sequence().unwrap_or_default(),
+        "sequence_token": task.sequence_token().unwrap_or_default().0,
         "fence": call.keep(task.fence()),
     })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use coterie_client::RetryPolicy;
+use coterie_client::{HandlerError, RetryPolicy};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -31,6 +31,9 @@ pub(crate) struct Request {
     pub(crate) reason: Option<String>,
     pub(crate) after: String,
     pub(crate) count: u32,
+    pub(crate) max_shards: Option<u32>,
+    pub(crate) rebalance_delay_ms: Option<u64>,
+    pub(crate) lingers: bool,
 
     pub(crate) fence: Option<u64>,
     pub(crate) key: String,
@@ -58,6 +61,7 @@ pub(crate) struct Request {
     pub(crate) retention_ms: Option<u64>,
     pub(crate) hold_ms: Option<u64>,
     pub(crate) everyone: bool,
+    pub(crate) sequence: String,
     pub(crate) schedule: String,
     pub(crate) cron: String,
     pub(crate) time_zone: Option<String>,
@@ -83,6 +87,16 @@ impl Request {
 
     pub(crate) fn reason(&self) -> &str {
         self.reason.as_deref().unwrap_or_default()
+    }
+
+    /// Ends a handler as the arguments of `callback.return` say.
+    pub(crate) fn into_handled(self) -> Result<Value, HandlerError> {
+        match self.error {
+            None => Ok(self.result),
+            Some(error) if self.panics => panic!("{error}"),
+            Some(error) if self.permanent => Err(HandlerError::permanent(error)),
+            Some(error) => Err(error.into()),
+        }
     }
 
     pub(crate) fn bounds(&self) -> RangeInclusive<i64> {
