@@ -4,7 +4,9 @@ use clap::{Parser, Subcommand};
 
 use crate::lead::supervisor;
 use crate::output::Format;
-use crate::{admin, backup, completion, demo, group, kubernetes, lead, list, lock, map, probe, queue, up};
+use crate::{
+    admin, backup, completion, demo, group, kubernetes, lead, list, lock, map, own, probe, queue, send, shards, up,
+};
 
 #[cfg(test)]
 mod reference;
@@ -46,6 +48,8 @@ pub enum Command {
     Demo(demo::Args),
     #[command(after_long_help = LEAD_HELP)]
     Lead(lead::Args),
+    #[command(after_long_help = own::HELP)]
+    Own(own::Args),
     #[command(name = supervisor::NAME, hide = true)]
     Supervise(supervisor::Args),
     #[command(after_long_help = PROBE_HELP)]
@@ -65,6 +69,9 @@ pub enum Command {
     Partitions,
     #[command(after_long_help = "Example:\n  $ coterie group workers")]
     Group(group::Args),
+    #[command(after_long_help = "Example:\n  $ coterie shards workers")]
+    Shards(shards::Args),
+    Send(send::Args),
     Map(map::Args),
     Lock(lock::Args),
     Queue(queue::Args),
@@ -108,9 +115,9 @@ pub enum Command {
 const GENERAL_HELP: &str = "\
 JSON output:
   Results go to standard output, and progress and errors to standard error. 64-bit numbers are
-  strings, and lists are arrays. `up`, `demo`, `logs`, `group --watch`, `map watch` and
-  `queue consume` print one object per line. `lead` and `lock run` leave standard output to their
-  command. A stored value is base64 in `value`, and also plain in `text` if it is UTF-8.
+  strings, and lists are arrays. `up`, `demo`, `logs`, watches and `queue consume` print one object
+  per line. `lead`, `own` and `lock run` leave standard output to their commands.
+  A stored value is base64 in `value`, and also plain in `text` if it is UTF-8.
 
 Durations:
   A number of seconds, or a value with units: 30, 500ms, 1h30m, 1d.

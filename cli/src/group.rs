@@ -52,7 +52,8 @@ struct Change {
     /// Makes this member the next leader. MEMBER is an ID or the name of its sidecar.
     #[arg(long, value_name = "MEMBER")]
     promote: Option<String>,
-    /// Removes this member. A leader is first asked to release. MEMBER is an ID or the name of its sidecar.
+    /// Removes this member. A leader or an owner of shards is first asked to release. MEMBER is an ID or the name
+    /// of its sidecar.
     #[arg(long, value_name = "MEMBER")]
     evict: Option<String>,
     /// Creates the group if it does not exist. A queue needs its group.

@@ -21,12 +21,12 @@ use crate::signals::{self, SHUTDOWN, Signals};
 use once::RunRecord;
 use supervised::Interruption;
 
+pub(crate) mod descendants;
 pub(crate) mod program;
 pub(crate) mod state;
 pub(crate) mod supervised;
 pub mod supervisor;
 
-mod descendants;
 mod once;
 mod terminal;
 

@@ -7,6 +7,7 @@
 //! | [`demo`] | `coterie demo` |
 //! | [`local`] | the sidecar processes behind `coterie up`, `coterie demo` and the tests |
 //! | [`lead`] | `coterie lead` |
+//! | [`own`], [`shards`], [`send`] | `coterie own`, `shards`, `send` |
 //! | [`probe`] | `coterie probe` |
 //! | [`status`] | `coterie status`, `members`, `partitions` |
 //! | [`group`] | `coterie group` |
@@ -35,9 +36,12 @@ pub mod local;
 pub mod lock;
 pub mod map;
 pub mod output;
+pub mod own;
 pub mod parse;
 pub mod probe;
 pub mod queue;
+pub mod send;
+pub mod shards;
 pub mod status;
 pub mod up;
 

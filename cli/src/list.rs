@@ -1,6 +1,6 @@
 //! `coterie groups`, `maps`, `locks` and `queues`. JSON fields are named as in the HTTP API.
 
-use coterie_client::{Client, ListOptions, LockSummary, MapSummary, QueueInfo, QueueSummary};
+use coterie_client::{Client, ListOptions, LockSummary, MapSummary, QueueSummary};
 use serde_json::{Value, json};
 
 use crate::output::Format;
@@ -70,20 +70,15 @@ pub async fn queues(client: &Client, group: Option<String>, args: Args, format: 
             "there is no group `{name}`; `coterie groups` lists them"
         );
     }
-    let items = queues.iter().map(|QueueSummary { name, group, partition_group, info, .. }| {
-        let mut item = queue(group, name, info);
-        item["partition_group"] = partition_group.as_str().into();
-        item
-    });
-    let header = ["NAME", "GROUP", "PARTITION GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS"];
-    print(format, &header, items.collect())
+    let header = ["NAME", "GROUP", "PARTITION GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS", "BLOCKED"];
+    print(format, &header, queues.iter().map(queue).collect())
 }
 
-pub(crate) fn queue(group: &str, name: &str, info: &QueueInfo) -> Value {
+pub(crate) fn queue(QueueSummary { name, group, partition_group, info, blocked, .. }: &QueueSummary) -> Value {
     json!({
         "name": name, "group": group, "ready": info.ready.to_string(), "delayed": info.delayed.to_string(),
         "held": info.held.to_string(), "dead": info.dead.to_string(), "consumers": info.consumers.to_string(),
-        "oldest_ms": unix_ms(info.oldest),
+        "oldest_ms": unix_ms(info.oldest), "blocked": blocked.to_string(), "partition_group": partition_group,
     })
 }
 

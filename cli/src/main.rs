@@ -9,8 +9,8 @@ use coterie_cli::lead::supervisor;
 use coterie_cli::output::{Format, ReaderGone, log};
 use coterie_cli::status::Section;
 use coterie_cli::{
-    admin, backup, completion, demo, exit, group, invocation, kubernetes, lead, list, lock, map, parse, probe, queue,
-    status, up,
+    admin, backup, completion, demo, exit, group, invocation, kubernetes, lead, list, lock, map, own, parse, probe,
+    queue, send, shards, status, up,
 };
 use coterie_client::Client;
 
@@ -94,6 +94,7 @@ async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) 
         Command::Up(args) => up::run(args, format).await?,
         Command::Demo(args) => return demo::run(args, format).await,
         Command::Lead(args) => return Box::pin(lead::run(&client()?, args)).await,
+        Command::Own(args) => return own::run(&client()?, args).await,
         Command::Supervise(args) => return supervisor::run(args).await,
         Command::Probe(args) => probe::run(args, format).await?,
         Command::Kubernetes(command) => return kubernetes::run(command, &options, format).await,
@@ -106,6 +107,8 @@ async fn run(Cli { endpoint, output, json, kubernetes: options, command }: Cli) 
         Command::Members => status::run(&client()?, Section::Members, format).await?,
         Command::Partitions => status::run(&client()?, Section::Partitions, format).await?,
         Command::Group(args) => group::run(&present().await?, args, format).await?,
+        Command::Shards(args) => shards::run(&present().await?, args, format).await?,
+        Command::Send(args) => send::run(&client()?, args, format).await?,
         Command::Map(args) => Box::pin(map::run(&client()?, args, format)).await?,
         Command::Lock(args) => return Box::pin(lock::run(&client()?, args, format)).await,
         Command::Queue(args) => return Box::pin(queue::run(&client()?, args, format)).await,

@@ -43,10 +43,10 @@ enum Command {
         #[arg(long)]
         prefix: Option<String>,
     },
-    /// Lists the tasks that are ready or delayed.
+    /// Lists the tasks that are ready, delayed, or blocked by an earlier task of their sequence.
     #[command(after_long_help = "Example:\n  $ coterie queue waiting workers mail")]
     Waiting(QueueName),
-    /// Cancels tasks that are ready or delayed.
+    /// Cancels tasks that are ready, delayed or blocked.
     #[command(after_long_help = "Example:\n  $ coterie queue cancel workers mail --all")]
     Cancel(backlog::Selection),
     /// Lists the dead letters with their reasons.
@@ -109,8 +109,8 @@ pub async fn run(client: &Client, Args { partition_group, command }: Args, forma
         }
         Command::Consume(args) => return consume::run(group(&args.name), args, format).await,
         Command::Get(name) => {
-            let item = list::queue(&name.group, &name.queue, &open(&name).get().await?);
-            let header = ["NAME", "GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS"];
+            let item = list::queue(&open(&name).summary().await?);
+            let header = ["NAME", "GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS", "BLOCKED"];
             format.result(list::render(&header, std::slice::from_ref(&item)), &item)?;
         }
         Command::List { group, prefix } => {

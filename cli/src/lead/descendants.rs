@@ -18,17 +18,35 @@ pub(super) fn adopt() {
     }
 }
 
+fn children() -> impl Iterator<Item = Pid> {
+    let own = rustix::process::getpid();
+    processes().filter(move |process| process.parent == Some(own)).map(|process| process.pid)
+}
+
 /// Reaps the children that have exited, and returns the others. It leaves `except` alone.
 pub(super) fn reap(except: Option<Pid>) -> Vec<Pid> {
-    let own = rustix::process::getpid();
-    let children = processes().filter(|process| process.parent == Some(own)).map(|process| process.pid);
-    let others = children.filter(|child| Some(*child) != except);
+    let others = children().filter(|child| Some(*child) != except);
     others.filter(|child| matches!(waitpid(Some(*child), WaitOptions::NOHANG), Ok(None))).collect()
 }
 
 /// Returns whether a signal has stopped a process of this process group.
 pub(super) fn any_stopped(group: Pid) -> bool {
     processes().any(|process| process.group == Some(group) && process.is_stopped)
+}
+
+/// Kills and reaps the children that are not kept, and the orphans that they leave.
+pub(crate) async fn kill_unless(is_kept: impl Fn(Pid) -> bool) {
+    loop {
+        let orphans: Vec<_> = children().filter(|child| !is_kept(*child)).collect();
+        if orphans.is_empty() {
+            return;
+        }
+        for orphan in orphans {
+            let _ = kill_process(orphan, Signal::KILL);
+            let _ = waitpid(Some(orphan), WaitOptions::NOHANG);
+        }
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// Sends `signal` once to each child, and to each orphan that is adopted meanwhile, until no child is left.

@@ -1,5 +1,5 @@
 //! The process between `coterie lead` and the command. It exits with the command's status once all descendants are gone.
-//! `coterie lock run` and `coterie queue consume` start their commands in the same way.
+//! `coterie own`, `coterie lock run` and `coterie queue consume` start their commands in the same way.
 //!
 //! | event | the command and its descendants get |
 //! |---|---|
@@ -26,7 +26,7 @@ pub const NAME: &str = "supervise";
 /// Tells the supervisor to kill the command at once.
 pub(crate) const KILL: Signal = Signal::ALARM;
 /// The signals that are passed on to the command.
-pub(super) const FORWARDED: [Signal; 2] = [Signal::USR1, Signal::USR2];
+pub(crate) const FORWARDED: [Signal; 2] = [Signal::USR1, Signal::USR2];
 /// The message for Ctrl-Z.
 pub(super) const NOT_SUSPENDED: &str = "not suspended, since that would block the others; Ctrl-C stops it";
 /// The interval of checks for events that no signal announces.
@@ -35,6 +35,8 @@ const POLL: Duration = Duration::from_millis(250);
 /// Runs a command for `coterie lead`.
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    #[arg(long)]
+    background: bool,
     lead: i32,
     #[arg(value_parser = parse::duration)]
     grace: Duration,
@@ -44,8 +46,18 @@ pub struct Args {
 
 /// Prepares a supervisor for `command`, as a child of this process.
 pub(crate) fn command(command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
+    prepare(&[], command, grace)
+}
+
+/// Prepares a supervisor that does not poll the processes for one that needs the terminal, so that many can run.
+pub(crate) fn background_command(command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
+    prepare(&["--background"], command, grace)
+}
+
+fn prepare(options: &[&str], command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
     let mut supervisor = tokio::process::Command::new(system::own_program()?);
-    supervisor.arg0("coterie").args([NAME, &std::process::id().to_string(), &grace.as_secs_f64().to_string(), "--"]);
+    supervisor.arg0("coterie").arg(NAME).args(options);
+    supervisor.args([&std::process::id().to_string(), &grace.as_secs_f64().to_string(), "--"]);
     // In its own process group it survives a SIGKILL to the group of `coterie lead`.
     supervisor.args(command).process_group(0);
     Ok(supervisor)
@@ -64,7 +76,8 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
         Ok(child) => Pid::from_child(&child),
         Err(error) => return Ok(program::report(&args.command[0], &error)),
     };
-    let mut tree = ProcessTree { pid, lead, signals, terminal: None, status: None };
+    let has_terminal = !args.background && std::fs::File::open("/dev/tty").is_ok();
+    let mut tree = ProcessTree { pid, lead, signals, has_terminal, terminal: None, status: None };
     let graceful = async {
         tokio::select! {
             _ = tree.wait() => {}
@@ -94,6 +107,7 @@ struct ProcessTree {
     pid: Pid,
     lead: Pid,
     signals: Signals,
+    has_terminal: bool,
     terminal: Option<TerminalLoan>,
     /// Set once the command is reaped.
     status: Option<u8>,
@@ -102,7 +116,7 @@ struct ProcessTree {
 impl ProcessTree {
     /// Waits for the command itself. Cancel safe.
     async fn wait(&mut self) -> anyhow::Result<u8> {
-        let (has_terminal, mut needs_terminal) = (std::fs::File::open("/dev/tty").is_ok(), false);
+        let (has_terminal, mut needs_terminal, mut may_have_zombies) = (self.has_terminal, false, false);
         loop {
             if let Some(status) = self.status {
                 return Ok(status);
@@ -127,9 +141,13 @@ impl ProcessTree {
                 log("the command waits for the terminal; use `fg`, or start it with `< /dev/null`");
             }
             needs_terminal = is_blocked;
+            // This reads all processes, which the command's own exit does not need.
+            if std::mem::take(&mut may_have_zombies) {
+                descendants::reap(Some(self.pid));
+            }
             tokio::select! {
                 signal = self.signals.next() => match signal {
-                    Signal::CHILD => _ = descendants::reap(Some(self.pid)),
+                    Signal::CHILD => may_have_zombies = true,
                     forwarded => _ = kill_process(self.pid, forwarded),
                 },
                 () = tokio::time::sleep(POLL), if has_terminal || needs_terminal => if self.terminal.is_some() {

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::QueueName;
 use crate::output::Format;
-use crate::table::table;
+use crate::table::{or_dash, table};
 use crate::{exit, value};
 
 /// The most tasks that one call changes.
@@ -25,22 +25,25 @@ pub(super) struct Selection {
 }
 
 pub(super) async fn waiting(queue: Queue, format: Format) -> anyhow::Result<()> {
-    let mut table = table(&["TASK", "STATUS", "PRIORITY", "ATTEMPTS", "SUBMITTED", "VALUE"]);
+    let mut table = table(&["TASK", "STATUS", "PRIORITY", "ATTEMPTS", "SUBMITTED", "SEQUENCE", "VALUE"]);
     let (mut tasks, mut items) = (queue.waiting_tasks(), Vec::new());
     while let Some(task) = tasks.next().await.transpose()? {
         let (id, status) = (task.id.to_string(), if task.delayed { "delayed" } else { "ready" });
+        let sequence = task.sequence.unwrap_or_default();
         let item = json!({
             "task": id, "status": status, "priority": task.priority, "attempts": task.attempts,
             "member": task.member.unwrap_or_default().to_string(), "submitted_ms": value::unix_ms(Some(task.submitted)),
+            "sequence": sequence, "blocked": task.blocked,
         });
         items.push(value::with_value(item, &task.value));
         let (priority, attempts) = (task.priority.to_string(), task.attempts.to_string());
         table.add_row([
             id,
-            status.to_owned(),
+            if task.blocked { "blocked" } else { status }.to_owned(),
             priority,
             attempts,
             value::time(Some(task.submitted)),
+            or_dash(&sequence).to_owned(),
             value::cell(&task.value),
         ]);
     }
@@ -48,13 +51,17 @@ pub(super) async fn waiting(queue: Queue, format: Format) -> anyhow::Result<()> 
 }
 
 pub(super) async fn dead(queue: Queue, format: Format) -> anyhow::Result<()> {
-    let mut table = table(&["TASK", "ATTEMPTS", "REASON", "VALUE"]);
+    let mut table = table(&["TASK", "ATTEMPTS", "REASON", "SEQUENCE", "VALUE"]);
     let (mut letters, mut items) = (queue.dead_letters(), Vec::new());
-    while let Some(letter) = letters.next().await.transpose()? {
+    while let Some((letter, sequence)) = letters.next_with_sequence().await.transpose()? {
         let (id, member) = (letter.id.to_string(), letter.member.unwrap_or_default().to_string());
-        let item = json!({"task": id, "attempts": letter.attempts, "reason": letter.reason, "member": member});
+        let sequence = sequence.unwrap_or_default();
+        let item = json!({
+            "task": id, "attempts": letter.attempts, "reason": letter.reason, "member": member, "sequence": sequence,
+        });
         items.push(value::with_value(item, &letter.value));
-        table.add_row([id, letter.attempts.to_string(), letter.reason, value::cell(&letter.value)]);
+        let sequence = or_dash(&sequence).to_owned();
+        table.add_row([id, letter.attempts.to_string(), letter.reason, sequence, value::cell(&letter.value)]);
     }
     Ok(format.result(table.trim_fmt(), &items.into())?)
 }

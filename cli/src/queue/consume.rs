@@ -31,6 +31,9 @@ Environment of the command:
   COTERIE_ATTEMPT   the number of this delivery, from 1. A task can start more than once.
   COTERIE_SCHEDULE  the schedule that submitted the task; empty if none did
   COTERIE_DUE_MS    its due time in Unix milliseconds; 0 without a schedule
+  COTERIE_SEQUENCE  the task's sequence; empty if it has none
+  COTERIE_SEQUENCE_TOKEN
+                    a fencing token that rises with every delivery in the sequence; 0 without one
 
 Exit status of the command:
   0      the task is done, and the command's standard output is its reply
@@ -143,7 +146,8 @@ fn print(task: &Task, format: Format) -> io::Result<()> {
     }
     let json = json!({
         "task": task.id().to_string(), "attempt": task.attempt(), "schedule": task.schedule().unwrap_or_default(),
-        "due_ms": value::unix_ms(task.due()),
+        "due_ms": value::unix_ms(task.due()), "sequence": task.sequence().unwrap_or_default(),
+        "sequence_token": task.sequence_token().unwrap_or_default().to_string(),
     });
     format.event("", &value::with_value(json, task.value()))
 }
@@ -154,7 +158,9 @@ async fn execute(command: &[OsString], task: &Task) -> Result<Bytes, HandlerErro
     command.env("COTERIE_TASK", task.id().to_string()).env("COTERIE_ATTEMPT", task.attempt().to_string());
     command
         .env("COTERIE_SCHEDULE", task.schedule().unwrap_or_default())
-        .env("COTERIE_DUE_MS", value::unix_ms(task.due()));
+        .env("COTERIE_DUE_MS", value::unix_ms(task.due()))
+        .env("COTERIE_SEQUENCE", task.sequence().unwrap_or_default())
+        .env("COTERIE_SEQUENCE_TOKEN", task.sequence_token().unwrap_or_default().to_string());
     let mut running = Supervisor(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
     let (mut input, mut output) = running.0.stdin.take().zip(running.0.stdout.take()).expect("both are piped");
     // A command need not read its input.

@@ -21,6 +21,9 @@ pub(super) struct Submit {
     /// Submits nothing if a task with this idempotency key was submitted before, and refers to that task.
     #[arg(long)]
     key: Option<String>,
+    /// Starts the task only after the earlier tasks of this sequence have finished, such as those of one customer.
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    sequence: Option<String>,
     /// How long the task waits before its first delivery.
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     delay: Option<Duration>,
@@ -48,6 +51,7 @@ pub(super) struct Wait {
 
 pub(super) async fn submit(queue: Queue, args: Submit, format: Format) -> anyhow::Result<()> {
     let queue = queue.with_options(SubmitOptions { delay: args.delay.unwrap_or_default(), ..args.options.into() });
+    let queue = queue.in_sequence(&args.sequence.unwrap_or_default());
     let task = queue.submit_once(&args.key.unwrap_or_default(), value::read(args.value)?).await?;
     if args.wait {
         return wait(&task, args.timeout, format).await;

@@ -30,6 +30,8 @@ mod lock;
 mod map;
 #[path = "command_line/output.rs"]
 mod output;
+#[path = "command_line/own.rs"]
+mod own;
 #[path = "command_line/portable.rs"]
 mod portable;
 #[path = "command_line/queue.rs"]

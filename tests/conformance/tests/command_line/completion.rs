@@ -14,7 +14,7 @@ fn bash_completes_commands_and_options_but_no_hidden_command() {
                 format!("source <(coterie completion bash); COMP_WORDS=({words}); {call}; echo ${{COMPREPLY[@]}}");
             exits(sh(&format!("bash -c '{script}'")), 0).await
         };
-        assert_eq!(complete("coterie s").await, "status");
+        assert_eq!(complete("coterie s").await, "status shards send");
         assert_eq!(complete("coterie map tr").await, "transact");
         assert_eq!(complete("coterie queue schedule set --cr").await, "--cron");
     });

@@ -34,6 +34,24 @@ fn waiting_tasks_are_listed_cancelled_and_consumed_by_priority() {
 }
 
 #[test]
+fn the_tasks_of_a_sequence_are_listed_as_blocked_and_keep_their_order_despite_priorities() {
+    run(async {
+        let shell = shell_with_group().await;
+        shell.exits(0, "for n in 1 2 3; do coterie queue submit g q $n --sequence ada --priority $n; done").await;
+        shell.exits(2, "coterie queue submit g q 4 --sequence ''").await;
+        let queue = shell.json("coterie queue get g q --json").await;
+        assert!(queue["ready"] == "1" && queue["blocked"] == "2", "{queue}");
+        assert_eq!(shell.json("coterie queues --json").await[0], queue);
+        assert_eq!(shell.exits(0, "coterie queue waiting g q | grep -c 'blocked.*ada'").await, "2");
+
+        let script = "echo $(cat) $COTERIE_SEQUENCE $COTERIE_SEQUENCE_TOKEN >> seen; exit 65";
+        shell.exits(0, &format!("coterie queue consume g q --count 3 -- sh -c '{script}'")).await;
+        assert_eq!(shell.exits(0, "sort -cnu -k3 seen && cut -d' ' -f1,2 seen").await, "1 ada\n2 ada\n3 ada");
+        assert_eq!(shell.json("coterie queue dead g q --json").await[0]["sequence"], "ada");
+    });
+}
+
+#[test]
 fn the_status_of_a_consumers_command_settles_its_task() {
     run(async {
         let shell = shell_with_group().await;
