@@ -1,6 +1,7 @@
 package coterie
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"strings"
@@ -78,16 +79,18 @@ func (c CompleteWhen) wire() wire.CompleteWhen {
 	}
 }
 
-// WithOptions returns a handle to the same queue that submits tasks with these options.
+// WithOptions returns a handle to the same queue that submits tasks with these options. It keeps this handle's sequence
+// unless they name another.
 func (q *Queue) WithOptions(options SubmitOptions) *Queue {
+	options.Sequence = cmp.Or(options.Sequence, q.options.Sequence)
 	return &Queue{group: q.group, name: q.name, options: options}
 }
 
 // InSequence returns a handle with the same options, and this [SubmitOptions.Sequence].
 func (q *Queue) InSequence(sequence string) *Queue {
-	options := q.options
-	options.Sequence = sequence
-	return q.WithOptions(options)
+	handle := *q
+	handle.options.Sequence = sequence
+	return &handle
 }
 
 // Name returns the queue's name.

@@ -39,3 +39,16 @@ func TestEndFailsWhenItsContextEnds(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestOptionsKeepTheSequenceUnlessTheyNameAnother(t *testing.T) {
+	ada := dial(t, 0).Group(name(t)).Queue("tasks").InSequence("ada")
+	for want, queue := range map[SubmitOptions]*Queue{
+		{Sequence: "ada", MaxAttempts: 9}: ada.WithOptions(SubmitOptions{MaxAttempts: 9}),
+		{Sequence: "bob"}:                 ada.WithOptions(SubmitOptions{Sequence: "bob"}),
+		{Priority: 1}:                     ada.WithOptions(SubmitOptions{Priority: 1}).InSequence(""),
+	} {
+		if queue.options != want {
+			t.Errorf("the options are %+v, want %+v", queue.options, want)
+		}
+	}
+}
