@@ -28,6 +28,9 @@ const SHARES_MIN: u64 = 10;
 const TRANSACTIONS_MIN: u64 = 50;
 const ENDED_MIN: u64 = 10;
 const DUE_TIMES_MIN: u64 = 10;
+/// The minimums of granted shards and of deliveries in sequences in the median run.
+const SHARD_GRANTS_MIN: u64 = 30;
+const ORDERED_DELIVERIES_MIN: u64 = 20;
 /// The minimum of leader changes in the median run.
 const CHANGES_MIN: u64 = 2;
 /// The minimum of faults in the median run.
@@ -301,6 +304,8 @@ fn format_statistics(runs: &[Summary]) -> String {
         line("transactions applied", |run| run.totals.transactions),
         line("entries ended", |run| run.totals.ended),
         line("due times", |run| run.totals.due_times),
+        line("shards granted", |run| run.shard_grants),
+        line("ordered deliveries", |run| run.ordered_deliveries),
         line("between two leaders, ms", |run| run.totals.closest_ms),
         line("leader changes", |run| run.changes),
         line("snapshots written", |run| run.written),
@@ -327,6 +332,8 @@ fn coverage_gaps(runs: &[Summary], storage: StorageMode) -> Vec<String> {
         ("transactions applied", median(runs, |run| run.totals.transactions), TRANSACTIONS_MIN),
         ("entries ended", median(runs, |run| run.totals.ended), ENDED_MIN),
         ("due times", median(runs, |run| run.totals.due_times), DUE_TIMES_MIN),
+        ("shards granted", median(runs, |run| run.shard_grants), SHARD_GRANTS_MIN),
+        ("ordered deliveries", median(runs, |run| run.ordered_deliveries), ORDERED_DELIVERIES_MIN),
         ("leader changes", median(runs, |run| run.changes), CHANGES_MIN),
         ("faults", median(runs, faults), FAULTS_MIN),
     ];
@@ -374,6 +381,8 @@ mod tests {
                 due_times: DUE_TIMES_MIN,
                 ..Totals::default()
             },
+            shard_grants: SHARD_GRANTS_MIN,
+            ordered_deliveries: ORDERED_DELIVERIES_MIN,
             changes: CHANGES_MIN,
             written: 1,
             installed: 1,

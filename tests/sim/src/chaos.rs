@@ -15,7 +15,7 @@ use coterie_workloads::context::ClientContext;
 use coterie_workloads::progress::Activity;
 use coterie_workloads::rng::SeededRng;
 use coterie_workloads::totals::Totals;
-use coterie_workloads::{locks, removals};
+use coterie_workloads::{locks, removals, sequences, shards};
 
 use crate::cluster::{self, Cluster, CrashLoss, FlushMode, HostRun, Release, StorageMode};
 use crate::faults::{FaultKind, Faults};
@@ -51,6 +51,10 @@ pub struct Report {
     pub operations: Vec<Operation>,
     /// Counts of what the clients observed.
     pub totals: Totals,
+    /// Grants of shards that were promised to their owners.
+    pub shard_grants: usize,
+    /// Deliveries of tasks in sequences.
+    pub ordered_deliveries: usize,
     /// Leader changes, summed over all partitions.
     pub changes: usize,
     /// Snapshots published on volumes, by origin.
@@ -151,6 +155,8 @@ fn simulate(seed: u64, cluster: &mut Cluster<'_>, sidecars: Sidecars, flush: Flu
         trace: observed.trace.clone(),
         totals: Totals::from_observations(&observed),
         operations: observed.known_operations(),
+        shard_grants: observed.shards.promises.len(),
+        ordered_deliveries: observed.sequences.tokens().count(),
         changes: seen.raft_leaders.len().saturating_sub(configured.len()),
         snapshots: seen.snapshots.clone(),
         failed_writes: seen.failed_writes.values().sum(),
@@ -197,6 +203,13 @@ pub(crate) fn finish(seed: u64, cluster: &mut Cluster<'_>, release: Release) -> 
     for (what, holds) in coterie_workloads::history::END_CONDITIONS {
         cluster.wait_for(what, || holds(&clients.observations(), &busy))?;
     }
+
+    // A violation may keep them from settling, and says more than the timeout.
+    let settled = cluster.wait_for("every sequence to drain", || clients.observations().are_sequences_drained());
+    let settled = settled
+        .and_then(|()| cluster.wait_for("shards to settle", || clients.observations().shards.have_settled(&busy)));
+    settled.or_else(|timeout| coterie_workloads::check(&clients.observations()).and(Err(timeout)))?;
+
     let agree = || check_replicas_agree(&configured, &history.observations().digests);
     cluster.wait_for("replicas that agree", || agree().is_ok()).map_err(|error| match agree() {
         Err(cause) => error.context(cause),
@@ -229,6 +242,8 @@ pub(crate) fn applications(host_run: HostRun) {
             }
         }
         coterie_workloads::start(&side);
+        shards::start(&side);
+        sequences::start(&side);
     });
     tokio::spawn(inspector::inspect(host_run));
 }

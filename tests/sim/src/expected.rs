@@ -47,7 +47,7 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         Mutant::UseNewestVersion => &["differs at revision", "differs on"],
         Mutant::RepeatTask => &["was done twice", "was accepted"],
         Mutant::ReportUndelivered => &["though the sender", "and to"],
-        Mutant::IgnoreFence => &["wrote after"],
+        Mutant::IgnoreFence | Mutant::IgnoreShardFence => &["wrote after"],
         Mutant::RestoreOldTimeline => &["the restored cluster issued"],
         Mutant::ContinueOldestCopy => &[NOT_LINEARIZABLE],
         Mutant::HideDeadPartition => &["a new leader after a dead replica"],
@@ -66,6 +66,14 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         Mutant::ConfirmDeniedKeepAlive => &["after its withdrawal"],
         Mutant::LetReaderWrite => &["served against the rules", "a denied call changed"],
         Mutant::ForgetRulesInSnapshot => &["system/1 differs", "served against the rules", "a denied call changed"],
+        Mutant::GrantBeforeRelease
+        | Mutant::AcceptLateShardRelease
+        | Mutant::ReleaseShardEarly
+        | Mutant::PromiseReleasedShard => &["a promise outlasts"],
+        Mutant::ReuseShardToken => &["both owned it", "a watch of shards went back"],
+        Mutant::SkipRebalance => &["shards to settle"],
+        Mutant::IgnoreSequence | Mutant::RequeueToEndOfSequence => &["overtook task"],
+        Mutant::RepeatSequenceToken => &["tokens do not rise with deliveries"],
         // The model in `tests/primary_backup.rs` detects these. Seeded bugs are simulated with Raft only.
         Mutant::AcceptStaleEpoch
         | Mutant::AcknowledgeAlone

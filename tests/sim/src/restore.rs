@@ -4,7 +4,7 @@
 //! members crash once more afterwards. Every third seed keeps the data in memory.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use coterie_backup::{Members, Restore};
 use coterie_core::timeline::Timeline;
 use coterie_workloads::history::History;
 use coterie_workloads::rng::SeededRng;
-use coterie_workloads::{groups, locks, registers, restores};
+use coterie_workloads::{groups, locks, registers, restores, sequences, shards};
 
 use crate::cluster::{Cluster, CrashLoss, HostRun, SimHost, StorageMode};
 use crate::world::HOSTS;
@@ -112,6 +112,11 @@ fn check(mut cluster: Cluster<'_>, former: &History, during: Range<u64>) -> Resu
     let violations = restored.observations().violations.join("\n");
     ensure!(violations.is_empty(), "{violations}");
     let summary = restores::check_counters(former, &restored)?;
+    for ((what, before), (_, after)) in work_tokens(former).into_iter().zip(work_tokens(&restored)) {
+        let (last, first) = (before.last(), after.first());
+        ensure!(first > last, "the restored cluster issued {what} token {first:?}, and the former one {last:?}");
+    }
+
     let trace = [former, &restored].map(|history| history.observations().trace.clone()).concat();
     Ok((trace, summary))
 }
@@ -181,7 +186,17 @@ fn wait_until_ready(cluster: &mut Cluster<'_>) -> Result<()> {
 fn wait_for_counters(cluster: &mut Cluster<'_>) -> Result<()> {
     let history = cluster.history.clients.clone();
     let before = restores::counts(&history);
-    cluster.wait_for("a term, a token and a revision", || restores::has_issued_since(&history, before))
+    cluster.wait_for("a term, a token and a revision", || restores::has_issued_since(&history, before))?;
+    cluster.wait_for("a shard and a task of a sequence", || {
+        work_tokens(&history).iter().all(|(_, tokens)| !tokens.is_empty())
+    })
+}
+
+/// Returns the tokens under which clients have worked on shards and on sequences.
+fn work_tokens(history: &History) -> [(&'static str, BTreeSet<u64>); 2] {
+    let observed = history.observations();
+    let of_shards = observed.shards.promises.keys().map(|grant| grant.token);
+    [("shard", of_shards.collect()), ("sequence", observed.sequences.tokens().collect())]
 }
 
 /// Checks the restored registers through the first host that sees the signal, and then starts clients there.
@@ -198,6 +213,8 @@ fn applications(host_run: HostRun) {
             Ok(found) => context.history.note(host_run.host, &format!("RESTORED {found} registers")),
             Err(error) => context.history.record_violation(host_run.host, format!("{error:#}")),
         }
-        [registers::start, locks::start, groups::start].iter().for_each(|start| start(&context));
+        [registers::start, locks::start, groups::start, shards::start, sequences::start]
+            .iter()
+            .for_each(|start| start(&context));
     });
 }

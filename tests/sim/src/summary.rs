@@ -18,6 +18,10 @@ pub struct Summary {
     pub seed: u64,
     /// Counts of what the clients observed.
     pub totals: Totals,
+    /// Grants of shards that were promised to their owners.
+    pub shard_grants: u64,
+    /// Deliveries of tasks in sequences.
+    pub ordered_deliveries: u64,
     /// Leader changes, summed over all partitions.
     pub changes: u64,
     /// Snapshots that replicas wrote.
@@ -39,6 +43,8 @@ impl Summary {
         Self {
             seed,
             totals: report.totals,
+            shard_grants: report.shard_grants as u64,
+            ordered_deliveries: report.ordered_deliveries as u64,
             changes: report.changes as u64,
             written: snapshots(SnapshotOrigin::Written),
             installed: snapshots(SnapshotOrigin::Installed),
@@ -51,12 +57,24 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, totals, changes, written, installed, failed_writes, faults, points } = self;
+        let Self {
+            seed,
+            totals,
+            shard_grants,
+            ordered_deliveries,
+            changes,
+            written,
+            installed,
+            failed_writes,
+            faults,
+            points,
+        } = self;
         let faults: Vec<String> = faults.iter().map(|(kind, count)| format!("{kind:?} {count}")).collect();
         let points: Vec<String> = points.iter().map(|(point, count)| format!("{point:?} {count}")).collect();
         write!(
             f,
-            "seed {seed}: {totals}, {changes} leader changes, {written} snapshots written, \
+            "seed {seed}: {totals}, {shard_grants} shards granted, {ordered_deliveries} ordered deliveries, \
+             {changes} leader changes, {written} snapshots written, \
              {installed} installed, {failed_writes} writes on a full disk; {}; {}",
             faults.join(", "),
             points.join(", ")
@@ -76,14 +94,27 @@ impl FromStr for Summary {
             line.strip_prefix("seed ").and_then(|rest| rest.split_once(';')).ok_or(ParseSummaryError)?;
         let numbers = numbers.split(|it: char| !it.is_ascii_digit()).filter(|digits| !digits.is_empty());
         let numbers: Vec<u64> = numbers.map(str::parse).collect::<Result<_, _>>().map_err(|_| ParseSummaryError)?;
-        let [seed, ref totals @ .., changes, written, installed, failed_writes] = numbers[..] else {
+        let [seed, ref totals @ .., shard_grants, ordered_deliveries, changes, written, installed, failed_writes] =
+            numbers[..]
+        else {
             return Err(ParseSummaryError);
         };
         let totals = Totals::from_numbers(totals).ok_or(ParseSummaryError)?;
         let (faults, points) = counted.split_once(';').ok_or(ParseSummaryError)?;
         let faults = counts(faults, &FaultKind::ALL).ok_or(ParseSummaryError)?;
         let points = counts(points, &Point::ALL).ok_or(ParseSummaryError)?;
-        Ok(Self { seed, totals, changes, written, installed, failed_writes, faults, points })
+        Ok(Self {
+            seed,
+            totals,
+            shard_grants,
+            ordered_deliveries,
+            changes,
+            written,
+            installed,
+            failed_writes,
+            faults,
+            points,
+        })
     }
 }
 
@@ -120,6 +151,8 @@ mod tests {
                 due_times: 60,
                 closest_ms: 17,
             },
+            shard_grants: 55,
+            ordered_deliveries: 44,
             changes: 14,
             written: 20,
             installed: 1,
