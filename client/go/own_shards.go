@@ -15,6 +15,8 @@ const (
 	shardsMax = 4096
 	// rerunPause is how long a shard's work pauses after it has ended by itself.
 	rerunPause = time.Second
+	// earlierRunTimeout is how long a run waits for the shard's earlier one. It equals the default release timeout.
+	earlierRunTimeout = 5 * time.Second
 )
 
 // ShardOptions holds the options of [Group.OwnShards].
@@ -35,8 +37,11 @@ type ShardOptions struct {
 //
 // If the member is asked to release a shard, loses it or cannot confirm it, work's context is cancelled with the cause
 // [ErrOwnershipEnded]. The shard is released after work has returned, or at the group's release timeout. So work can
-// write a last checkpoint, with [context.WithoutCancel]. Two runs for one shard never overlap within this call. Work
-// that returns or panics while the shard is owned runs again after a second. Errors are logged with [slog.Default].
+// write a last checkpoint, with [context.WithoutCancel]. Work that returns or panics while the shard is owned runs again
+// after a second. Errors are logged with [slog.Default].
+//
+// A run waits up to 5 s for the shard's earlier one to return. It then starts beside it, as in another process, and
+// always with a higher token: a shard whose token is unchanged is released first.
 //
 // When ctx ends, OwnShards cancels all work, hands each shard over as its work returns, leaves, and returns nil. Like
 // [Group.Lead], it joins again whenever the membership ends, and fails only if no retry can help.
@@ -57,7 +62,7 @@ func (g *Group) OwnShards(
 
 	runner := &shardRunner{
 		group: g, count: count, options: options, work: work,
-		values: context.WithoutCancel(ctx), latest: map[int]<-chan struct{}{},
+		values: context.WithoutCancel(ctx), latest: map[int]*shardRun{},
 	}
 	defer runner.runs.Wait()
 	for running.Err() == nil {
@@ -97,9 +102,8 @@ type shardRunner struct {
 	work    func(context.Context, *Shard) error
 	values  context.Context // has the caller's values, and never ends
 	runs    waitGroup
-	// latest is closed when the shard's latest run, and so every earlier one, has returned. The mutex of the present
-	// membership guards it.
-	latest map[int]<-chan struct{}
+	// latest has each shard's last run that has started. The mutex of the present membership guards it.
+	latest map[int]*shardRun
 }
 
 // ownAsNewMember owns shards until the membership or the context ends. It fails only before it has begun to.
@@ -166,24 +170,24 @@ func (r *shardRunner) take(ctx context.Context, member *Member, most int, delay 
 
 // shardRun is a shard's work and handlers during one unbroken period of validity.
 type shardRun struct {
+	shard         *Shard
 	held, working context.Context // of the handlers, and of the work
 	abort, stop   context.CancelCauseFunc
-	started       chan struct{} // closed once the shard's earlier runs have returned
+	started       chan struct{} // closed after the wait for the shard's earlier run
 	returned      chan struct{}
 	handlers      waitGroup
 }
 
 func (r *shardRunner) start(shard *Shard) *shardRun {
-	run := &shardRun{started: make(chan struct{}), returned: make(chan struct{})}
+	run := &shardRun{shard: shard, started: make(chan struct{}), returned: make(chan struct{})}
 	run.held, run.abort = context.WithCancelCause(r.values)
 	run.working, run.stop = context.WithCancelCause(run.held)
 	earlier := r.latest[shard.index]
-	r.latest[shard.index] = run.returned
 
 	r.runs.Go(func() {
 		defer close(run.returned)
-		if earlier != nil {
-			<-earlier
+		if !r.takeTurn(run, earlier) {
+			return
 		}
 		close(run.started)
 
@@ -195,6 +199,33 @@ func (r *shardRunner) start(shard *Shard) *shardRun {
 		run.handlers.Wait()
 	})
 	return run
+}
+
+// takeTurn waits for the shard's earlier run, if any, and reports whether this one may start.
+func (r *shardRunner) takeTurn(run, earlier *shardRun) bool {
+	shard, isHung := run.shard, false
+	if earlier != nil {
+		select {
+		case <-earlier.returned:
+		case <-run.working.Done():
+		case <-time.After(earlierRunTimeout):
+			isHung = true
+			slog.WarnContext(run.working, "coterie: earlier shard work hangs", "group", r.group.name, "shard", shard.index)
+		}
+	}
+
+	shard.owned.mu.Lock()
+	defer shard.owned.mu.Unlock()
+	switch {
+	case run.working.Err() != nil:
+		return false
+	case isHung && earlier.shard == shard: // only a new token fences it
+		shard.owned.release(shard, now(), nil)
+		return false
+	default:
+		r.latest[shard.index] = run
+		return true
+	}
 }
 
 // call runs a function of the application, and logs its failure unless that is its cancellation.

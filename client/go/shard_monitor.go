@@ -154,7 +154,7 @@ func (o *ownedShards) apply(at instant, report *wire.OwnedShards) {
 			o.shards[index] = &Shard{owned: o, index: index, token: token}
 		}
 		if listed.Releasing {
-			o.release(o.shards[index], at.after(milliseconds(listed.ReleaseMs)))
+			o.release(o.shards[index], at.after(milliseconds(listed.ReleaseMs)), o.runner.latest[index])
 		}
 		o.start(o.shards[index])
 	}
@@ -233,7 +233,8 @@ func (o *ownedShards) forget(index int) {
 	}
 }
 
-func (o *ownedShards) release(shard *Shard, by instant) {
+// release stops the shard's work and releases it. It waits for the run after, if that belongs to this ownership.
+func (o *ownedShards) release(shard *Shard, by instant, after *shardRun) {
 	if shard.isReleasing {
 		return
 	}
@@ -244,17 +245,21 @@ func (o *ownedShards) release(shard *Shard, by instant) {
 	}
 
 	member.tasks.Go(func() {
-		if run != nil {
-			waitFor(member.lifetime, run.returned)
+		if after != nil && after.shard == shard {
+			waitFor(member.lifetime, after.returned)
 		}
 		o.mu.Lock()
 		shard.hasEnded = true
 		o.mu.Unlock()
 
-		// The sidecar completes a release whose call fails.
-		_, _ = group.client.groups.ReleaseShards(member.lifetime, &wire.ReleaseShardsRequest{
+		request := &wire.ReleaseShardsRequest{
 			Group: group.name, PartitionGroup: group.partitionGroup, Member: uint64(member.ID()),
 			Shards: []*wire.ShardToken{{Shard: uint32(shard.index), Token: uint64(shard.token)}},
+		}
+		// No timeout completes a release that the sidecar has not asked for.
+		_ = repeatUntilDecided(member.lifetime, func(ctx context.Context) error {
+			_, err := group.client.groups.ReleaseShards(ctx, request)
+			return err
 		})
 	})
 }

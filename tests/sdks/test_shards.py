@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import re
+import time
 import zlib
+from unittest.mock import ANY
 
 import pytest
 
@@ -16,6 +19,8 @@ pytestmark = pytest.mark.unreleased
 
 HOUR_MS = 3_600_000
 SHARDS_MAX = 4_096
+EARLIER_RUN_WAIT_MIN = 4.9
+"""Seconds: an SDK's 5, less the rounding of its timer."""
 
 
 @pytest.fixture
@@ -148,20 +153,53 @@ async def test_work_that_ends_fails_or_panics_runs_again_with_the_same_token(gro
     await group.driver.logged("the index is out of range")
 
 
-async def test_an_owner_joins_again_and_each_shard_waits_for_its_own_earlier_work(world: World, name: str) -> None:
-    client, proxy = await world.proxied()
-    owner = client.group(name).own_shards(2, lingers=True)
-    works = await started(owner, 2)
+async def test_a_shard_whose_earlier_work_hangs_runs_after_a_wait_and_with_a_higher_token(
+    world: World, group: Group, here: Client, name: str
+) -> None:
+    async def after_a_lost_membership() -> None:
+        client, proxy = await world.proxied()
+        owner = client.group(name).own_shards(1, lingers=True)
+        hung = await owner.next()
+        lost_at = time.monotonic()
+        proxy.reset()
+        await hung.cancelled()
 
-    proxy.reset()
-    for work in works:
-        await work.cancelled()
-        await client.group(name).shards()
-        assert not await work.is_held()
-        assert owner.unread() == []
-        await work.returns()
         again = await owner.next()
-        assert again["index"] == work["index"] and again["token"] > work["token"]
+        assert time.monotonic() - lost_at >= EARLIER_RUN_WAIT_MIN
+        assert again["token"] > hung["token"]
+        assert await again.is_held() and not await hung.is_held()
+
+        # The hung work delays no release of the later ownership.
+        owner.cancel()
+        await again.cancelled()
+        await again.returns()
+        await until(lambda: group.owner("key"), Like(member=0))
+        await hung.returns()
+        assert await owner is None
+
+    async def after_a_lapse_that_keeps_the_token() -> None:
+        client, proxy = await world.proxied()
+        owner = client.group(f"{name}-lapsed").own_shards(1, lingers=True)
+        hung = await owner.next()
+        proxy.hold_all()
+        await hung.cancelled()
+        restored_at = time.monotonic()
+        proxy.restore()
+
+        watch = here.group(f"{name}-lapsed").watch_shards()
+        while not any(listed["token"] > hung["token"] for listed in (await watch.next())["owners"]):
+            pass
+        assert time.monotonic() - restored_at >= EARLIER_RUN_WAIT_MIN
+        assert not await hung.is_held()
+        await hung.returns()
+        assert (await owner.next())["token"] > hung["token"]
+
+    # Together, their waits overlap.
+    await asyncio.gather(after_a_lost_membership(), after_a_lapse_that_keeps_the_token())
+    await group.driver.logged("earlier shard work hangs")
+    uncoloured = re.sub(r"\x1b\[\d+m", "", group.driver.log)
+    warnings = [line for line in uncoloured.splitlines() if "earlier shard work hangs" in line]
+    assert any(name in line and "shard=0" in line for line in warnings)
 
 
 async def test_an_evicted_owner_releases_first_and_joins_again(group: Group) -> None:
@@ -184,6 +222,29 @@ async def test_the_shards_of_a_crashed_owner_move_without_the_delay(world: World
     await crashing.driver.kill()
     for work, moved in zip(works, await started(successor, 2), strict=True):
         assert moved["token"] > work["token"]
+
+
+async def test_a_frozen_owner_loses_its_shard_to_an_idle_member_and_joins_again(
+    world: World, group: Group, name: str, kind: str
+) -> None:
+    if kind == "members":
+        pytest.skip("it takes 20 s, and both kinds of sidecar run the same code")
+    frozen = await world.spawn()
+    owner = frozen.group(name).own_shards(1)
+    work = await owner.next()
+    idle = group.own_shards(1)
+    _, successor = await until(group.member_ids, [ANY, ANY])
+
+    frozen.driver.pause()
+    moved = await idle.next()
+    assert await group.member_ids() == [successor], "a member without shards keeps asking"
+
+    is_held = work.is_held()
+    frozen.driver.resume()
+    assert not await is_held
+    await work.cancelled()
+    await idle.cancel()
+    assert (await owner.next())["token"] > moved["token"] > work["token"]
 
 
 async def test_a_cut_off_owner_stops_by_its_own_clock_and_resumes_with_the_same_token(world: World, name: str) -> None:

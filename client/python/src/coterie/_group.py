@@ -178,8 +178,10 @@ class Group(Handle):
 
         The work is cancelled if the member is asked to release the shard, loses it or cannot confirm it. The shard is
         released after the work has returned, or at the group's release timeout. So a `finally` block can write a last
-        checkpoint. Two runs for one shard never overlap within this call. Work that ends while the shard is owned runs
-        again after a second, and its exception is logged.
+        checkpoint. Work that ends while the shard is owned runs again after a second, and its exception is logged.
+
+        A run waits up to 5 s for the shard's earlier one to return. It then starts beside it, as in another process,
+        and always with a higher token: a shard whose token is unchanged is released first.
 
         Cancel this call to stop: it cancels all work, hands each shard over as its work returns, and leaves. Like
         `lead`, it joins again whenever the membership ends, and fails only if no retry can help.

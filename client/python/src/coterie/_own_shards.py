@@ -14,10 +14,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coterie._clock import now
@@ -25,7 +25,7 @@ from coterie._error import Error
 from coterie._map import Fence
 from coterie._member import CALL_TIMEOUT, RETRY_DELAY, Member, confirmation_interval, pause_after_failed_join
 from coterie._message import Message, Receiver
-from coterie._shard_run import Shard, ShardHandler, ShardRun, ShardWork, Tasks, all_done, spawn
+from coterie._shard_run import Shard, ShardHandler, ShardRun, ShardRuns, ShardWork, Tasks, all_done, spawn
 from coterie._types import milliseconds
 from coterie.v1 import coterie_pb2 as v1
 
@@ -49,8 +49,7 @@ class ShardRunner:
     rebalance_delay: float | None
     metadata: Mapping[str, str] | None
     receivers: Mapping[str, ShardHandler]
-    tasks: defaultdict[int, Tasks] = field(default_factory=lambda: defaultdict(set))
-    """The unfinished work and handlers, by shard."""
+    runs: ShardRuns = field(default_factory=ShardRuns)
 
     def __post_init__(self) -> None:
         if not isinstance(self.count, int) or not 1 <= self.count <= SHARDS_MAX:
@@ -75,7 +74,15 @@ class ShardRunner:
             await self.returned()
 
     async def returned(self) -> None:
-        await all_done([task for tasks in self.tasks.values() for task in tasks])
+        await all_done(self.runs.tasks)
+
+
+async def _until_accepted(call: Callable[[], Awaitable[object]]) -> None:
+    while True:
+        with suppress(Error):
+            await call()
+            return
+        await asyncio.sleep(RETRY_DELAY)
 
 
 class _OwnedShards:
@@ -134,7 +141,7 @@ class _OwnedShards:
 
         Without a quorum it cannot, and the end of the membership frees them all.
         """
-        asking = spawn(self._background, self._take_none())
+        asking = spawn(self._background, _until_accepted(partial(self._take, 0, None)))
         self._is_stopping = True
         for run in self._runs.values():
             run.stop()
@@ -142,12 +149,6 @@ class _OwnedShards:
 
         # Until the sidecar has asked, it delivers messages, which must return to their senders.
         await asyncio.wait((asking,), timeout=CALL_TIMEOUT)
-
-    async def _take_none(self) -> None:
-        while True:
-            with suppress(Error):
-                return await self._take(0, None)
-            await asyncio.sleep(RETRY_DELAY)
 
     async def _end(self) -> None:
         for index in tuple(self._shards):
@@ -196,7 +197,7 @@ class _OwnedShards:
                 fence = Fence(**self._group_fields, shard=index, token=listed.token)
                 shard = self._shards[index] = Shard(index, self._runner.count, fence, self._is_valid)
             if listed.releasing and index not in self._releasing:
-                self._release(shard, sent_at + listed.release_ms / 1_000)
+                self._release(shard, sent_at + listed.release_ms / 1_000, self._runner.runs.tasks_of(shard))
             self._start(shard)
 
         self._valid_until = sent_at + report.valid_ms / 1_000
@@ -223,7 +224,8 @@ class _OwnedShards:
     def _start(self, shard: Shard) -> None:
         index = shard.index
         if not (self._is_paused or self._is_stopping or index in self._releasing or index in self._runs):
-            self._runs[index] = ShardRun(shard, self._runner.work, self._runner.tasks[index])
+            release = partial(self._release, shard, by=-math.inf, after=set())
+            self._runs[index] = ShardRun(shard, self._runner.work, self._runner.runs, release)
 
     def _forget(self, index: int) -> None:
         self._releasing.discard(index)
@@ -232,12 +234,12 @@ class _OwnedShards:
         if run := self._runs.pop(index, None):
             run.abort()
 
-    def _release(self, shard: Shard, by: float) -> None:
+    def _release(self, shard: Shard, by: float, after: Tasks) -> None:
         self._releasing.add(shard.index)
         shard._ends_at = by
         if run := self._runs.get(shard.index):
             run.stop()
-        spawn(self._background, self._release_after(set(self._runner.tasks[shard.index]), shard))
+        spawn(self._background, self._release_after(after, shard))
 
     async def _release_after(self, tasks: Tasks, shard: Shard) -> None:
         await all_done(tasks)
@@ -245,9 +247,9 @@ class _OwnedShards:
 
         released = [v1.ShardToken(shard=shard.index, token=shard.token)]
         message = v1.ReleaseShardsRequest(**self._group_fields, member=self._member.id, shards=released)
-        # The sidecar completes a release whose call fails.
-        with suppress(Error):
-            await self._connection.write("Groups/ReleaseShards", message, v1.ReleaseShardsResponse)
+        send = partial(self._connection.write, "Groups/ReleaseShards", message, v1.ReleaseShardsResponse)
+        # No timeout completes a release that the sidecar has not asked for.
+        await _until_accepted(send)
 
     async def _receive(self, receiver: Receiver, handler: ShardHandler) -> None:
         # A registered receiver fails only with its client.

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable, Collection, Coroutine
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -18,6 +19,8 @@ from coterie._types import Token
 
 RERUN_PAUSE = 1.0
 """Seconds that a shard's work pauses after it has ended by itself."""
+EARLIER_RUN_TIMEOUT = 5.0
+"""Seconds that a run waits for the shard's earlier one. It equals the default release timeout."""
 
 log = logging.getLogger("coterie")
 
@@ -76,17 +79,34 @@ async def all_done(tasks: Collection[asyncio.Task[None]]) -> None:
         await asyncio.wait(tasks)
 
 
+@dataclass
+class ShardRuns:
+    """The runs of one call of `Group.own_shards`, over all its memberships."""
+
+    tasks: Tasks = field(default_factory=set)
+    """All unfinished work and handlers."""
+    latest: dict[int, ShardRun] = field(default_factory=dict)
+    """Each shard's last run that has started."""
+
+    def tasks_of(self, shard: Shard) -> Tasks:
+        """Returns the unfinished work and handlers of one ownership."""
+        run = self.latest.get(shard.index)
+        return set(run.tasks) if run and run.shard is shard else set()
+
+
 class ShardRun:
     """A shard's work and handlers during one unbroken period of validity.
 
-    `tasks` has the unfinished tasks of all runs for the shard's index, also those of earlier memberships.
+    It calls `release` instead of the work if an earlier run with the same token hangs: only a new token fences that.
     """
 
-    def __init__(self, shard: Shard, work: ShardWork, tasks: Tasks) -> None:
+    def __init__(self, shard: Shard, work: ShardWork, runs: ShardRuns, release: Callable[[], None]) -> None:
         self.shard = shard
-        self._tasks = tasks
+        self.tasks: Tasks = set()
+        self._runs = runs
+        self._release = release
         self._started_or_stopped = asyncio.Event()
-        self._working = spawn(tasks, self._repeat(work, set(tasks)))
+        self._working = self._spawn(self._repeat(work))
 
     def is_working(self) -> bool:
         return not self._working.cancelling()
@@ -100,19 +120,41 @@ class ShardRun:
     def abort(self) -> None:
         """Cancels the work and the handlers."""
         self.stop()
-        for task in self._tasks:
+        for task in self.tasks:
             if not task.cancelling():
                 task.cancel()
 
     async def deliver(self, message: Message, handler: ShardHandler) -> bool:
-        """Starts a handler after the earlier runs have returned. Returns false if this run has stopped by then."""
+        """Starts a handler after the wait for the earlier run. Returns false if this run has stopped by then."""
         await self._started_or_stopped.wait()
         if accepts := self.is_working() and self.shard.is_held():
-            spawn(self._tasks, self._call("handler", partial(handler, self.shard, message)))
+            self._spawn(self._call("handler", partial(handler, self.shard, message)))
         return accepts
 
-    async def _repeat(self, work: ShardWork, earlier: Tasks) -> None:
-        await all_done(earlier)
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = spawn(self._runs.tasks, work)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+        return task
+
+    async def _take_turn(self) -> bool:
+        """Waits for the shard's earlier run, and returns whether this one may start."""
+        shard = self.shard
+        earlier = self._runs.latest.get(shard.index)
+        if earlier and earlier.tasks:
+            _, hung = await asyncio.wait(earlier.tasks, timeout=EARLIER_RUN_TIMEOUT)
+            if hung:
+                log.warning("earlier shard work hangs group=%s shard=%d", shard.fence().group, shard.index)
+                if earlier.shard is shard:
+                    return False
+
+        self._runs.latest[shard.index] = self
+        return True
+
+    async def _repeat(self, work: ShardWork) -> None:
+        if not await self._take_turn():
+            self._release()
+            return
         self._started_or_stopped.set()
 
         while True:

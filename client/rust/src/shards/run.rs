@@ -1,14 +1,15 @@
 //! The task of one shard: runs its work and its message handlers, and then releases it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::mpsc;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::shard::Shard;
@@ -17,10 +18,13 @@ use crate::error::panic_message;
 use crate::group::Group;
 use crate::message::Message;
 use crate::operations::OperationClass;
+use crate::types::Token;
 use crate::worker::handler::HandlerError;
 
 /// The pause before work that has ended is run again.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// How long a run waits for the shard's earlier one. It equals the default release timeout.
+const EARLIER_RUN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many messages wait for a shard's task, which an earlier run that hangs can delay. Their senders retry further ones.
 const INBOX_MAX: usize = 1_024;
 
@@ -35,13 +39,19 @@ pub(super) struct Delivery {
     pub(super) handler: MessageHandler,
 }
 
+#[derive(Clone)]
+struct StartedRun {
+    token: Token,
+    returned: CancellationToken,
+}
+
 /// Starts the tasks of a worker's shards. It outlives the memberships, as a run can.
 pub(super) struct ShardRunner {
     group: Group,
     work: Work,
     report: Option<Report>,
-    /// For each shard, the lock that keeps its runs from overlapping.
-    turns: Vec<Mutex<()>>,
+    /// Each shard's last run that has started.
+    latest: Vec<Mutex<Option<StartedRun>>>,
     runs: TaskTracker,
 }
 
@@ -50,7 +60,7 @@ impl ShardRunner {
         let runs = TaskTracker::new();
         // A closed tracker still takes tasks, and its `wait` returns whenever it is empty.
         runs.close();
-        Self { group, work, report, turns: (0..count).map(|_| Mutex::new(())).collect(), runs }
+        Self { group, work, report, latest: (0..count).map(|_| Mutex::new(None)).collect(), runs }
     }
 
     /// Starts the task of a shard, and returns its inbox.
@@ -74,7 +84,7 @@ impl ShardRunner {
     }
 
     async fn run(self: Arc<Self>, shard: Shard, mut inbox: mpsc::Receiver<Delivery>) {
-        let turn = shard.while_held(self.turns[shard.index() as usize].lock()).await;
+        let turn = self.take_turn(&shard).await;
 
         let tasks = TaskTracker::new();
         if turn.is_some() {
@@ -100,6 +110,30 @@ impl ShardRunner {
             shard.end();
             tokio::spawn(release(shard));
         }
+    }
+
+    /// Waits for the shard's earlier run. If this one may start, returns the guard for which the next one waits.
+    async fn take_turn(&self, shard: &Shard) -> Option<DropGuard> {
+        let lock = || self.latest[shard.index() as usize].lock().expect("nothing panics under this lock");
+        let earlier = lock().clone();
+        if let Some(earlier) = earlier {
+            let waiting = tokio::time::timeout(EARLIER_RUN_TIMEOUT, earlier.returned.cancelled());
+            if shard.while_held(waiting).await?.is_err() {
+                self.report(Some(shard), &"an earlier run blocks its thread".into(), "earlier shard work hangs");
+                // Only a new token fences it, so the shard must be released.
+                if earlier.token == shard.token() {
+                    return None;
+                }
+            }
+        }
+
+        // The check is under the lock, so that a run that has ended cannot replace its successor.
+        let mut latest = lock();
+        shard.is_held().then(|| {
+            let returned = CancellationToken::new();
+            *latest = Some(StartedRun { token: shard.token(), returned: returned.clone() });
+            returned.drop_guard()
+        })
     }
 
     async fn repeat_work(self: Arc<Self>, shard: Shard) {

@@ -23,6 +23,7 @@ const SHARDS_MAX: u32 = 4_096;
 /// | event | the work |
 /// |---|---|
 /// | the shard is granted | starts as a Tokio task, after any earlier run for that shard has ended |
+/// | the earlier run blocks its thread for 5 s more | starts beside it, always with a higher token: a shard whose token is unchanged is released first |
 /// | the shard is asked for, or the worker stops | sees [`Shard::cancelled`]. It can make a last fenced write, and must return. The shard then moves. |
 /// | the shard is lost, the sidecar does not confirm it in time, or the group's release timeout passes | is dropped |
 /// | the work returns, fails or panics without being cancelled | starts again after a second |

@@ -168,6 +168,9 @@ export class Group extends Handle {
    *
    * A shard is released only after its work and handlers have settled. Work that ends early runs again after a second.
    * The call waits and joins again as {@link lead} does. When the signal is aborted, it hands the shards over and resolves.
+   *
+   * A run waits up to 5 s for the shard's earlier one to settle. It then starts beside it, as in another process,
+   * and always with a higher token: a shard whose token is unchanged is released first.
    */
   async ownShards(count: number, work: ShardWork, options: ShardOptions = {}): Promise<void> {
     const worker = new ShardWorker(this, count, work, options);

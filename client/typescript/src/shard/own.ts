@@ -40,8 +40,9 @@ export interface ShardOptions
 
 /** @internal One call of `ownShards`. It outlasts its memberships, as their work may. */
 export class ShardWorker {
-  /** The end of each shard's latest run. */
-  readonly lastRuns = new Map<number, Promise<void>>();
+  /** Each shard's last run that has started. */
+  readonly lastRuns = new Map<number, ShardRun>();
+  readonly #unsettled = new Set<Promise<void>>();
 
   constructor(
     readonly group: Group,
@@ -70,8 +71,15 @@ export class ShardWorker {
     }
   }
 
+  start(grant: Grant, validity: Validity, release: () => void): ShardRun {
+    const run = new ShardRun(this, grant, validity, release);
+    this.#unsettled.add(run.settled);
+    void run.settled.then(() => this.#unsettled.delete(run.settled));
+    return run;
+  }
+
   async settled(): Promise<void> {
-    await Promise.all(this.lastRuns.values());
+    await Promise.all(this.#unsettled);
   }
 }
 
@@ -134,7 +142,7 @@ class OwnedShards {
 
   /** The sidecar asks for each shard, so that slow work delays no other. Without a quorum, the leave frees them all. */
   async #drain(): Promise<void> {
-    const asking = this.#takeNone();
+    const asking = this.#untilAccepted((signal) => this.#take({ maxShards: 0 }, signal));
     const reason = notOwner("its owner stops");
     for (const { run } of this.#grants.values()) run?.working.abort(reason);
     await this.worker.settled();
@@ -143,10 +151,10 @@ class OwnedShards {
     await settledWithin(UPKEEP_TIMEOUT_MS, asking);
   }
 
-  async #takeNone(): Promise<void> {
+  async #untilAccepted(call: (signal: AbortSignal) => Promise<object>): Promise<void> {
     const { signal } = this.member;
     for (let attempt = 1; !signal.aborted; attempt++) {
-      if (await this.#take({ maxShards: 0 }, signal).catch(ignore)) return;
+      if (await call(signal).catch(ignore)) return;
       await outlasts(STREAM_BACKOFF.pauseMs(attempt), signal);
     }
   }
@@ -184,10 +192,8 @@ class OwnedShards {
     }
     if (!this.#validity.holds() || this.#active.signal.aborted) return;
 
-    const { lastRuns } = this.worker;
     for (const grant of startable.filter(({ releaseBy }) => !releaseBy)) {
-      grant.run = new ShardRun(this.worker, grant, this.#validity, lastRuns.get(grant.index));
-      lastRuns.set(grant.index, grant.run.settled);
+      grant.run = this.worker.start(grant, this.#validity, () => void this.#release(grant, new Deadline()));
     }
   }
 
@@ -199,10 +205,7 @@ class OwnedShards {
       this.#grants.set(index, grant);
     }
 
-    if (releasing && !grant.releaseBy) {
-      grant.releaseBy = sent.plus(releaseMs);
-      void this.#release(grant);
-    }
+    if (releasing && !grant.releaseBy) void this.#release(grant, sent.plus(releaseMs), this.worker.lastRuns.get(index));
     return grant;
   }
 
@@ -211,15 +214,18 @@ class OwnedShards {
     this.#grants.delete(index);
   }
 
-  async #release({ index, token, run }: Grant): Promise<void> {
+  /** Stops the work and releases the shard. It waits for the run `after`, if that belongs to this grant. */
+  async #release(grant: Grant, by: Deadline, after?: ShardRun): Promise<void> {
+    const { index, token, run } = grant;
+    grant.releaseBy = by;
     const reason = notOwner("its owner was asked to release it");
     run?.working.abort(reason);
-    await this.worker.lastRuns.get(index);
+    if (after?.grant === grant) await after.settled;
     run?.held.abort(reason);
 
-    // The sidecar completes a release whose call fails.
+    // No timeout completes a release that the sidecar has not asked for.
     const request = { ...this.#address, shards: [{ shard: index, token }] };
-    await this.#connection.write(Groups.ReleaseShards, request, { signal: this.member.signal }).catch(ignore);
+    await this.#untilAccepted((signal) => this.#connection.write(Groups.ReleaseShards, request, { signal }));
   }
 
   async #register(name: string, handler: ShardHandler): Promise<void> {

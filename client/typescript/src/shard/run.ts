@@ -9,6 +9,8 @@ import { shardOf } from "./owners";
 
 /** How long a shard's work pauses after it has ended by itself. */
 const RERUN_PAUSE_MS = 1_000;
+/** How long a run waits for the shard's earlier one. It equals the default release timeout. */
+const EARLIER_RUN_TIMEOUT_MS = 5_000;
 
 /** One ownership of a shard. */
 export interface Shard {
@@ -49,19 +51,20 @@ export class ShardRun {
   readonly held: Scope;
   /** Also ends at a stop, and when the member is asked to release. */
   readonly working: Scope;
-  /** Resolves when this run and all earlier ones for the shard have ended. */
+  /** Resolves when the work and the handlers have ended. */
   readonly settled: Promise<void>;
   readonly #group: Group;
   readonly #shard: Shard;
-  /** Is aborted when the earlier runs have ended, or this one has stopped. */
+  /** Is aborted after the wait for the earlier run, or when this one has stopped. */
   readonly #waiting: Scope;
   readonly #handlers = new Set<Promise<void>>();
 
+  /** Calls `release` instead of the work if an earlier run with the same token hangs: only a new token fences that. */
   constructor(
-    { group, count, work }: { group: Group; count: number; work: ShardWork },
-    grant: Grant,
+    { group, count, work, lastRuns }: { group: Group; count: number; work: ShardWork; lastRuns: Map<number, ShardRun> },
+    readonly grant: Grant,
     validity: Validity,
-    earlier: Promise<void> | undefined,
+    private readonly release: () => void,
   ) {
     this.#group = group;
     this.held = new Scope(validity.signal);
@@ -82,10 +85,10 @@ export class ShardRun {
       contains: (key) => shardOf(key, count) === index,
       isHeld: () => !this.held.signal.aborted,
     };
-    this.settled = this.#repeat(work, earlier);
+    this.settled = this.#repeat(work, lastRuns);
   }
 
-  /** Starts a handler after the earlier runs have ended. Returns false if this one has stopped by then. */
+  /** Starts a handler after the wait for the earlier run. Returns false if this one has stopped by then. */
   async deliver(message: Message, handler: ShardHandler): Promise<boolean> {
     await outlasts(Infinity, this.#waiting.signal);
     if (this.working.signal.aborted) return false;
@@ -98,8 +101,21 @@ export class ShardRun {
     return true;
   }
 
-  async #repeat(work: ShardWork, earlier: Promise<void> | undefined): Promise<void> {
-    await earlier;
+  /** Waits for the shard's earlier run, and stops this one if it must not start. */
+  async #waitFor(earlier: ShardRun | undefined): Promise<void> {
+    if (!earlier) return;
+    const waiting = new Scope(this.working.signal);
+    void earlier.settled.then(() => waiting.abort());
+    await outlasts(EARLIER_RUN_TIMEOUT_MS, waiting.signal);
+    if (this.working.signal.aborted || waiting.signal.aborted) return;
+
+    this.#group.connection.warn(`earlier shard work hangs group=${this.#group.name} shard=${this.grant.index}`);
+    if (earlier.grant === this.grant) this.release();
+  }
+
+  async #repeat(work: ShardWork, lastRuns: Map<number, ShardRun>): Promise<void> {
+    await this.#waitFor(lastRuns.get(this.grant.index));
+    if (!this.working.signal.aborted) lastRuns.set(this.grant.index, this);
     this.#waiting.abort();
 
     while (!this.working.signal.aborted) {

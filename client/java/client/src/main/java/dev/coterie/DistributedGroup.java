@@ -135,6 +135,9 @@ public final class DistributedGroup {
    * handlers have returned. Work that ends early runs again after a second. The worker waits for a missing sidecar or
    * quorum, and joins again after a loss.
    *
+   * <p>A run waits up to 5 s for the shard's earlier one to return. It then starts beside it, as in another process,
+   * and always with a higher token: a shard whose token is unchanged is released first.
+   *
    * @param count the group's number of shards, 1 to 4,096, which the first member fixes
    */
   public ShardWorker ownShards(int count, ShardWork work) {

@@ -127,8 +127,7 @@ final class OwnedShards {
     }
 
     if (listed.getReleasing() && shard.releaseBy == null) {
-      shard.releaseBy = sent.plus(listed.getReleaseMs());
-      release(shard);
+      release(shard, sent.plus(listed.getReleaseMs()), runs.returned(shard));
     }
     return shard;
   }
@@ -153,7 +152,7 @@ final class OwnedShards {
 
   private void start(Shard shard) {
     if (!isPaused && !isStopping && shard.releaseBy == null && !running.containsKey(shard.index())) {
-      running.put(shard.index(), runs.start(shard));
+      running.put(shard.index(), runs.start(shard, () -> release(shard, Deadline.now(), Futures.done())));
     }
   }
 
@@ -162,15 +161,18 @@ final class OwnedShards {
     Optional.ofNullable(running.remove(index)).ifPresent(ShardRuns.Run::abort);
   }
 
-  private void release(Shard shard) {
+  private void release(Shard shard, Deadline by, CompletableFuture<Void> after) {
+    shard.releaseBy = by;
     Optional.ofNullable(running.get(shard.index())).ifPresent(ShardRuns.Run::stop);
     var request = Wire.ReleaseShardsRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
         .setMember(member.id()).addShards(Wire.ShardToken.newBuilder().setShard(shard.index()).setToken(shard.token()));
 
-    runs.returned(shard.index()).thenRun(() -> {
+    after.thenRun(() -> {
       if (!shard.hasEnded) {
         shard.hasEnded = true;
-        caller.call(new Scope(), Route.RELEASE_SHARDS, request); // The sidecar completes a release whose call fails.
+        // No timeout completes a release that the sidecar has not asked for.
+        caller.loop.repeat(untilEnd, Errors::isTemporary,
+            () -> caller.call(new Scope(), Route.RELEASE_SHARDS, request));
       }
     });
   }

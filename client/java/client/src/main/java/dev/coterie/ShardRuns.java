@@ -12,6 +12,8 @@ final class ShardRuns {
   static final int SHARDS_MAX = 4_096;
   /** How long a shard's work pauses after it has ended by itself. */
   private static final long RERUN_PAUSE_MS = 1_000;
+  /** How long a run waits for the shard's earlier one. It equals the default release timeout. */
+  private static final long EARLIER_RUN_TIMEOUT_MS = 5_000;
 
   final DistributedGroup group;
   final int count;
@@ -20,7 +22,9 @@ final class ShardRuns {
   private final IoLoop loop;
   /** Creates the threads. Thousands at once would keep the I/O thread from confirming their shards. */
   private final Inbox launcher;
-  private final Map<Integer, CompletableFuture<Void>> lastReturns = new HashMap<>();
+  /** Each shard's last run that has started. */
+  private final Map<Integer, Run> latest = new HashMap<>();
+  private final Set<Run> unfinished = new HashSet<>();
 
   ShardRuns(DistributedGroup group, int count, ShardOptions options, ShardWork work) {
     this.group = group;
@@ -31,22 +35,43 @@ final class ShardRuns {
     launcher = new Inbox(loop);
   }
 
-  /** Starts the work as soon as the shard's earlier runs have returned. */
-  Run start(Shard shard) {
+  /**
+   * Starts the work after a wait for the shard's earlier run.
+   *
+   * @param release is called instead if that run hangs and has the same token: only a new token fences it
+   */
+  Run start(Shard shard, Runnable release) {
     var run = new Run(shard);
-    CompletableFuture<Void> earlier = returned(shard.index());
-    lastReturns.put(shard.index(), CompletableFuture.allOf(earlier, run.returned));
-    earlier.thenRun(run::work);
+    Run earlier = latest.get(shard.index());
+    if (earlier == null || earlier.returned.isDone()) {
+      run.begin();
+      return run;
+    }
+
+    CompletableFuture<Void> waited = loop.delay(run.untilStop, EARLIER_RUN_TIMEOUT_MS);
+    earlier.returned.thenRun(() -> waited.complete(null));
+    waited.thenRun(() -> {
+      boolean isHung = !earlier.returned.isDone();
+      if (isHung) {
+        loop.warn("earlier shard work hangs group=" + group.name() + " shard=" + shard.index(), null);
+      }
+      if (isHung && earlier.shard == shard) {
+        release.run();
+      } else {
+        run.begin();
+      }
+    });
     return run;
   }
 
-  /** Completes when all runs so far for this shard have stopped and returned. */
-  CompletableFuture<Void> returned(int index) {
-    return lastReturns.getOrDefault(index, Futures.done());
+  /** Completes when the work and the handlers of this ownership have stopped and returned. */
+  CompletableFuture<Void> returned(Shard shard) {
+    Run run = latest.get(shard.index());
+    return run != null && run.shard == shard ? run.returned : Futures.done();
   }
 
   CompletableFuture<Void> allReturned() {
-    return CompletableFuture.allOf(lastReturns.values().toArray(CompletableFuture<?>[]::new));
+    return CompletableFuture.allOf(unfinished.stream().map(run -> run.returned).toArray(CompletableFuture<?>[]::new));
   }
 
   /** A shard's work and handlers during one unbroken period of validity. */
@@ -78,7 +103,7 @@ final class ShardRuns {
       stop();
     }
 
-    /** Runs a handler after the earlier runs have returned, and completes with whether it was called. */
+    /** Runs a handler after the wait for the earlier run, and completes with whether it was called. */
     CompletableFuture<Boolean> deliver(ShardWork handler) {
       return startedOrStopped.thenCompose(ignored -> {
         if (untilStop.isCancelled()) {
@@ -87,6 +112,12 @@ final class ShardRuns {
         InterruptibleWork<Boolean> thread = launch("handler", handler);
         return thread.result.exceptionally(error -> error != thread.interruption());
       });
+    }
+
+    private void begin() {
+      latest.put(shard.index(), this);
+      unfinished.add(this);
+      work();
     }
 
     private void work() {
@@ -127,6 +158,7 @@ final class ShardRuns {
 
     private void reportIfReturned() {
       if (untilStop.isCancelled() && threads.isEmpty()) {
+        unfinished.remove(this);
         returned.complete(null);
       }
     }
