@@ -10,6 +10,7 @@ use tokio::sync::{Notify, SetOnce, watch};
 
 use super::reflector::GroupReflector;
 use super::shard_ledger::{OwnedShards, ShardLedger, ShardValidity};
+use super::shard_watchdog::ShardWatchdog;
 use super::state::{MembershipControl, SelfState, SessionLimits, decide};
 use crate::applications::sessions::claim::wait_out;
 use crate::applications::sessions::{HeldClaim, Session, SessionStatus};
@@ -84,6 +85,7 @@ pub(super) struct MemberShards {
     pub(super) count: OnceLock<u32>,
     /// The result of the last command of releases. Thousands of calls may wait for it, and no other change wakes them.
     pub(super) commits: watch::Sender<Result<(), Rejection>>,
+    pub(super) watchdog: ShardWatchdog,
 }
 
 impl MemberShards {
@@ -91,7 +93,7 @@ impl MemberShards {
         // Random, so that the cursor of an earlier member gets all shards. Small enough for a number of JavaScript.
         let first_cursor = (env.random.next_u64() >> 12) + 1;
         let ledger = watch::Sender::new(ShardLedger::new(member, first_cursor));
-        Self { ledger, count: OnceLock::new(), commits: watch::Sender::new(Ok(())) }
+        Self { ledger, count: OnceLock::new(), commits: watch::Sender::new(Ok(())), watchdog: ShardWatchdog::default() }
     }
 
     /// Waits until all releases so far are committed, or the partition refuses one.

@@ -18,6 +18,7 @@
 //! promised past the session's deadline, whatever the watch shows.
 //!
 //! A member that takes `shards` also has a `shard_ledger`, which decides what is promised of them, and a `shard_keeper`.
+//! If a stream holds it, it also leaves when its `shard_watchdog` finds the application silent.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -46,6 +47,7 @@ mod reflector;
 mod release;
 mod shard_keeper;
 mod shard_ledger;
+mod shard_watchdog;
 mod shards;
 pub mod state;
 #[cfg(test)]

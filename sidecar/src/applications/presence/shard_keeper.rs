@@ -7,14 +7,15 @@
 use std::sync::atomic::Ordering;
 
 use coterie_core::command::{
-    Command, EventKind, GroupOp, Query, QueryResult, ShardOp, ShardSelection, ShardView, ShardsView, WatchScope,
+    Absence, Command, EventKind, GroupOp, Query, QueryResult, ShardOp, ShardSelection, ShardView, ShardsView,
+    WatchScope,
 };
 use coterie_core::limits::SHARDS_MAX;
 use coterie_core::{GroupName, MemberId, PartitionId, Rejection};
 use coterie_replication::ReadKind;
 
 use super::Presences;
-use super::membership::{MemberShards, Membership, sleep_until};
+use super::membership::{MemberShards, Membership, PresenceKind, sleep_until};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
 use crate::base::retry::Backoff;
@@ -60,7 +61,20 @@ impl ShardKeeper<'_> {
             () = self.follow() => {}
             () = self.time_out_releases() => {}
             () = self.commit_releases() => {}
+            // A lease or a probe notices a frozen application by itself.
+            () = self.leave_after_silence(), if self.membership.kind == PresenceKind::Stream => {}
         }
+    }
+
+    /// Ends the membership of an application that has stopped asking for its shards. Its calls are its lease.
+    async fn leave_after_silence(&self) {
+        let silent_ms = self.shards.watchdog.wait_for_silence(self.presences.0.sessions.ttl_ms()).await;
+        let (group, member) = (&self.membership.group, self.membership.id.0);
+        let shards = self.shards.ledger.borrow().owned_count();
+        tracing::warn!(%group, member, shards, silent_ms, "application stopped asking for its shards, leaving group");
+
+        self.membership.withdraw_and_wait().await;
+        self.presences.leave_until_done(self.membership, Some(Absence::LeaseExpired)).await;
     }
 
     /// Brings the ledger up to date without waiting for the watch.

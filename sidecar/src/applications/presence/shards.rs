@@ -82,6 +82,9 @@ impl Presences {
     /// `member_unknown`.
     pub fn own_shards(&self, address: &GroupAddress, member: MemberId, after: u64) -> Result<OwnedShards, Rejection> {
         let membership = self.find(address, member).ok_or_else(|| not_local(member, &address.1))?;
+        if let Some(shards) = membership.shards.get().filter(|shards| shards.count.get().is_some()) {
+            shards.watchdog.record_call();
+        }
         Ok(membership.promise_shards(after))
     }
 

@@ -277,6 +277,11 @@ impl Sessions {
         futures_util::future::join_all(closing).await;
     }
 
+    /// Returns the session timeout in milliseconds.
+    pub(crate) fn ttl_ms(&self) -> u64 {
+        self.parts.ttl_ms
+    }
+
     /// Returns the number of sessions.
     pub fn count(&self) -> usize {
         self.lock().sessions.len()

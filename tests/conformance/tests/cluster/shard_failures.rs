@@ -35,6 +35,9 @@ struct Pod<'a> {
     id: u64,
 }
 
+/// A shard, and until when its owner may work on it.
+type Promise = (v1::OwnedShard, Instant);
+
 impl ShardedGroup {
     async fn create(wire: &Grpc, count: u32, release_timeout_ms: u64) -> Self {
         let name = unique_name("shards");
@@ -53,6 +56,27 @@ impl ShardedGroup {
         let pod = Pod { group: self, wire: wire.clone(), id: joined.member.expect("a member").id };
         pod.take(max, Some(delay_ms)).await;
         pod
+    }
+
+    /// Starts the owner of the only shard, and its successor. Also returns the owner's promise.
+    ///
+    /// The owner's session is short, so a busy machine may suspend or end it. It then joins again, as an SDK does.
+    async fn owner_and_successor(&self, wire: &Grpc, other: &Grpc) -> (Pod<'_>, Pod<'_>, Promise) {
+        let new = self.pod_with(other, Some(0), 0).await;
+        let (old, promise) = eventually("the owner has a promise", || async {
+            let joined = wire.join(&self.name, JoinParams::lease(NEVER_MS)).await.map_err(|it| it.to_string())?;
+            let old = Pod { group: self, wire: wire.clone(), id: joined.member.expect("a member").id };
+            let taken = old.try_take(None, None).await;
+            match old.promise().await {
+                Some(promise) => Ok((old, promise)),
+                None => Err(format!("took: {taken:?}; left: {:?}", wire.leave(&self.name, old.id).await)),
+            }
+        })
+        .await;
+
+        new.take(None, None).await;
+        let latest = old.promise().await.unwrap_or(promise);
+        (old, new, latest)
     }
 
     async fn owners(&self) -> Vec<v1::ShardOwner> {
@@ -78,8 +102,12 @@ impl ShardedGroup {
 
 impl Pod<'_> {
     async fn take(&self, max: Option<u32>, delay_ms: Option<u64>) {
+        self.try_take(max, delay_ms).await.expect("take shards");
+    }
+
+    async fn try_take(&self, max: Option<u32>, delay_ms: Option<u64>) -> CallResult<()> {
         let params = ShardParams { count: self.group.count, max, delay_ms };
-        self.wire.take_shards(&self.group.name, self.id, params).await.expect("take shards");
+        self.wire.take_shards(&self.group.name, self.id, params).await
     }
 
     async fn owned(&self) -> CallResult<v1::OwnedShards> {
@@ -111,13 +139,13 @@ impl Pod<'_> {
         .await
     }
 
-    /// Returns until when the pod may work on its first shard, counted as an SDK does.
-    async fn promise(&self) -> Option<Instant> {
+    /// Returns the promise of the pod's first shard, counted as an SDK does.
+    async fn promise(&self) -> Option<Promise> {
         let asked = Instant::now();
         let owned = self.owned().await.ok()?;
         let shard = owned.shards.first()?;
         let valid_ms = if shard.releasing { owned.valid_ms.min(shard.release_ms) } else { owned.valid_ms };
-        (valid_ms > 0).then(|| asked + Duration::from_millis(valid_ms))
+        (valid_ms > 0).then(|| (*shard, asked + Duration::from_millis(valid_ms)))
     }
 
     async fn release(&self, shards: &[v1::OwnedShard]) {
@@ -187,11 +215,12 @@ async fn promises_of_a_shard_do_not_overlap_when_the_partition_changes_its_leade
     let other = grpc(&cluster, add_client(&cluster, "other", 30_000).await);
     let group = ShardedGroup::create(&other, 1, 0).await;
     let leader = partition_leader(&cluster, "group", &group.name, None).await;
-    let (old, new) = (group.pod(&one).await, group.pod(&other).await);
-    let before = old.owns(1).await[0];
-    let promised = old.promise().await.expect("a promise");
+    let (old, new, (before, promised)) = group.owner_and_successor(&one, &other).await;
 
-    old.take(Some(0), None).await;
+    // The promise also holds if the owner has just lost its session.
+    if let Err(failure) = old.try_take(Some(0), None).await {
+        assert_eq!(failure.code, "member_unknown", "{failure}");
+    }
     cluster.kill(leader).expect("kill");
     let after = new.owns(1).await[0];
     assert!(Instant::now() >= promised, "the shard was granted during the old promise");
@@ -206,9 +235,7 @@ fn the_promise_to_a_cut_off_owner_ends_before_its_shard_moves_and_is_not_renewed
         let client = add_client(&cluster, "one", SESSION_TIMEOUT_MS).await;
         let other = grpc(&cluster, add_client(&cluster, "other", 30_000).await);
         let group = ShardedGroup::create(&other, 1, NEVER_MS).await;
-        let (old, new) = (group.pod(&grpc(&cluster, client)).await, group.pod(&other).await);
-        let before = old.owns(1).await[0];
-        let promised = old.promise().await.expect("a promise");
+        let (old, new, (before, promised)) = group.owner_and_successor(&grpc(&cluster, client), &other).await;
 
         cluster.pause(client).expect("pause");
         let after = new.owns(1).await[0];
@@ -333,9 +360,8 @@ fn after_a_release_has_timed_out_a_late_write_is_fenced_and_a_late_release_frees
     run(async {
         let [a, b, c] = clients::<Grpc>().await;
         let group = ShardedGroup::create(&a, 1, 100).await;
-        let (old, new) = (group.pod(&b).await, group.pod(&c).await);
-        let first = old.owns(1).await;
-        let promised = old.promise().await.expect("a promise");
+        let (old, new, (shard, promised)) = group.owner_and_successor(&b, &c).await;
+        let first = [shard];
 
         old.take(Some(0), None).await;
         let second = new.owns(1).await;
@@ -366,6 +392,43 @@ fn all_moves_of_a_rebalance_run_side_by_side() {
         let asked = old.is_asked_for(HALF).await;
         futures_util::future::join_all(asked.chunks(32).rev().map(|shards| old.release(shards))).await;
         new.owns(HALF).await;
+    });
+}
+
+#[test]
+fn s179_a_frozen_application_loses_its_shards_although_its_stream_stays_open() {
+    const TIMEOUT_MS: u64 = 7_000;
+    run(async {
+        let cluster = start_cluster().await;
+        let client = add_client(&cluster, "one", TIMEOUT_MS).await;
+        let wire = grpc(&cluster, client);
+        let group = ShardedGroup::create(&wire, 4, NEVER_MS).await;
+        let join = async |max| {
+            let params = JoinParams::taking(ShardParams { count: 4, max: Some(max), delay_ms: Some(NEVER_MS) });
+            let stream = wire.join_stream(&group.name, params).await.expect("join");
+            (Pod { group: &group, wire: wire.clone(), id: stream.id() }, stream)
+        };
+
+        let leased = group.pod_with(&wire, Some(1), NEVER_MS).await;
+        leased.owns(1).await;
+        let (never_asking, _stream) = join(1).await;
+        let (frozen, _stream) = join(2).await;
+        let (healthy, _stream) = join(4).await;
+        healthy.owns(0).await;
+        let asked = Instant::now();
+        frozen.owns(2).await;
+
+        // The sidecar pushes each extension, until the membership ends.
+        let mut pushes = wire.watch_shards(&group.name, frozen.id).await.expect("watch");
+        while pushes.next().await.is_some() {
+            healthy.owned().await.expect("a member that asks stays");
+        }
+        assert!(asked.elapsed() >= Duration::from_millis(3 * TIMEOUT_MS));
+
+        healthy.owns(2).await;
+        leased.owns(1).await;
+        never_asking.owns(1).await;
+        assert_eq!(cluster.logs(client).matches("application stopped asking for its shards").count(), 1);
     });
 }
 

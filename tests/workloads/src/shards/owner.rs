@@ -28,6 +28,8 @@ const REBALANCE_DELAYS_MS: [u64; 2] = [0, 400];
 const MAXIMUMS: [Option<u32>; 5] = [None, None, None, Some(2), Some(5)];
 /// The longest pause between two steps of an owner.
 const STEP: Duration = Duration::from_millis(250);
+/// Often enough for the sidecar to keep the member, and so rare that it still depends on pushes.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs one member after the other.
 pub(super) async fn run(actor: Arc<Actor>, channel: Channel) {
@@ -72,7 +74,7 @@ struct Owner {
 }
 
 impl Owner {
-    /// Joins as an SDK does, and asks for its shards only after a push.
+    /// Joins as an SDK does, and asks for its shards after a push, and otherwise rarely.
     async fn by_stream(&mut self) -> Option<()> {
         let message =
             v1::JoinRequest { group: GROUP.to_owned(), brief: true, candidate: Some(false), ..Default::default() };
@@ -136,12 +138,14 @@ impl Owner {
         tokio::spawn(async move { keyed_messages::receive(&actor, channel, member).await });
 
         let end = Instant::now() + self.actor.rng.millis(500, 10_000);
+        let mut asked = Instant::now();
         while self.is_last || (Instant::now() < end && !self.actor.observations().is_stopping) {
             let is_due = match pushes {
                 Some(pushes) => timeout(STEP, pushes.notified()).await.is_ok(),
                 None => self.renew_after_pause().await.map(|()| true)?,
             };
-            if is_due {
+            if is_due || asked.elapsed() >= POLL_INTERVAL {
+                asked = Instant::now();
                 self.read_shards().await?;
             }
             if !self.is_last {
