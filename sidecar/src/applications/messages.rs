@@ -21,6 +21,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_core::command::QueryResult;
 use coterie_core::{ErrorCode, GroupName, MemberId, MemberName, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
@@ -51,7 +52,8 @@ mod receivers;
 use address::Destination;
 pub use address::{OutgoingMessage, ReceiverAddress, Recipient, RequiredRole, ShardKey};
 use errors::{
-    is_misrouted, is_undelivered, member_unknown, member_unreachable, nobody_reachable, outcome_unknown, overloaded,
+    is_misrouted, is_undelivered, member_unknown, member_unreachable, no_shards, nobody_reachable, outcome_unknown,
+    overloaded,
 };
 use receivers::ReceiverTable;
 pub use receivers::{Message, MessageStream};
@@ -226,7 +228,8 @@ impl Messages {
                 }
                 // The message was not delivered, and another member may lead, or own the key, soon.
                 (_, Recipient::Leader | Recipient::Owner(_)) if rejection.code != ErrorCode::GroupUnknown => {
-                    last = Some(nobody_reachable(to, group));
+                    let lacks_shards = !is_listed && rejection == no_shards(group);
+                    last = Some(if lacks_shards { rejection } else { nobody_reachable(to, group) });
                     backoff.wait(&self.0.parts.stopping).await;
                 }
                 (_, Recipient::Member(member)) if is_listed && rejection.code == ErrorCode::MemberUnknown => {
@@ -243,6 +246,9 @@ impl Messages {
     /// Returns the recipient's member ID and sidecar.
     async fn resolve_recipient(&self, message: &OutgoingMessage<'_>, kind: ReadKind) -> Result<Destination, Rejection> {
         let read = self.0.parts.router.read(message.partition, message.query(), kind, message.deadline).await?;
+        if matches!(&read.answer, QueryResult::Shards(view) if view.count == 0) {
+            return Err(no_shards(message.group));
+        }
         message.destination(read.answer)?.ok_or_else(|| member_unknown(message.to, message.group))
     }
 

@@ -63,7 +63,7 @@ impl From<Refusal> for Rejection {
             Refusal::OtherShardCount { group, requested, fixed } => {
                 let message = format!(
                     "shards: is {requested}, and group `{group}` has {fixed}, which is fixed because it decides each key's \
-                     shard; use {fixed}, or stop all members and delete the group"
+                     shard; use {fixed}, or stop all members and use a new group"
                 );
                 Self::new(ErrorCode::ExistsDifferently, message)
             }

@@ -25,6 +25,13 @@ pub(super) fn nobody_reachable(to: &Recipient, group: &GroupName) -> Rejection {
     Rejection::new(ErrorCode::MemberUnreachable, message)
 }
 
+pub(super) fn no_shards(group: &GroupName) -> Rejection {
+    let message = format!(
+        "group `{group}` has no shards, so no key has an owner; start a member that takes shards, or check the group's name"
+    );
+    Rejection::new(ErrorCode::MemberUnreachable, message)
+}
+
 pub(super) fn outcome_unknown(member: MemberId, why: &str) -> Rejection {
     let message =
         format!("member {member} may have received the message: {why}; sending it again may deliver it twice");

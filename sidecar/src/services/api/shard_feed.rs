@@ -1,6 +1,5 @@
 //! The shards of a group as API messages: a read of their owners, the feed of their changes, and one member's own.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coterie_core::command::{
@@ -111,14 +110,8 @@ impl ReaderPosition {
             _ => return None,
         };
 
-        // The command that creates the shards lists only those that it grants.
-        if std::mem::replace(&mut self.count, shards.count) == 0 {
-            let unowned = (0..shards.count).map(|shard| v1::ShardOwner { shard, ..Default::default() });
-            for granted in std::mem::replace(&mut shards.owners, unowned.collect()) {
-                shards.owners[granted.shard as usize] = granted;
-            }
-            shards.whole = true;
-        }
+        // The command that creates the shards lists them all.
+        shards.whole = std::mem::replace(&mut self.count, shards.count) == 0;
         Some(Kind::Shards(shards))
     }
 
@@ -160,16 +153,12 @@ fn whole(ShardsView { count, rebalance_delay_ms, shards, members, revision }: &S
 }
 
 fn changes(ShardEvent { count, rebalance_delay_ms, changes, members }: &ShardEvent, revision: Revision) -> v1::Shards {
-    // An event also names former owners. One without changes names an owner that has new metadata.
-    let owners: BTreeSet<_> = changes.iter().filter_map(|change| change.shard.owner).collect();
-    let members = members.iter().filter(|member| changes.is_empty() || owners.contains(&member.id));
-
     v1::Shards {
         count: *count,
         rebalance_delay_ms: *rebalance_delay_ms,
         whole: false,
         owners: changes.iter().map(|change| shard_owner(&change.shard)).collect(),
-        members: members.map(owning_member).collect(),
+        members: members.iter().map(owning_member).collect(),
         revision: revision.0,
         stale_ms: 0,
     }

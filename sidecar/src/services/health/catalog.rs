@@ -129,7 +129,7 @@ metrics! {
     QUEUE_CONSUMERS = gauge "coterie_queue_consumers" ["partition_group", "group", "queue"]
         "Consumers of a queue.";
     QUEUE_OLDEST = gauge "coterie_queue_oldest_timestamp_seconds" ["partition_group", "group", "queue"]
-        "When the oldest task that waits for a consumer was submitted, in Unix seconds; 0 if none waits.";
+        "When the ready task that is first in line, priorities aside, was submitted, in Unix seconds; 0 if none is ready.";
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ all_wires! {
         let other_count = JoinParams::taking(unbalanced(16));
         let lease = b.join(&group, JoinParams { ttl_ms: NEVER_MS, ..other_count.clone() }).await.err();
         for refusal in [lease, b.join_stream(&group, other_count).await.err()] {
-            refusal.expect("another count is refused").assert_rejects("exists_differently", "shards", &["12", "16"]);
+            refusal.expect("another count is refused").assert_rejects("exists_differently", "shards", &["12", "16", "new group"]);
         }
         assert_eq!(ids(&b.get(&group).await.expect("get")), [first.id], "a refused join leaves no member");
 
@@ -353,6 +353,19 @@ all_wires! {
         first.wire.leave(&first.group, first.id).await.expect("leave");
         let next = at_first.next().await;
         assert!(matches!(next, Some(ReceiveEvent::Session(_))), "an owner that is asked to release got {next:?}");
+    }
+
+    async fn s177_a_message_to_a_group_without_shards_fails_with_that_cause<W: Wire>() {
+        let ([sender, ..], group) = group_with_release_timeout::<W>(NEVER_MS).await;
+        let hasty = sender.with_deadline(Duration::from_millis(500));
+
+        // On a busy machine, the deadline may pass before the group is read.
+        eventually("the error names its cause", || async {
+            let failure = hasty.send_to_owner(&group, "key", CONNECTION, HELLO).await.expect_err("nobody takes it");
+            let text = failure.to_string();
+            if failure.code == "member_unreachable" && text.contains("has no shards") { Ok(()) } else { Err(text) }
+        })
+        .await;
     }
 
     async fn s177_a_message_without_a_key_cannot_be_declined<W: Wire>() {

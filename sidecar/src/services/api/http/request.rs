@@ -155,13 +155,16 @@ impl HttpRequest {
         Ok(())
     }
 
-    /// Rejects an explicit 0 in a field that the route lists as `nonzero`.
+    /// Rejects an explicit 0 or empty string in a field that the route lists as `nonzero`.
     fn check_nonzero(&self, name: &str, message: &dyn Reflect, index: usize) -> Result<(), Rejection> {
-        let is_zero = matches!(message.value(index), Some(Value::U32(0) | Value::U64(0)));
-        if is_zero && self.route.nonzero.contains(&message.descriptor().fields[index]) {
-            return Err(invalid(name, format_args!("is 0; {}", self.route.zero_advice)));
+        if !self.route.nonzero.contains(&message.descriptor().fields[index]) {
+            return Ok(());
         }
-        Ok(())
+        match message.value(index) {
+            Some(Value::U32(0) | Value::U64(0)) => Err(invalid(name, format_args!("is 0; {}", self.route.zero_advice))),
+            Some(Value::String("")) => Err(invalid(name, "is empty; give a name, or leave it out")),
+            _ => Ok(()),
+        }
     }
 }
 

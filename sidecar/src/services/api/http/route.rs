@@ -33,7 +33,7 @@ pub struct Route {
     pub body: BodyFormat,
     /// Fields that the JSON body must have.
     pub required: &'static [&'static str],
-    /// Fields that reject an explicit 0, because 0 would silently select the default.
+    /// Fields that reject an explicit 0 or empty string, because that would silently select the default.
     pub nonzero: &'static [&'static str],
     /// The fix that the error for such a 0 gives.
     pub zero_advice: &'static str,

@@ -18,7 +18,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("GET", "/v1/groups/{group}/queues/{queue}", "getQueue", "Tasks.Get", unary!(get_queue)),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks", "submitTask", "Tasks.Submit", unary!(submit))
         .raw_body("value")
-        .nonzero(&["max_attempts", "member"])
+        .nonzero(&["max_attempts", "member", "sequence"])
         .status(StatusCode::CREATED),
     Route::new("GET", "/v1/groups/{group}/queues/{queue}/tasks", "consumeTasks", "Tasks.Consume", streaming!(consume))
         .nonzero(&["credit", "member"]),
