@@ -442,7 +442,7 @@ impl Tasks {
                             feed.deliver(event.id.revision, delivery, details);
                         }
                     }
-                    EventKind::Group(_) | EventKind::Map(_) | EventKind::Lock(_) => {}
+                    EventKind::Group(_) | EventKind::Map(_) | EventKind::Lock(_) | EventKind::Shards(_) => {}
                 }
                 FeedProgress::Continuous
             }
