@@ -1,6 +1,6 @@
 //! Tables as `kubectl` prints them: no lines, two spaces between columns.
 
-use comfy_table::presets;
+use comfy_table::{ColumnConstraint, presets};
 
 use crate::escape;
 
@@ -21,6 +21,14 @@ impl Table {
     /// Adds a row, and escapes its cells.
     pub(crate) fn add_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
         self.0.add_row(cells.into_iter().map(|cell| escape::line(cell.as_ref())));
+    }
+
+    /// Leaves out the column with this header.
+    pub(crate) fn hide_column(&mut self, name: &str) {
+        let index = self.0.header().and_then(|header| header.cell_iter().position(|cell| cell.content() == name));
+        if let Some(column) = index.and_then(|index| self.0.column_mut(index)) {
+            column.set_constraint(ColumnConstraint::Hidden);
+        }
     }
 
     /// Formats the table without spaces at the ends of its lines.

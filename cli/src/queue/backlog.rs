@@ -1,11 +1,11 @@
 //! `coterie queue waiting`, `cancel`, `dead`, `redrive` and `purge`.
 
 use coterie_client::{Error, Queue};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::QueueName;
 use crate::output::Format;
-use crate::table::{or_dash, table};
+use crate::table::{Table, or_dash, table};
 use crate::{exit, value};
 
 /// The most tasks that one call changes.
@@ -47,7 +47,15 @@ pub(super) async fn waiting(queue: Queue, format: Format) -> anyhow::Result<()> 
             value::cell(&task.value),
         ]);
     }
-    Ok(format.result(table.trim_fmt(), &items.into())?)
+    Ok(format.result(render(table, &items), &items.into())?)
+}
+
+/// Leaves out the column of sequences if no task has a sequence.
+fn render(mut table: Table, items: &[Value]) -> String {
+    if items.iter().all(|item| item["sequence"] == "") {
+        table.hide_column("SEQUENCE");
+    }
+    table.trim_fmt()
 }
 
 pub(super) async fn dead(queue: Queue, format: Format) -> anyhow::Result<()> {
@@ -63,7 +71,7 @@ pub(super) async fn dead(queue: Queue, format: Format) -> anyhow::Result<()> {
         let sequence = or_dash(&sequence).to_owned();
         table.add_row([id, letter.attempts.to_string(), letter.reason, sequence, value::cell(&letter.value)]);
     }
-    Ok(format.result(table.trim_fmt(), &items.into())?)
+    Ok(format.result(render(table, &items), &items.into())?)
 }
 
 pub(super) async fn cancel(queue: Queue, task: Option<u64>, format: Format) -> anyhow::Result<()> {

@@ -37,6 +37,7 @@ fn waiting_tasks_are_listed_cancelled_and_consumed_by_priority() {
 fn the_tasks_of_a_sequence_are_listed_as_blocked_and_keep_their_order_despite_priorities() {
     run(async {
         let shell = shell_with_group().await;
+        shell.exits(0, "coterie queue waiting g q | grep 'SUBMITTED *VALUE'").await;
         shell.exits(0, "for n in 1 2 3; do coterie queue submit g q $n --sequence ada --priority $n; done").await;
         shell.exits(2, "coterie queue submit g q 4 --sequence ''").await;
         let queue = shell.json("coterie queue get g q --json").await;
