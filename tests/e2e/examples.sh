@@ -24,9 +24,10 @@ if [ -e "$archive" ] && [ -z "$(find "${sources[@]}" -newer "$archive" -type f -
   say "$archive is up to date"; echo "$archive"; exit
 fi
 rm -rf "$files"; mkdir -p "$files/python/bin" "$files/python/lib"
-say 'building the worker in Go'
+say 'building the programs in Go'
 # With Go's default settings, so that the packages that other tests have compiled are reused. It may then need the C library.
 (cd client/go && go build -ldflags '-s -w' -o "$files/worker-go" ./examples/worker)
+(cd client/go && go build -ldflags '-s -w' -o "$files/checkpointer" ./internal/checkpointer)
 
 say 'gathering Python'
 read -r program library version < <(python3 -c 'import os, sys, sysconfig

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
 
-use crate::http::{Client, Event, Response};
+use crate::http::{Client, Event, Events, Response};
 use crate::kube::Kubectl;
 use crate::poll;
 
@@ -117,9 +117,14 @@ impl Api {
         }
     }
 
+    /// Opens an event stream, which ends when this `Api` is dropped.
+    pub(crate) fn events(&self, path: &str) -> Result<Events> {
+        Client::new(self.port, STREAM_TIMEOUT).events(path)
+    }
+
     /// Watches a group until this `Api` is dropped.
     pub(crate) fn watch(&self, group: &str) -> Result<Watch> {
-        let mut events = Client::new(self.port, STREAM_TIMEOUT).events(&format!("/v1/groups/{group}/watch"))?;
+        let mut events = self.events(&format!("/v1/groups/{group}/watch"))?;
         let seen = Arc::new(Mutex::new(Vec::new()));
         let sink = Arc::clone(&seen);
         std::thread::spawn(move || {

@@ -292,6 +292,11 @@ impl Environment {
         }
     }
 
+    /// Sends a signal, such as `STOP`, to a container's first process.
+    pub(crate) fn signal_container(&self, node: &str, container: &str, signal: &str) -> Result<()> {
+        self.run_on_node(node, &format!("kill -{signal} {}", self.process_of(node, container)?)).map(drop)
+    }
+
     /// Exhausts a container's memory from another process, so that the kernel kills the container's first process.
     pub(crate) fn exhaust_memory(&self, node: &str, container: &str) -> Result<()> {
         let process = self.process_of(node, container)?;

@@ -12,16 +12,21 @@ use crate::manifests::{CLUSTER, PARTITION_GROUP, cluster, partition_group};
 use crate::poll::{self, seconds};
 use crate::process;
 
-const IMAGE: &str = "localhost/coterie-examples:dev";
+pub(super) const IMAGE: &str = "localhost/coterie-examples:dev";
 /// The container that runs `coterie lead`.
 const COMMAND: &str = "command";
 /// The other containers, each with the text that its leader prints when a task is complete.
 const WORKERS: [(&str, &str); 2] = [("go", ": got report "), ("python", " got reply ")];
 
-pub(super) fn examples_in_three_languages(context: &Context<'_>) -> Result<()> {
+/// Builds [`IMAGE`], and loads it onto the nodes.
+pub(super) fn load_image(context: &Context<'_>) -> Result<()> {
     let script = repository()?.join("tests/e2e/examples.sh");
     let archive = process::run(Command::new(&script).arg(IMAGE), None).context("build the image of the examples")?;
-    context.environment.load(std::path::Path::new(archive.trim())).context("load the image onto the nodes")?;
+    context.environment.load(std::path::Path::new(archive.trim())).context("load the image onto the nodes")
+}
+
+pub(super) fn examples_in_three_languages(context: &Context<'_>) -> Result<()> {
+    load_image(context)?;
 
     let name = json!([{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]);
     let container = |name: &str, image: &str, command: Value, env: &Value| {

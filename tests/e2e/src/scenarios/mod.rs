@@ -29,6 +29,7 @@ mod reporting;
 mod restore;
 mod rights;
 mod rollouts;
+mod shards;
 mod spring;
 mod tenants;
 mod upgrade;
@@ -524,6 +525,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     clients::CLIENTS_AFTER_RESTORE,
     clients::FORCED_RELEASE,
     clients::OPERATOR_MEMORY,
+    shards::SHARDS_ROLLOUT,
     tenants::TENANTS,
     tenants::TENANTS_ADDED_LATER,
     platform::ASSIGNED_USER,
