@@ -288,6 +288,8 @@ fn an_owner_writes_its_last_checkpoint_before_a_rebalance_an_eviction_or_a_drain
 
             let key = new.owns(moved).await[0].shard.to_string();
             assert_eq!(other.text(&group.name, &key).await.expect("get").as_deref(), Some("last"), "{cause}");
+            // Otherwise the drain would wait for the shard that a rebalance leaves with the old owner.
+            other.delete(&group.name).await.expect("delete the group");
         }
     });
 }
