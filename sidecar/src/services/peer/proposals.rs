@@ -63,7 +63,7 @@ impl ProposalCheck<'_> {
         checked.is_ok() && !action.is_destructive() && if_issued.is_none() && !self.needs_term(&envelope.command)
     }
 
-    /// Returns whether a command would depose whoever leads when it is applied, although the caller may not.
+    /// Returns whether a command would depose the leader of any term, although the caller may not.
     fn needs_term(&self, command: &Command) -> bool {
         matches!(command, Command::Group { op: GroupOp::StepDown { if_term: None, .. }, .. })
             && self.rights.check(Action::DeposeForeignLeader).is_err()
