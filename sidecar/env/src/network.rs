@@ -14,6 +14,10 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 pub trait Network: Send + Sync + 'static {
     /// Connects to `host:port`. Resolves the name on every call, because pod addresses change.
     async fn connect(&self, address: &str) -> io::Result<Box<dyn Stream>>;
+    /// Looks up the addresses of `host:port`, by default with the resolver of this machine.
+    async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        Ok(tokio::net::lookup_host(address).await?.collect())
+    }
     /// Listens on `host:port`.
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>>;
 }

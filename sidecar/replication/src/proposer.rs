@@ -79,6 +79,8 @@ struct Queue {
     in_flight: usize,
     /// When the newest entry in flight was proposed.
     last_proposed: Option<Instant>,
+    /// Since when entries have been in flight without a commit.
+    waiting_since: Option<Instant>,
     is_paced: bool,
     /// The pause after the newest entry in flight, as a multiple of its time in flight.
     pause_factor: u32,
@@ -112,6 +114,7 @@ impl InFlightBatch {
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         match entry_result {
             Ok(mut outcomes) => {
+                self.proposer.lock().waiting_since = Some(Instant::now());
                 for (count, result) in waiting {
                     let later = outcomes.split_off(count.min(outcomes.len()));
                     let _ = result.send(Ok(std::mem::replace(&mut outcomes, later)));
@@ -173,6 +176,7 @@ impl Queue {
 
     fn finish_entry(&mut self) {
         self.in_flight -= 1;
+        self.waiting_since = self.waiting_since.filter(|_| self.in_flight > 0);
         if let factor @ 1.. = std::mem::take(&mut self.pause_factor) {
             let pause = self.last_proposed.map(|proposed| (proposed.elapsed() * factor).min(PAUSE_MAX));
             self.paused_until = pause.map(|pause| Instant::now() + pause);
@@ -224,6 +228,7 @@ impl Queue {
         }
         self.in_flight += 1;
         self.last_proposed = Some(now);
+        self.waiting_since.get_or_insert(now);
         if self.is_paced {
             self.pause_factor = u32::try_from(bytes / ENTRY_BYTES_TARGET).expect("flow control bounds an entry");
         }
@@ -234,6 +239,11 @@ impl Queue {
 impl Proposer {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().expect("the lock is not poisoned")
+    }
+
+    /// See [`crate::Partition::commit_wait`].
+    pub(crate) fn commit_wait(&self) -> Duration {
+        self.lock().waiting_since.map(|since| since.elapsed()).unwrap_or_default()
     }
 
     /// Sets whether the following entries are paced.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -26,6 +26,7 @@ use tonic::{Response, Status, Streaming};
 
 use crate::base::limits;
 use crate::base::versions::WireVersions;
+use crate::transport::address::{DialledStream, PeerAddress};
 use crate::transport::fork::Fork;
 use crate::transport::link::client::{AppendStream, CallError, Link};
 use crate::transport::liveness::{Liveness, RouteTimers};
@@ -83,8 +84,7 @@ struct Inner {
 }
 
 struct DialledPeer {
-    /// The source address of the peer's last hello.
-    seen: Option<IpAddr>,
+    address: PeerAddress,
     /// The peer has answered a hello at its address, under its name.
     is_verified: bool,
     /// The last hello has failed without waiting for a timeout, as it does when the process has died.
@@ -164,7 +164,13 @@ impl Peers {
             self.spawn_until_stop("failover", Box::pin(failover::run(self.clone(), route.clone(), liveness.clone())));
             known.insert(
                 member.clone(),
-                DialledPeer { seen: None, is_verified: false, has_failed: false, route, liveness },
+                DialledPeer {
+                    address: PeerAddress::new(address),
+                    is_verified: false,
+                    has_failed: false,
+                    route,
+                    liveness,
+                },
             );
         }
     }
@@ -231,10 +237,10 @@ impl Peers {
     ) -> Result<(Box<dyn coterie_env::Stream>, OwnedSemaphorePermit), Status> {
         let unavailable =
             |why: &str| Status::unavailable(format!("no tunnel to `{target}`: {why}; ask another member"));
-        let address = self.relay_address(target).ok_or_else(|| unavailable("it is not a member that answers here"))?;
+        self.relay_address(target).ok_or_else(|| unavailable("it is not a member that answers here"))?;
         let permit =
             self.0.tunnels.clone().try_acquire_owned().map_err(|_| unavailable("too many tunnels are open"))?;
-        Ok((self.connect_direct(target, &address).await.map_err(|error| unavailable(&error.to_string()))?, permit))
+        Ok((self.connect_direct(target).await.map_err(|error| unavailable(&error.to_string()))?.stream, permit))
     }
 
     /// Sends a hello to a member.
@@ -248,6 +254,7 @@ impl Peers {
         let response = self.observe(member, route.client.clone().hello(hello)).await.map(Response::into_inner);
         if let Some(known) = self.known().get_mut(member).filter(|known| Arc::ptr_eq(&known.route, &route)) {
             known.has_failed = response.is_err();
+            known.address.recheck(&self.0.env);
             if let Ok(response) = &response {
                 known.is_verified = response.from.as_ref().is_some_and(|from| from.member == member.0);
             }
@@ -263,8 +270,10 @@ impl Peers {
     /// Forgets a member's last seen address because another member answers there. The next call resolves its name.
     pub(crate) fn forget_seen_address(&self, member: &MemberName) {
         let mut known = self.known();
-        let mistaken =
-            known.get(member).filter(|known| known.seen.is_some()).map(|known| known.route.destination.address.clone());
+        let mistaken = known
+            .get(member)
+            .filter(|known| known.address.is_remembered())
+            .map(|known| known.route.destination.address.clone());
         if let Some(address) = mistaken {
             known.remove(member);
             drop(known);
@@ -389,34 +398,23 @@ impl Peers {
     /// Records the source address of a member's hello.
     pub(crate) fn record_seen_address(&self, member: &MemberName, from: IpAddr) {
         if let Some(known) = self.known().get_mut(member).filter(|_| !from.is_loopback()) {
-            known.seen = Some(from);
+            known.address.remember(from);
         }
     }
 
-    /// Connects to a member's address. If DNS fails or is slow, it tries the last seen IP address, so members reconnect
-    /// during a DNS outage. TLS authenticates the process that answers.
-    async fn connect_direct(&self, member: &MemberName, address: &str) -> io::Result<Box<dyn coterie_env::Stream>> {
-        let mut by_name = self.0.env.network.connect(address);
-        let known = self.known().get(member).and_then(|it| it.seen);
-        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-        let Some(seen) = known.zip(port).map(|seen| SocketAddr::from(seen).to_string()) else {
-            return by_name.await;
-        };
-        let dns_timeout = Duration::from_millis(limits::PEER_CONNECT_MS_MAX / 4);
-        match tokio::time::timeout(dns_timeout, &mut by_name).await {
-            Ok(Ok(stream)) => Ok(stream),
-            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Err(error),
-            Ok(Err(_)) => self.0.env.network.connect(&seen).await,
-            Err(_) => {
-                let by_ip = self.0.env.network.connect(&seen);
-                futures_util::future::select_ok([by_name, by_ip]).await.map(|(stream, _)| stream)
-            }
-        }
+    /// Returns how long the slowest recent DNS lookup of a member's name took, or has been taking.
+    pub fn lookup_time(&self) -> Duration {
+        self.known().values().map(|known| known.address.lookup_time()).max().unwrap_or_default()
+    }
+
+    async fn connect_direct(&self, member: &MemberName) -> io::Result<DialledStream> {
+        let address = self.known().get(member).map(|known| known.address.clone());
+        address.ok_or_else(|| io::Error::other(no_address(member)))?.dial(&self.0.env).await
     }
 
     /// Opens the connection below TLS, directly or through a relay.
     async fn dial(&self, to: &Destination, monitor: &Monitor) -> io::Result<Box<dyn coterie_env::Stream>> {
-        let Some(relay) = &to.relay else { return self.connect_direct(&to.member, &to.address).await };
+        let Some(relay) = &to.relay else { return Ok(self.connect_direct(&to.member).await?.stream) };
         let relay = self.route(relay).ok_or_else(|| io::Error::other(no_address(relay)))?.destination.clone();
         // A tunnel gets its own connection, so that a stalled one blocks no other traffic to the relay.
         let channel = self.channel(Destination { relay: None, ..relay }, monitor.secondary());

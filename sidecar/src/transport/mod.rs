@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`client`] | calls peers by name and carries replication; chooses a direct or relayed route |
 //! | `route`, `order` | one connection to a peer; keeps application messages in order when the route changes |
+//! | `address` | looks up a peer's name, and remembers its IP address |
 //! | [`liveness`] | when a route is checked |
 //! | `link` | the stream that carries all small and frequent messages: client, server and send queue |
 //! | [`reverse_links`], `shared_name` | sidecars without an address; several of them under one name |
@@ -12,6 +13,7 @@
 //! | [`tls`], `issued` | certificates and their roles; certificates from the operator |
 //! | [`fork`] | separates the forks of an in-memory management group |
 
+mod address;
 pub mod client;
 pub mod connection;
 mod external;

@@ -60,6 +60,11 @@ impl Partition {
         self.inner.replica.staggers_snapshots.store(is_paced, Ordering::Relaxed);
     }
 
+    /// Returns how long proposals have been waiting on this replica without any commit, or zero if none waits.
+    pub fn commit_wait(&self) -> Duration {
+        self.inner.proposer.commit_wait()
+    }
+
     /// Proposes a command, which is an encoded [`coterie_core::command::Envelope`], and waits until it is applied.
     /// Returns the revision of *this* proposal and the outcome. A duplicate request gets the outcome of its first
     /// application (D11).
