@@ -137,6 +137,12 @@ pub enum Mutant {
     RequeueToEndOfSequence,
     /// All deliveries of a task have the same sequence token.
     RepeatSequenceToken,
+    /// A leader gives up an append after one lease, and sends it again.
+    DropLateAppend,
+    /// A candidate ignores a vote that takes most of an election timeout.
+    DropLateVote,
+    /// A leader has one heartbeat in flight, and stops the sessions' clock for a second whenever its lease lapses.
+    PauseClockWithoutLease,
 }
 
 impl Mutant {
@@ -174,7 +180,7 @@ impl Mutant {
         [Self::EndWithdrawnSession, Self::ConfirmDeniedKeepAlive, Self::LetReaderWrite, Self::ForgetRulesInSnapshot];
 
     /// Bugs that the simulator detects.
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 51] = [
         Self::AcknowledgeBeforeFlush,
         Self::SkipFence,
         Self::SkipCondition,
@@ -223,6 +229,9 @@ impl Mutant {
         Self::IgnoreSequence,
         Self::RequeueToEndOfSequence,
         Self::RepeatSequenceToken,
+        Self::DropLateAppend,
+        Self::DropLateVote,
+        Self::PauseClockWithoutLease,
     ];
 }
 

@@ -11,8 +11,13 @@
 //! and then share the next entry. There is no linger timer. A batch is sent at once if nothing is in flight, or if the
 //! queue fills an entry. This is Nagle's algorithm (RFC 896) for log entries.
 //!
-//! An entry that is in flight for longer than a lease stops blocking the queue. Its leader has lost the quorum, and
-//! rejects the next entry with that reason.
+//! An entry that is in flight for longer than a lease stops blocking the queue. Its leader is slow, or has lost the quorum
+//! and rejects the next entry with that reason.
+//!
+//! An entry in the log cannot be taken back, so a backlog stays in the queue. If more than an entry's worth is queued and
+//! its head has waited for [`QUEUE_DELAY_MAX`], the partition is *overloaded*. It rejects the large batches beyond that
+//! entry, and for a while rejects further ones at once. As in CoDel (RFC 8289), the delay decides and not the length, so
+//! no setting has to know the speed of links and disks.
 //!
 //! The partitions of a process share its log and its links, where each entry delays those behind it. A *paced* partition
 //! keeps its backlog in its own queue instead, and has one entry in flight. A large entry also leaves work behind: the
@@ -24,14 +29,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::Revision;
 use coterie_core::command::Outcome;
+use coterie_core::{ErrorCode, Revision};
 use coterie_mutants::{Point, rarely};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::error::ProposeError;
 use crate::flow_control::Permit;
+use crate::timing::PIPELINE_BYTES_MAX;
 use crate::types::{Proposal, Stamp};
 
 /// A queue with this many commands, or this many bytes, does not wait for the entry in flight.
@@ -44,6 +50,14 @@ const ENTRY_BYTES_TARGET: usize = 256 * 1024;
 pub(crate) const ENTRY_COMMANDS_MAX: u64 = 2 * ENTRY_COMMANDS_TARGET as u64;
 /// The most entries in flight at once. That many full entries keep a slow disk and a slow network busy.
 const ENTRIES_IN_FLIGHT_MAX: usize = 16;
+/// Bytes in flight at which a full queue waits: twice what a follower's pipeline takes.
+const BYTES_IN_FLIGHT_MAX: usize = 2 * PIPELINE_BYTES_MAX;
+/// How long a backlog may wait. It is also how long an overload outlasts its last rejection.
+const QUEUE_DELAY_MAX: Duration = Duration::from_secs(1);
+/// A full entry that commits within this time ends an overload. At that rate, all that flow control admits takes about a second.
+const QUICK_ENTRY: Duration = Duration::from_millis(60);
+/// An overload rejects no batch below this size, so locks, joins and releases pass.
+const SHED_BYTES_MIN: usize = 1024;
 /// The longest pause of a paced partition. It bounds what pacing costs with distant replicas or a slow disk.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
@@ -77,6 +91,8 @@ struct Queue {
     commands: usize,
     bytes: usize,
     in_flight: usize,
+    bytes_in_flight: usize,
+    overloaded_until: Option<Instant>,
     /// When the newest entry in flight was proposed.
     last_proposed: Option<Instant>,
     /// Since when entries have been in flight without a commit.
@@ -90,6 +106,7 @@ struct Queue {
 
 struct PendingBatch {
     batch: Batch,
+    queued: Instant,
     result: oneshot::Sender<BatchResult>,
 }
 
@@ -98,15 +115,18 @@ pub(crate) struct InFlightBatch {
     proposer: Arc<Proposer>,
     /// The number of commands of each batch, and the channel to its caller.
     waiting: Vec<(usize, oneshot::Sender<BatchResult>)>,
+    bytes: usize,
+    proposed: Instant,
     _permits: Vec<Permit>,
 }
 
 impl InFlightBatch {
     fn new(proposer: Arc<Proposer>, merged: Vec<PendingBatch>) -> Self {
+        let bytes = merged.iter().map(|pending| pending.batch.bytes()).sum();
         let taken =
-            merged.into_iter().map(|PendingBatch { batch, result }| ((batch.bodies.len(), result), batch.permit));
+            merged.into_iter().map(|PendingBatch { batch, result, .. }| ((batch.bodies.len(), result), batch.permit));
         let (waiting, permits) = taken.unzip();
-        Self { proposer, waiting, _permits: permits }
+        Self { proposer, waiting, bytes, proposed: Instant::now(), _permits: permits }
     }
 
     /// Sends each caller its part of the result. A caller whose deadline has passed has already returned `unknown`.
@@ -127,7 +147,7 @@ impl InFlightBatch {
 
 impl Drop for InFlightBatch {
     fn drop(&mut self) {
-        self.proposer.lock().finish_entry();
+        self.proposer.lock().finish_entry(self.bytes, self.proposed);
         self.proposer.wake.notify_one();
     }
 }
@@ -163,7 +183,7 @@ impl Queue {
     fn withdraw(&mut self, number: u64) -> bool {
         let Some(at) = number.checked_sub(self.first) else { return false };
         let slot = usize::try_from(at).ok().and_then(|at| self.waiting.get_mut(at));
-        if let Some(PendingBatch { batch, result: _ }) = slot.and_then(Option::take) {
+        if let Some(PendingBatch { batch, .. }) = slot.and_then(Option::take) {
             self.commands -= batch.bodies.len();
             self.bytes -= batch.bytes();
         }
@@ -174,7 +194,34 @@ impl Queue {
         true
     }
 
-    fn finish_entry(&mut self) {
+    fn is_overloaded(&self, now: Instant) -> bool {
+        self.overloaded_until > Some(now)
+    }
+
+    /// Rejects the large batches beyond the next entry if the backlog has waited too long. The newest go first.
+    fn shed_backlog(&mut self, now: Instant) {
+        if self.waiting.iter().flatten().next().is_none_or(|head| now < head.queued + QUEUE_DELAY_MAX) {
+            return;
+        }
+        for slot in self.waiting.iter_mut().rev() {
+            let is_excess = |pending: &mut PendingBatch| {
+                let bytes = pending.batch.bytes();
+                pending.batch.term.is_none() && is_excess(bytes, self.bytes - bytes)
+            };
+            let Some(PendingBatch { batch, result, .. }) = slot.take_if(is_excess) else { continue };
+            self.commands -= batch.bodies.len();
+            self.bytes -= batch.bytes();
+            self.overloaded_until = Some(now + QUEUE_DELAY_MAX);
+            _ = result.send(Err(overloaded()));
+        }
+    }
+
+    fn finish_entry(&mut self, bytes: usize, proposed: Instant) {
+        self.bytes_in_flight -= bytes;
+        // The cause has passed, although a load that fills the queue would keep the overload going.
+        if bytes >= ENTRY_BYTES_TARGET && proposed.elapsed() < QUICK_ENTRY {
+            self.overloaded_until = None;
+        }
         self.in_flight -= 1;
         self.waiting_since = self.waiting_since.filter(|_| self.in_flight > 0);
         if let factor @ 1.. = std::mem::take(&mut self.pause_factor) {
@@ -183,15 +230,21 @@ impl Queue {
         }
     }
 
-    /// Takes the batches of the next entry if one is due. Otherwise returns the latest time at which it will be due, or
+    /// Takes the batches of the next entry if one is due. Otherwise returns the latest time at which to ask again, or
     /// `None` for an empty queue.
     fn take(&mut self, now: Instant, stall_timeout: Duration) -> Result<Vec<PendingBatch>, Option<Instant>> {
         if self.waiting.is_empty() {
             return Err(None);
         }
+        self.shed_backlog(now);
         let is_full = self.commands >= FULL_COMMANDS || self.bytes >= FULL_BYTES;
         if let Some(until) = self.paused_until.filter(|until| is_full && *until > now) {
             return Err(Some(until));
+        }
+
+        let bytes_max = if self.is_overloaded(now) { BYTES_IN_FLIGHT_MAX / 4 } else { BYTES_IN_FLIGHT_MAX };
+        if is_full && self.bytes_in_flight >= bytes_max {
+            return Err(Some(now + stall_timeout));
         }
 
         let may_pipeline = is_full && !self.is_paced && self.in_flight < ENTRIES_IN_FLIGHT_MAX;
@@ -227,6 +280,7 @@ impl Queue {
             return Err(None);
         }
         self.in_flight += 1;
+        self.bytes_in_flight += bytes;
         self.last_proposed = Some(now);
         self.waiting_since.get_or_insert(now);
         if self.is_paced {
@@ -234,6 +288,17 @@ impl Queue {
         }
         Ok(merged)
     }
+}
+
+/// Returns whether an overloaded partition rejects a batch beside this many other queued bytes.
+fn is_excess(bytes: usize, queued_bytes: usize) -> bool {
+    bytes >= SHED_BYTES_MIN && queued_bytes >= ENTRY_BYTES_TARGET
+}
+
+fn overloaded() -> ProposeError {
+    let message =
+        "writes arrive faster than the partition's links and disks take them; nothing was applied, retry later";
+    ProposeError::rejected(ErrorCode::Overloaded, message)
 }
 
 impl Proposer {
@@ -251,6 +316,16 @@ impl Proposer {
         self.lock().is_paced = is_paced;
     }
 
+    /// Rejects a batch of this size if it would add to an overload.
+    pub(crate) fn check_backlog(&self, bytes: usize) -> Result<(), ProposeError> {
+        let (mut queue, now) = (self.lock(), Instant::now());
+        if is_excess(bytes, queue.bytes) && queue.is_overloaded(now) {
+            queue.overloaded_until = Some(now + QUEUE_DELAY_MAX);
+            return Err(overloaded());
+        }
+        Ok(())
+    }
+
     /// Queues a batch. Returns `None` if the proposer is closed.
     pub(crate) fn queue(self: &Arc<Self>, batch: Batch) -> Option<QueuedBatch> {
         let (sender, result) = oneshot::channel();
@@ -261,7 +336,7 @@ impl Proposer {
         let number = queue.first + queue.waiting.len() as u64;
         queue.commands += batch.bodies.len();
         queue.bytes += batch.bytes();
-        queue.waiting.push_back(Some(PendingBatch { batch, result: sender }));
+        queue.waiting.push_back(Some(PendingBatch { batch, queued: Instant::now(), result: sender }));
         drop(queue);
         self.wake.notify_one();
         Some(QueuedBatch { proposer: self.clone(), number, result })
@@ -483,5 +558,29 @@ mod tests {
         assert!(fixture.queued[2].withdraw(), "it was not proposed, and will not be");
         let batch = fixture.batch(1, 1, None);
         assert!(fixture.proposer.queue(batch).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backlog_that_waits_too_long_loses_its_large_batches_until_entries_commit_quickly() {
+        let mut fixture = Fixture::new();
+        fixture.queue(1, BYTES_IN_FLIGHT_MAX);
+        let (_, slow) = fixture.take();
+        fixture.queue(2, ENTRY_BYTES_TARGET);
+        fixture.queue(1, SHED_BYTES_MIN - 1);
+        assert_eq!(fixture.take().0, 0, "the backlog stays out of the log");
+        assert!(fixture.proposer.check_backlog(SHED_BYTES_MIN).is_ok(), "a burst is no overload");
+
+        tokio::time::advance(QUEUE_DELAY_MAX).await;
+        fixture.take();
+        let rejected = Vec::from_iter(fixture.queued.iter_mut().map(|queued| queued.result.try_recv().is_ok()));
+        assert_eq!(rejected, [false, false, true, false]);
+        assert!(fixture.proposer.check_backlog(SHED_BYTES_MIN).is_err());
+        assert!(fixture.proposer.check_backlog(SHED_BYTES_MIN - 1).is_ok());
+        assert_eq!(fixture.proposer.commit_wait(), QUEUE_DELAY_MAX);
+
+        drop(slow);
+        assert_eq!(fixture.take().0, 1);
+        fixture.queue(1, ENTRY_BYTES_TARGET);
+        assert!(fixture.proposer.check_backlog(SHED_BYTES_MIN).is_ok());
     }
 }

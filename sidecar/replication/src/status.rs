@@ -1,6 +1,7 @@
 //! What a replica reports about the leader and the membership of its partition.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use coterie_core::{MemberName, NodeId};
 use openraft::async_runtime::Instant as _;
@@ -20,8 +21,8 @@ pub struct Leadership {
     /// then run here. Another replica may already lead without this one knowing: only a commit or a confirmation proves
     /// leadership.
     pub leading: bool,
-    /// On the leader, whether a majority has responded within the lease. On a follower, whether the leader was heard
-    /// from within the lease.
+    /// On the leader, whether responses of a majority keep arriving, however late. That proves no lease. On a follower,
+    /// whether the leader was heard from within the lease.
     pub has_quorum: bool,
 }
 
@@ -33,6 +34,27 @@ impl Leadership {
             *published = self;
             changed
         });
+    }
+}
+
+/// Waits for `work`, however slow it is, while the replica has a quorum. Returns `None` at `timeout`, or as soon as the
+/// replica has no quorum after the first two leases.
+pub(crate) async fn while_in_quorum<T>(
+    leadership: &watch::Receiver<Leadership>,
+    lease: Duration,
+    timeout: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let given_up = async {
+        tokio::time::sleep(timeout.min(2 * lease)).await;
+        let mut leadership = leadership.clone();
+        let lost = async { drop(leadership.wait_for(|now| !now.has_quorum).await) };
+        _ = tokio::time::timeout(timeout.saturating_sub(2 * lease), lost).await;
+    };
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        () = given_up => None,
     }
 }
 

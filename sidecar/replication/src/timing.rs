@@ -23,8 +23,8 @@ pub struct Timing {
 impl Timing {
     /// For pods with a core of their own, or most of one.
     pub const NORMAL: Self = Self { heartbeat_ms: 100, election_min_ms: 250, election_max_ms: 400 };
-    /// For otherwise idle cores, and disks that flush within a few milliseconds. A vote must be requested, flushed and
-    /// granted within 45 ms, and a leader that pauses for 100 ms loses its followers.
+    /// For otherwise idle cores, and disks that flush within a few milliseconds. A leader that pauses for 100 ms loses
+    /// its followers.
     pub const FAST: Self = Self { heartbeat_ms: 25, election_min_ms: 60, election_max_ms: 100 };
     /// For pods that are throttled to a fifth of a core or less, where a throttled leader must not lose its followers.
     pub const SLOW: Self = Self { heartbeat_ms: 150, election_min_ms: 500, election_max_ms: 800 };
@@ -59,12 +59,6 @@ impl Timing {
         without_quorum.as_millis() / u128::from(self.election_max_ms * 3) % 2 == 1
     }
 
-    /// Returns the timeout of an append. It must cover a flush on a busy disk, because resending would
-    /// only add load.
-    pub(crate) fn append_timeout(&self) -> Duration {
-        self.lease().max(APPEND_TIMEOUT_MIN)
-    }
-
     /// Returns the backoff for an unreachable follower: one heartbeat interval, then two, rising to five.
     fn backoff(&self) -> String {
         let Self { heartbeat_ms, .. } = self;
@@ -92,14 +86,19 @@ impl Default for Timing {
 pub(crate) const SILENT_HEARTBEATS: u64 = 2;
 /// The longest lease that a voter may have granted. A restarted voter does not know its previous timers.
 pub(crate) const LEASE_MAX: Duration = Duration::from_millis(Timing::SLOW.election_max_ms);
-/// See [`Timing::append_timeout`].
-const APPEND_TIMEOUT_MIN: Duration = Duration::from_millis(400);
+/// How long an exchange may make no progress. The transport notices a dead peer or connection much sooner, so this only ends
+/// the wait for a replica that is stuck.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// An append that crosses its link more slowly than this many bytes a second counts as stalled.
+const APPEND_RATE_MIN: usize = 16 * 1024;
+/// The longest round trip that extends a timer. A longer one shows an outage rather than a slow link.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(3);
 /// The least time between two leadership transfers for a full volume. The new leader may soon be full too, so this
 /// bounds how often leadership moves in a nearly full cluster.
 pub(crate) const FULL_VOLUME_TRANSFER_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of log entries that are kept behind a snapshot, so that a slightly lagging follower needs no snapshot.
 const ENTRIES_KEPT: u64 = 64;
-/// Bytes of commands in one append request. This keeps a heartbeat behind it on the connection from being late.
+/// Bytes of commands in one append request. This bounds the wait of other partitions on the same connection.
 pub(crate) const APPEND_BYTES_MAX: usize = 256 * 1024;
 /// The most append requests in flight to one follower.
 pub(crate) const PIPELINE_MAX: usize = 64;
@@ -139,6 +138,16 @@ pub(crate) const SUSPENDED_MS: u64 = 20;
 /// Returns the part of a lease that is safe to use, given clock drift and suspensions that are too short to detect.
 pub(crate) fn usable_lease(length: Duration) -> Duration {
     (length * USED_PERCENT / 100).saturating_sub(Duration::from_millis(SUSPENDED_MS))
+}
+
+/// Returns how long the response to an append of this size may take, once the previous append is answered.
+pub(crate) fn append_timeout(bytes: usize) -> Duration {
+    STALL_TIMEOUT + Duration::from_secs((bytes / APPEND_RATE_MIN) as u64)
+}
+
+/// Extends a timer that is meant for a fast network by two measured round trips.
+pub(crate) fn with_round_trips(timer: Duration, round_trip: Duration) -> Duration {
+    timer + 2 * round_trip.min(ROUND_TRIP_MAX)
 }
 
 /// Returns what remains of a timeout that started at `since`.
@@ -222,7 +231,6 @@ mod tests {
         assert_eq!(ALL.map(longest), [800, 200, 1_600]);
         for timing in ALL {
             assert!(timing.failover_max() > timing.lease() * 3, "{timing:?}: there is time for a split vote");
-            assert!(timing.append_timeout() >= timing.lease(), "{timing:?}");
             assert!(timing.lease() <= LEASE_MAX, "{timing:?}: the holdoff of a restarted voter covers every lease");
         }
     }

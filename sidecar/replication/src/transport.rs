@@ -55,6 +55,11 @@ pub trait Transport: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<Bytes, Error>;
 
+    /// Returns the longest recent round trip to a member that answers.
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Opens an append stream to a replica. Its messages arrive in order and at most once, and are responded to in that
     /// order. This does not wait for a connection: a failure to connect is returned as the first response.
     fn open_append_stream(&self, to: &Target, partition: &PartitionId) -> Result<Box<dyn AppendStream>, Error>;

@@ -249,6 +249,11 @@ impl PartitionLog {
         self.handle.shared.change(&self.key, Change::Vote(vote)).await
     }
 
+    /// Saves the vote with the next flush, without causing one. It is durable before any later entry is.
+    pub fn defer_vote(&self, vote: Bytes) -> io::Result<()> {
+        self.handle.shared.enqueue(&self.key, Change::Vote(vote), None)
+    }
+
     /// Saves the commit position with the next flush, without causing one. After a crash it is never ahead of the
     /// entries that were appended before it.
     pub fn save_committed(&self, committed: Bytes) {
@@ -268,6 +273,19 @@ impl PartitionLog {
             return Ok(());
         }
         self.handle.shared.change(&self.key, Change::Purge(index, log_id)).await
+    }
+
+    /// Like [`PartitionLog::purge`], but does not wait for the flush if the entry at `index` is durable. A crash may then
+    /// bring the entries back, but never leaves a log that ends before `index`.
+    pub async fn compact(&self, index: u64, log_id: Bytes) -> io::Result<()> {
+        let shared = &self.handle.shared;
+        let is_durable =
+            shared.lock().partitions.get(&self.key).is_some_and(|it| it.written_entries().any(|(at, _)| at == index));
+        match is_durable {
+            // A failed flush fails the whole log.
+            true => shared.enqueue(&self.key, Change::Purge(index, log_id), Some(Box::new(drop))),
+            false => self.purge(index, log_id).await,
+        }
     }
 
     /// Returns the existing entries of a range in order, up to `bytes_max` but at least one. May block on the disk for

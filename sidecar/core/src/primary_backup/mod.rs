@@ -20,7 +20,7 @@
 //! | R3 | a backup accepts nothing after a gap, and applies only committed entries | [`Replica::append`] |
 //! | R4 | a silent backup counts until its removal is recorded | `PrimaryState::counted` |
 //! | R5 | a new primary waits until no other serves, and until all in-sync backups have its log | `PrimaryState::is_exclusive` |
-//! | R6 | a primary reads locally only while it holds a lease from every in-sync backup | [`Replica::leased_until_ms`] |
+//! | R6 | a primary reads locally only with a lease or a fresh confirmation from every in-sync backup | [`Replica::leased_until_ms`], [`Replica::confirmed_ms`] |
 //! | R7 | a joining backup counts before it is recorded as in sync | `PrimaryState::counted` |
 //! | R8 | only an in-sync replica takes over; if none is left, the loss is recorded | [`Configuration::change`] |
 //! | R10 | the primary trusts no progress of a replica that was closed and reopened | [`Configuration::moved`], `Replica::may_close` |

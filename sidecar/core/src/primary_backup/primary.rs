@@ -148,6 +148,7 @@ impl PrimaryState {
         committed: u64,
         ahead: u64,
         timing: &Timing,
+        delay_ms: u64,
         now_ms: u64,
     ) -> Option<Change> {
         // Before a transfer, the next primary and every other in-sync replica must have all acknowledged writes.
@@ -157,7 +158,7 @@ impl PrimaryState {
             return self.pending_change;
         }
         let (since_ms, recent) = self.recent;
-        if now_ms >= since_ms + timing.heartbeat_ms {
+        if now_ms >= since_ms + timing.heartbeat_ms + delay_ms {
             self.recent = (now_ms, committed);
         }
         for backup in self.backups.values_mut() {
@@ -168,10 +169,14 @@ impl PrimaryState {
         }
         let is_in_sync = |run: &Run| configuration.in_sync.contains(run);
         let is_silent = |backup: &BackupProgress| {
-            backup.awaited_since_ms.is_some_and(|since_ms| now_ms >= since_ms + timing.backup_silence_ms)
+            backup.awaited_since_ms.is_some_and(|since_ms| now_ms >= since_ms + timing.backup_silence_ms + delay_ms)
         };
-        let keeps_up = |backup: &BackupProgress| {
-            backup.match_index >= recent.max(self.barrier) && now_ms < backup.leased_until_ms && !is_silent(backup)
+        let keeps_up = |run: &Run, backup: &BackupProgress| {
+            // Commits wait for the joining backup, which gets a round trip for the ones that did not.
+            let is_awaited = self.joining == Some(*run) && now_ms < since_ms + delay_ms;
+            (is_awaited || backup.match_index >= recent.max(self.barrier))
+                && now_ms < backup.leased_until_ms + delay_ms
+                && !is_silent(backup)
         };
         let silent = self.backups.iter().find(|(run, backup)| is_in_sync(run) && is_silent(backup));
         if let Some((run, _)) = silent {
@@ -181,8 +186,9 @@ impl PrimaryState {
         if backups_lag {
             return None;
         }
-        let may_join =
-            |(run, backup): &(&Run, &BackupProgress)| !is_in_sync(run) && !self.left.contains(run) && keeps_up(backup);
+        let may_join = |(run, backup): &(&Run, &BackupProgress)| {
+            !is_in_sync(run) && !self.left.contains(run) && keeps_up(run, backup)
+        };
         let joining = self.joining.and_then(|run| self.backups.get_key_value(&run)).filter(may_join);
         let joining = joining.or_else(|| self.backups.iter().find(may_join));
         self.joining = joining.map(|(run, _)| *run);

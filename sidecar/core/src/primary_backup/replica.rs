@@ -70,6 +70,10 @@ pub struct Replica {
     ticked_ms: u64,
     /// When the lease from the management group expires.
     registry_lease_until_ms: u64,
+    /// The last entry that was proposed before the management group confirmed this run.
+    confirmed: LogPosition,
+    /// See [`Replica::set_delay`].
+    delay_ms: u64,
     /// Whether the process is stopping.
     is_leaving: bool,
     /// Whether the partition has moved away.
@@ -94,6 +98,8 @@ impl Replica {
             heard_ms: 0,
             ticked_ms: 0,
             registry_lease_until_ms: 0,
+            confirmed: LogPosition::default(),
+            delay_ms: 0,
             is_leaving: false,
             is_moved: false,
             primary_state: None,
@@ -159,6 +165,17 @@ impl Replica {
     pub fn renew_registry_lease(&mut self, requested_ms: u64) {
         self.registry_lease_until_ms =
             self.registry_lease_until_ms.max(requested_ms.saturating_add(self.timing.lease_ms));
+    }
+
+    /// Lets a primary that is the only in-sync replica commit up to `last` without a lease. The management group has
+    /// confirmed this run, in response to a request that was sent after that entry was proposed.
+    pub fn confirm_entries(&mut self, last: LogPosition) {
+        self.confirmed = last;
+    }
+
+    /// Sets how much longer than on a fast network another replica may stay silent. No lease depends on it.
+    pub fn set_delay(&mut self, delay_ms: u64) {
+        self.delay_ms = delay_ms;
     }
 
     /// Returns whether this replica is the primary and the only in-sync replica. It then needs a lease from the
@@ -229,6 +246,13 @@ impl Replica {
             sent_ms: now_ms,
             sequence,
         }))
+    }
+
+    /// Returns a heartbeat that may overtake the other messages to a backup. Every log continues the position that it names,
+    /// and its response acknowledges no entry.
+    pub fn unordered_heartbeat(&self, now_ms: u64) -> Option<Append> {
+        let (epoch, previous) = (self.primary_state.as_ref()?.epoch, LogPosition::default());
+        Some(Append { epoch, previous, entries: Vec::new(), committed: self.committed, sent_ms: now_ms, sequence: 0 })
     }
 
     /// Resends the unacknowledged entries to `to`, because messages may have been lost.
@@ -374,10 +398,12 @@ impl Replica {
     /// Commits, as the primary, the entries that all counted backups have.
     fn commit_replicated(&mut self, now_ms: u64) {
         let (Some(primary_state), Some(configuration)) = (&self.primary_state, &self.configuration) else { return };
-        if !primary_state.is_exclusive(now_ms) || (self.is_alone() && now_ms >= self.registry_lease_until_ms) {
+        let lacks_lease = self.is_alone() && now_ms >= self.registry_lease_until_ms;
+        if !primary_state.is_exclusive(now_ms) || (lacks_lease && self.confirmed.epoch != primary_state.epoch) {
             return;
         }
-        let match_index = primary_state.min_match_index(configuration).unwrap_or(u64::MAX).min(self.log.last().index);
+        let last = if lacks_lease { self.confirmed } else { self.log.last() };
+        let match_index = primary_state.min_match_index(configuration).unwrap_or(u64::MAX).min(last.index);
         // The state from before this epoch stays readable while too few replicas are in sync.
         let allowed = if configuration.in_sync.len() < self.min_in_sync { primary_state.barrier } else { u64::MAX };
         // Commit the entries of earlier epochs all at once, because each may have been acknowledged.
@@ -395,16 +421,21 @@ impl Replica {
         }
         let configuration = self.configuration.as_ref()?;
         let change = match &mut self.primary_state {
-            Some(primary_state) => {
-                primary_state.next_change(configuration, self.committed, self.ahead, &self.timing, now_ms)
-            }
+            Some(primary_state) => primary_state.next_change(
+                configuration,
+                self.committed,
+                self.ahead,
+                &self.timing,
+                self.delay_ms,
+                now_ms,
+            ),
             None if is_leaving => {
                 let counts = configuration.in_sync.contains(&self.own) && configuration.primary != self.own;
                 counts.then_some(Change::RemoveFromInSync(self.own))
             }
             None if configuration.in_sync.is_empty() => Some(Change::StartEmpty(self.own)),
             None => {
-                let is_silent = now_ms >= self.heard_ms + self.timing.primary_silence_ms;
+                let is_silent = now_ms >= self.heard_ms + self.timing.primary_silence_ms + self.delay_ms;
                 let is_gone = !configuration.in_sync.contains(&configuration.primary);
                 let is_in_sync = configuration.in_sync.contains(&self.own) || is_on(Mutant::TakeOverOutOfSync);
                 let may = is_in_sync && configuration.primary != self.own;
@@ -473,6 +504,19 @@ impl Replica {
         let until_ms =
             [primary_state.leased_until_ms(configuration), registry_lease_until_ms].into_iter().flatten().min()?;
         (now_ms < until_ms || is_on(Mutant::ReadUnleased)).then_some(until_ms)
+    }
+
+    /// Returns the latest time such that all in-sync backups, or else the management group, have answered a request that
+    /// this primary sent then or later. A read that arrived before that time needs no lease.
+    pub fn confirmed_ms(&self) -> Option<u64> {
+        self.leased_until_ms(0)?.checked_sub(self.timing.lease_ms)
+    }
+
+    /// Returns whether this primary holds its lease, or lacks it only because confirmations take long.
+    pub fn is_in_contact(&self, now_ms: u64) -> bool {
+        // A confirmation by the management group is a linearizable read, and the next starts when it has ended.
+        let delay_ms = if self.is_alone() { 3 * self.delay_ms } else { self.delay_ms };
+        self.leased_until_ms(now_ms.saturating_sub(delay_ms)).is_some()
     }
 
     /// Iterates over the entries to apply after `applied`, with their positions: the committed ones, and on an

@@ -50,7 +50,7 @@ impl Engine for MemoryEngine {
     }
 
     fn confirm_leadership(&self, timeout: Duration) -> impl Future<Output = Result<(), ProposeError>> + Send {
-        self.wait_for_lease(timeout)
+        self.wait_for_confirmation(timeout)
     }
 
     async fn transfer_leadership(&self, to: Option<&MemberName>) -> bool {
@@ -74,7 +74,11 @@ impl Engine for MemoryEngine {
     }
 
     fn silent_ms(&self) -> u64 {
-        if self.is_leased() { 0 } else { self.deps.replica.leader_silence_ms() }
+        if self.is_leased() {
+            return 0;
+        }
+        let unconfirmed_ms = self.confirmed_ms().map(|confirmed_ms| self.now_ms().saturating_sub(confirmed_ms));
+        unconfirmed_ms.unwrap_or_else(|| self.deps.replica.leader_silence_ms())
     }
 
     fn is_in_sync(&self) -> bool {
@@ -125,7 +129,7 @@ impl Engine for MemoryEngine {
     }
 
     async fn handle(&self, kind: u32, payload: Bytes) -> Result<Bytes, String> {
-        self.dispatch(kind, &payload).map_err(|error| error.to_string())
+        self.dispatch(kind, &payload).await.map_err(|error| error.to_string())
     }
 
     async fn handle_append_stream(self: &Arc<Self>, messages: mpsc::Receiver<Bytes>) -> ResponseStream {

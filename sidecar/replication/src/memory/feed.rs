@@ -1,17 +1,22 @@
 //! Replicates from the primary to one backup.
+//!
+//! Heartbeats are appends on the same stream. While large entries of any partition hold the stream up, further ones travel
+//! beside it, so that neither side takes the other for dead.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use coterie_core::Run;
 use coterie_core::primary_backup::{LogPosition, OutgoingMessage};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::message::{Route, StateHeader, StateMessage, decode_response, encode_append};
 use super::{Dependencies, MemoryEngine};
-use crate::codec;
-use crate::timing::{PIPELINE_BYTES_MAX, PIPELINE_MAX, SNAPSHOT_IDLE_TIMEOUT};
+use crate::codec::{self, Kind};
+use crate::timing::{PIPELINE_BYTES_MAX, PIPELINE_MAX, SNAPSHOT_IDLE_TIMEOUT, STALL_TIMEOUT, append_timeout};
 use crate::transport::{AppendStream, Error, Target};
 use crate::types::LogId;
 
@@ -80,15 +85,16 @@ async fn feed(
     let route = Route { from: *run, to };
     // The sizes of the appends in flight.
     let mut in_flight = VecDeque::new();
-    // The deadline for the next response.
-    let mut deadline = Instant::now();
+    // Since when the next response is awaited.
+    let mut awaited = Instant::now();
+    let (mut heartbeats, mut last_heartbeat) = (FuturesUnordered::new(), awaited);
     loop {
         while in_flight.len() < PIPELINE_MAX && in_flight.iter().sum::<usize>() < PIPELINE_BYTES_MAX {
             match memory.next_message(to) {
                 Some(OutgoingMessage::Append(append)) => {
                     let payload = encode_append(*generation, route, &append);
                     if in_flight.is_empty() {
-                        deadline = Instant::now() + timing.append_timeout();
+                        awaited = Instant::now();
                     }
                     in_flight.push_back(payload.len());
                     if stream.send(payload).is_err() {
@@ -99,10 +105,18 @@ async fn feed(
                 None => break,
             }
         }
+
+        // Every tick wakes this task. A stream that stays stuck gets no help, so its backup leaves the in-sync set.
+        let is_held_up = !in_flight.is_empty() && awaited.max(last_heartbeat).elapsed() > timing.heartbeat() / 2;
+        if is_held_up && awaited.elapsed() < STALL_TIMEOUT / 2 {
+            last_heartbeat = Instant::now();
+            heartbeats.push(send_heartbeat(memory, route, target));
+        }
+
         let response = async {
-            match in_flight.is_empty() {
-                true => std::future::pending().await,
-                false => timeout_at(deadline, stream.next_response()).await,
+            match in_flight.front() {
+                None => std::future::pending().await,
+                Some(bytes) => timeout_at(awaited + append_timeout(*bytes), stream.next_response()).await,
             }
         };
         tokio::select! {
@@ -112,12 +126,23 @@ async fn feed(
                 let Ok((response, free_space)) = decode_response(*generation, &payload) else { return StreamEnd::Broken };
                 memory.deps.follower_space.note(target, free_space, memory.now_ms());
                 in_flight.pop_front();
-                deadline = Instant::now() + timing.append_timeout();
+                awaited = Instant::now();
                 memory.on_response(to, &response);
             }
+            Some(_) = heartbeats.next() => {}
             woken = wake.changed() => if woken.is_err() { return StreamEnd::Gone },
         }
     }
+}
+
+/// Sends a heartbeat beside the stream. A backup of an earlier release rejects it.
+async fn send_heartbeat(memory: &MemoryEngine, route: Route, target: &Target) -> Option<()> {
+    let Dependencies { id, generation, transport, .. } = &memory.deps;
+    let heartbeat = memory.state().protocol.unordered_heartbeat(memory.now_ms())?;
+    let request = encode_append(*generation, route, &heartbeat);
+    let response = transport.send(target, id, Kind::Append as u32, request, STALL_TIMEOUT).await.ok()?;
+    memory.on_response(route.to, &decode_response(*generation, &response).ok()?.0);
+    Some(())
 }
 
 /// Sends the current state, and waits until the backup has installed it.

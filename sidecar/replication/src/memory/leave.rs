@@ -4,6 +4,7 @@ use coterie_core::MemberName;
 use coterie_core::primary_backup::Configuration;
 
 use super::MemoryEngine;
+use crate::timing::with_round_trips;
 
 impl MemoryEngine {
     /// Transfers leadership to an in-sync backup, on member `to` if one is given. Returns true once another replica
@@ -27,7 +28,8 @@ impl MemoryEngine {
         self.change_requested.notify_one();
         let mut leadership = self.leadership_receiver.clone();
         let other_leads = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|it| *it != self.deps.member));
-        matches!(tokio::time::timeout(self.deps.timing.failover_max(), other_leads).await, Ok(Ok(_)))
+        let limit = with_round_trips(self.deps.timing.failover_max(), self.deps.transport.round_trip());
+        matches!(tokio::time::timeout(limit, other_leads).await, Ok(Ok(_)))
     }
 
     /// Stops accepting appends if the recorded configuration allows this replica to close (R10). Returns whether it

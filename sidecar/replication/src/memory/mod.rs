@@ -16,7 +16,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use coterie_core::machine::Machine;
 use coterie_core::primary_backup::{
     self, Append, AppendResponse, Configuration, Entry, LogPosition, OutgoingMessage, ProposalRejection,
@@ -24,7 +23,6 @@ use coterie_core::primary_backup::{
 use coterie_core::{ErrorCode, MemberName, NodeId, PartitionId, Run};
 use coterie_env::Env;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout_at};
 
 use crate::codec::{self, Kind};
 use crate::configuration_manager::ConfigurationManager;
@@ -33,9 +31,9 @@ use crate::free_space::FollowerSpace;
 use crate::options::{InitialState, MemoryOptions};
 use crate::proposer::InFlightBatch;
 use crate::replica::{ApplyError, Change, Replica, SnapshotPolicy, State};
-use crate::status::Leadership;
+use crate::status::{Leadership, while_in_quorum};
 use crate::ticker::Ticker;
-use crate::timing::{APPEND_BYTES_MAX, Timing, usable_lease};
+use crate::timing::{APPEND_BYTES_MAX, STALL_TIMEOUT, Timing, usable_lease, with_round_trips};
 use crate::transport::{Target, Transport};
 use crate::types::{LogId, Proposal, log_id};
 
@@ -204,6 +202,8 @@ impl MemoryEngine {
 
     /// Advances the protocol's time on every tick, until the partition is closed.
     async fn run_ticks(self: Arc<Self>, mut ticker: Ticker, mut closed: watch::Receiver<bool>) {
+        // While this primary is alone: its last entry at each tick that the management group has not confirmed yet.
+        let mut unconfirmed = VecDeque::<(u64, LogPosition)>::new();
         loop {
             tokio::select! {
                 biased;
@@ -211,12 +211,20 @@ impl MemoryEngine {
                 () = ticker.tick() => {}
             }
             let now_ms = self.now_ms();
+            let delay = with_round_trips(Duration::ZERO, self.deps.transport.round_trip());
             {
                 let protocol = &mut self.state().protocol;
+                protocol.set_delay(u64::try_from(delay.as_millis()).expect("the delay is bounded"));
                 if protocol.is_alone()
                     && let Some(confirmed_ms) = self.deps.configuration_manager.run_confirmed_ms()
                 {
                     protocol.renew_registry_lease(confirmed_ms);
+                    while let Some((_, last)) = unconfirmed.pop_front_if(|(tick_ms, _)| *tick_ms < confirmed_ms) {
+                        protocol.confirm_entries(last);
+                    }
+                    if unconfirmed.back().is_none_or(|(_, last)| *last != protocol.last()) {
+                        unconfirmed.push_back((now_ms, protocol.last()));
+                    }
                 }
                 protocol.tick(now_ms);
             }
@@ -263,28 +271,15 @@ impl MemoryEngine {
     /// Sends the recorded configuration to the other replicas, which would otherwise learn it later from the management
     /// group. A lost message only delays them.
     fn broadcast_configuration(&self, recorded: &Configuration) {
-        let Dependencies { env, id, generation, transport, timing, .. } = &self.deps;
+        let Dependencies { env, id, generation, transport, .. } = &self.deps;
         let payload = codec::encode_message(*generation, recorded);
         for peer in self.state().peers.values() {
             let (transport, id, target) = (transport.clone(), id.clone(), peer.target.clone());
-            let (payload, timeout) = (payload.clone(), timing.lease());
+            let payload = payload.clone();
             let task = async move {
-                let _ = transport.send(&target, &id, Kind::Configuration as u32, payload, timeout).await;
+                let _ = transport.send(&target, &id, Kind::Configuration as u32, payload, STALL_TIMEOUT).await;
             };
             env.spawn.spawn("configuration-broadcast", Box::pin(task));
-        }
-    }
-
-    /// Handles a configuration that another replica forwards.
-    fn dispatch(&self, kind: u32, payload: &Bytes) -> Result<Bytes, codec::Error> {
-        match Kind::try_from(kind)? {
-            Kind::Configuration => {
-                self.apply_configuration(&codec::decode_message(self.deps.generation, payload)?);
-                Ok(Bytes::new())
-            }
-            Kind::Append | Kind::Vote | Kind::PreVote | Kind::TransferLeader | Kind::StoredVote | Kind::ReadIndex => {
-                Err(codec::Error::Kind(kind))
-            }
         }
     }
 
@@ -471,7 +466,7 @@ impl MemoryEngine {
         });
         let leading = self.serves(&state);
         let has_quorum = match protocol.epoch_barrier() {
-            Some(_) => leading && protocol.leased_until_ms(self.now_ms()).is_some(),
+            Some(_) => leading && protocol.is_in_contact(self.now_ms()),
             None => leader.is_some() && Duration::from_millis(replica.leader_silence_ms()) < timing.lease(),
         };
         Leadership { leader, term: epoch, leading, has_quorum }
@@ -494,23 +489,28 @@ impl MemoryEngine {
         self.serves(&state) && state.protocol.leased_until_ms(self.now_ms()).is_some()
     }
 
-    /// Waits until [`MemoryEngine::is_leased`] holds.
-    async fn wait_for_lease(&self, timeout: Duration) -> Result<(), ProposeError> {
-        let until = Instant::now() + timeout.min(self.deps.timing.lease() * 2);
-        let mut changed = self.changed.subscribe();
-        loop {
-            changed.mark_unchanged();
-            if self.is_leased() {
-                return Ok(());
+    /// Returns the latest time at which no other replica can have been serving, if every acknowledged write is applied here.
+    fn confirmed_ms(&self) -> Option<u64> {
+        let state = self.state();
+        state.protocol.confirmed_ms().filter(|_| self.serves(&state))
+    }
+
+    /// Waits until this primary holds its lease, or is confirmed as of a time after the call.
+    async fn wait_for_confirmation(&self, timeout: Duration) -> Result<(), ProposeError> {
+        let (since_ms, mut changed) = (self.now_ms(), self.changed.subscribe());
+        let confirmed = async {
+            while !self.is_leased() && self.confirmed_ms() <= Some(since_ms) {
+                if !self.is_primary() {
+                    return Err(self.not_primary());
+                }
+                changed.changed().await.expect("`self` has the sender");
             }
-            if !self.is_primary() {
-                return Err(self.not_primary());
-            }
-            if !matches!(timeout_at(until, changed.changed()).await, Ok(Ok(()))) {
-                let message = "the primary does not hear from all replicas that are in sync";
-                return Err(ProposeError::rejected(ErrorCode::NoQuorum, message));
-            }
-        }
+            Ok(())
+        };
+
+        let message = "the primary does not hear from all replicas that are in sync";
+        let result = while_in_quorum(&self.leadership_receiver, self.deps.timing.lease(), timeout, confirmed).await;
+        result.unwrap_or_else(|| Err(ProposeError::rejected(ErrorCode::NoQuorum, message)))
     }
 
     /// Returns what the feed of `to` sends next.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::message::{Route, StateHeader, StateMessage, decode_append, encode_response};
 use super::{Dependencies, MemoryEngine};
-use crate::codec;
+use crate::codec::{self, Kind};
 use crate::engine::ResponseStream;
 use crate::replica::State;
 use crate::timing::{APPEND_BYTES_MAX, SNAPSHOT_IDLE_TIMEOUT};
@@ -22,7 +22,7 @@ use crate::types::{StoredMembership, log_id};
 
 /// Why a message is rejected.
 #[derive(Debug, thiserror::Error)]
-enum Error {
+pub(super) enum Error {
     #[error(transparent)]
     Decode(#[from] codec::Error),
     #[error("the message is for another run of this member: its process has restarted")]
@@ -42,6 +42,20 @@ enum Error {
 }
 
 impl MemoryEngine {
+    /// Handles a message outside a stream: a heartbeat, or a configuration that another replica forwards.
+    pub(super) async fn dispatch(&self, kind: u32, payload: &Bytes) -> Result<Bytes, Error> {
+        match Kind::try_from(kind)? {
+            Kind::Append => self.handle_append(payload).await,
+            Kind::Configuration => {
+                self.apply_configuration(&codec::decode_message(self.deps.generation, payload)?);
+                Ok(Bytes::new())
+            }
+            Kind::Vote | Kind::PreVote | Kind::TransferLeader | Kind::StoredVote | Kind::ReadIndex => {
+                Err(codec::Error::Kind(kind).into())
+            }
+        }
+    }
+
     /// Handles the appends of a stream and responds in order. An error is the last response.
     pub(super) fn serve_append_stream(self: Arc<Self>, messages: mpsc::Receiver<Bytes>) -> ResponseStream {
         let responses = unfold(Some((self, messages)), |state| async {

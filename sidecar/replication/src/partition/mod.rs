@@ -1,6 +1,7 @@
 //! One replica of one partition, as the rest of the sidecar uses it.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_core::command::WatchScope;
@@ -18,7 +19,7 @@ use crate::options::{MemoryOptions, Options};
 use crate::proposer::Proposer;
 use crate::raft::RaftEngine;
 use crate::replica::{Progress, Replica};
-use crate::status::{Leadership, Membership};
+use crate::status::{Leadership, Membership, while_in_quorum};
 use crate::timing::Timing;
 use crate::watcher::Watcher;
 
@@ -204,6 +205,11 @@ impl Partition {
         self.inner.leadership.clone()
     }
 
+    /// Waits for `work`, however slow it is, until `timeout` or until this replica has lost its quorum.
+    fn while_in_quorum<T>(&self, timeout: Duration, work: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
+        while_in_quorum(&self.inner.leadership, self.inner.timing.lease(), timeout, work)
+    }
+
     /// Returns whether this replica considers itself the leader. It may have lost its quorum.
     pub fn is_leading(&self) -> bool {
         self.inner.leadership.borrow().leading
@@ -215,14 +221,14 @@ impl Partition {
         self.inner.replica.with_state_and_hub(|_, hub| hub.logs_elections_of = is_on.then(|| self.inner.id.clone()));
     }
 
-    /// Returns the milliseconds since the leader was last heard from. Returns 0 on a leader with a quorum.
+    /// Returns the milliseconds since the leader was last heard from. Returns 0 on a leader that holds its lease.
     pub fn silent_ms(&self) -> u64 {
         with_engine!(self, |engine| engine.silent_ms())
     }
 
     /// Transfers leadership to the responsive follower with the longest log, and waits until another replica leads.
-    /// That usually takes a few milliseconds, and at most four leases. Returns true if another replica is known to lead
-    /// in the end, even if this one never led.
+    /// That usually takes a few milliseconds, and is given up after four leases and two appends. Returns true if another
+    /// replica is known to lead in the end, even if this one never led.
     pub async fn transfer_leadership(&self) -> bool {
         with_engine!(self, |engine| engine.transfer_leadership(None).await)
     }

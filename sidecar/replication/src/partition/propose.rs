@@ -9,6 +9,7 @@ use coterie_core::capacity::WriteClass;
 use coterie_core::command::{self, Envelope, Outcome};
 use coterie_core::{ErrorCode, Revision};
 use coterie_store::log::Demand;
+use futures_util::future::{FusedFuture as _, FutureExt as _};
 use tokio::sync::oneshot::error::RecvError;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -67,7 +68,7 @@ impl Partition {
 
     /// Proposes a command, which is an encoded [`coterie_core::command::Envelope`], and waits until it is applied.
     /// Returns the revision of *this* proposal and the outcome. A duplicate request gets the outcome of its first
-    /// application (D11).
+    /// application (D11). The wait ends before `timeout` if this replica loses its quorum, so that the caller can try another.
     ///
     /// After [`ErrorCode::Unknown`] the command may or may not be applied, even later, and a retry with the same
     /// request ID is applied once. After any other error the command was not proposed and never will be.
@@ -134,7 +135,7 @@ impl Partition {
                 bodies.into_iter().map(alone).collect()
             }
         };
-        let mut timer = std::pin::pin!(tokio::time::sleep(timeout));
+        let mut timer = std::pin::pin!(self.while_in_quorum(timeout, std::future::pending::<()>()).fuse());
         let mut results = Vec::with_capacity(count);
         for (count, queued) in queued {
             let settled = match queued {
@@ -142,7 +143,8 @@ impl Partition {
                     let result = tokio::select! {
                         biased;
                         result = &mut queued.result => Some(result),
-                        () = &mut timer => None,
+                        () = std::future::ready(()), if timer.is_terminated() => None,
+                        _ = &mut timer => None,
                     };
                     self.inner.replica.env.latencies.proposal.observe(started.elapsed());
                     resolve(&queued, result, count)
@@ -176,10 +178,9 @@ impl Partition {
                 }
             }
         };
-        let wait = timeout.min(self.inner.timing.lease() * 2);
         let late = "the new leader did not apply the entries of earlier leaders in time; nothing was proposed";
-        let late = |_| Some(ProposeError::rejected(ErrorCode::DeadlineExceeded, late));
-        tokio::time::timeout(wait, settled).await.unwrap_or_else(late)
+        let late = || Some(ProposeError::rejected(ErrorCode::DeadlineExceeded, late));
+        self.while_in_quorum(timeout, settled).await.unwrap_or_else(late)
     }
 
     /// Queues all of the commands for the next entry, or none. On an error, returns the commands that may be queued
@@ -214,6 +215,7 @@ impl Partition {
             ProposeError::rejected(ErrorCode::Overloaded, message)
         })?;
         if demand == Demand::Growth {
+            self.inner.proposer.check_backlog(bytes)?;
             self.check_quota(bodies)?;
             self.check_capacity(bodies, bytes)?;
         }

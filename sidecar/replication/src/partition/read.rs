@@ -86,10 +86,10 @@ impl Partition {
     }
 
     /// Returns the milliseconds since this replica last had everything that its leader had committed. Returns 0 on a
-    /// leader with a quorum.
+    /// leader that holds its lease.
     pub fn stale_ms(&self) -> u64 {
         match self.silent_ms() {
-            0 if self.inner.leadership.borrow().leading => 0,
+            silent_ms if self.inner.leadership.borrow().leading => silent_ms,
             silent_ms => silent_ms.max(self.inner.replica.age_ms()),
         }
     }

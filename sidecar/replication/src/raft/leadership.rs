@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::RaftEngine;
 use crate::status::Leadership;
 use crate::ticker::Ticker;
-use crate::timing::{FULL_VOLUME_TRANSFER_INTERVAL, SILENT_HEARTBEATS};
+use crate::timing::{FULL_VOLUME_TRANSFER_INTERVAL, SILENT_HEARTBEATS, with_round_trips};
 
 /// Raft's state at one moment.
 pub(super) struct RaftObservation {
@@ -44,7 +44,9 @@ impl RaftEngine {
         let applied = raft.metrics().borrow_watched().last_applied;
         let silent_ms = self.measure_silence_ms();
         let lease_ms = u64::try_from(timing.lease().as_millis()).unwrap_or(u64::MAX);
-        let has_quorum = leader.is_some() && silent_ms < lease_ms;
+        let is_in_contact =
+            || raft_leader && self.is_in_contact(server.vote.leader_id.term) && !is_on(Mutant::PauseClockWithoutLease);
+        let has_quorum = leader.is_some() && (silent_ms < lease_ms || is_in_contact());
 
         // The leader writes the first entry of its term. Once that entry is applied, all earlier ones are too.
         let own_term = server.vote.committed && applied.is_some_and(|id| id.leader_id == server.vote.leader_id);
@@ -184,7 +186,9 @@ impl RaftEngine {
                 }
             }
         };
-        tokio::time::timeout(self.timing.failover_max(), transfer).await.unwrap_or(false)
+        // The successor and its voters each flush a vote.
+        let limit = with_round_trips(self.timing.failover_max(), self.lease.acks.borrow().append_time());
+        tokio::time::timeout(limit, transfer).await.unwrap_or(false)
     }
 
     /// Returns the eligible, responsive voter with the longest log, other than this replica.

@@ -23,6 +23,7 @@ use coterie_mutants::{Mutant, Point, is_on, rarely};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::acks::Acks;
 use crate::timing::{LEASE_MAX, SUSPENDED_MS, usable_lease};
 
 /// The state of a leader's lease.
@@ -32,6 +33,7 @@ pub(crate) struct Lease {
     pub(crate) are_heartbeats_paused: watch::Sender<bool>,
     /// The highest commit index that was sent to a follower, which may have applied it before this leader has.
     pub(crate) announced_commit: AtomicU64,
+    pub(super) acks: watch::Sender<Acks>,
     length: Duration,
     created: Instant,
     /// The last term in which a leadership transfer was attempted.
@@ -54,6 +56,7 @@ impl Lease {
         Self {
             are_heartbeats_paused: watch::Sender::default(),
             announced_commit: AtomicU64::new(0),
+            acks: watch::Sender::default(),
             length,
             created,
             revoked_term: AtomicU64::new(0),

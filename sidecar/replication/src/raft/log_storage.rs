@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
 use coterie_mutants::{Mutant, is_on};
@@ -13,10 +13,12 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
+use super::campaign::CampaignBackoff;
 use crate::codec;
 use crate::layout::{self, Encoded};
-use crate::timing::APPEND_BYTES_MAX;
+use crate::timing::{APPEND_BYTES_MAX, Timing};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// The log of one partition, and its reader. Clones share their state.
@@ -25,6 +27,7 @@ pub(crate) struct LogStorage {
     log: PartitionLog,
     /// A decoded copy of the durable record, because readers compare the vote for every batch.
     vote_record: Arc<RwLock<VoteRecord>>,
+    backoff: Arc<Mutex<CampaignBackoff>>,
 }
 
 /// The state that a replica keeps even when it drops its log.
@@ -90,11 +93,20 @@ impl LogStorage {
     pub(crate) fn open(log: PartitionLog) -> io::Result<Self> {
         let vote_record = log.state().vote.map(|bytes| codec::decode_metadata("vote", &bytes));
         let vote_record = vote_record.transpose()?.unwrap_or_default();
-        Ok(Self { log, vote_record: Arc::new(RwLock::new(vote_record)) })
+        Ok(Self { log, vote_record: Arc::new(RwLock::new(vote_record)), backoff: Arc::default() })
     }
 
     fn vote_record(&self) -> VoteRecord {
         *self.vote_record.read().expect("the lock is not poisoned")
+    }
+
+    fn backoff(&self) -> MutexGuard<'_, CampaignBackoff> {
+        self.backoff.lock().expect("the lock is not poisoned")
+    }
+
+    /// Returns whether the election in which this replica has last voted may still succeed.
+    pub(crate) fn is_electing(&self, timing: &Timing) -> bool {
+        self.backoff().is_active(timing.election_min(), Instant::now())
     }
 
     /// Returns the vote on disk. It changes before Raft acts on a new vote.
@@ -239,9 +251,20 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote_record = VoteRecord { vote: Some(*vote), ..self.vote_record() };
-        if !is_on(Mutant::ForgetVote) {
-            self.log.save_vote(codec::encode_metadata(&vote_record)).await?;
+        match self.stored_vote() {
+            _ if is_on(Mutant::ForgetVote) => {}
+            // The vote itself is durable, and this only says that it has won. After a crash the leader says so again, and
+            // `VoteHoldoff` covers its lease. Waiting would add two flushes to every election.
+            Some(stored) if stored.leader_id == vote.leader_id => {
+                self.log.defer_vote(codec::encode_metadata(&vote_record))?
+            }
+            Some(_) | None => {
+                self.backoff().begin_flush();
+                self.log.save_vote(codec::encode_metadata(&vote_record)).await?;
+            }
         }
+
+        self.backoff().record_vote(vote.leader_id.term, vote.committed, Instant::now());
         self.vote_record.write().expect("the lock is not poisoned").vote = vote_record.vote;
         Ok(())
     }
@@ -272,7 +295,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        self.log.purge(upto.index, codec::encode_metadata(&Encoded(upto))).await
+        // Raft's core neither sends nor answers heartbeats until this returns.
+        self.log.compact(upto.index, codec::encode_metadata(&Encoded(upto))).await
     }
 }
 

@@ -41,6 +41,8 @@ pub(super) enum Error {
     Log(#[from] std::io::Error),
     #[error("this replica has just restarted, and does not vote until any lease that it granted has expired")]
     VoteHoldoff,
+    #[error("this replica has just voted, and that election may still succeed")]
+    Electing,
     #[error("the candidate's log is shorter than the log that this replica dropped, so it may lack committed entries")]
     CandidateLogTooShort,
     #[error("raft: {0}")]
@@ -81,6 +83,7 @@ impl RaftEngine {
                 Ok(codec::encode_message(generation, &Encoded(response)))
             }
             Kind::PreVote if self.holdoff.is_active() => Err(Error::VoteHoldoff),
+            Kind::PreVote if self.log.is_electing(&self.timing) => Err(Error::Electing),
             Kind::PreVote => {
                 let Encoded(request) = codec::decode_message(generation, &payload)?;
                 self.check_candidate_log(&request)?;

@@ -4,8 +4,8 @@
 //! |---|---|
 //! | openraft's storage, state machine and network | `log_storage`, `state_machine`, `network`, `pipeline` |
 //! | messages from other replicas | `messages` |
-//! | heartbeats, elections and leadership transfer | `leadership` |
-//! | reads and leases | `read`, `read_rounds`, `lease` |
+//! | heartbeats, elections and leadership transfer | `leadership`, `campaign` |
+//! | reads and leases | `read`, `read_rounds`, `lease`, `acks` |
 //! | membership changes | `reconfigure`, `reconfiguration_plan` |
 //! | snapshots and purging the log | `snapshots`, `compaction` |
 //! | the first state of a restored or copied replica | `seed`, `copied` |
@@ -33,6 +33,8 @@ use crate::timing::{self, Timing};
 use crate::transport::Target;
 use crate::types::{RaftNode, StoredMembership};
 
+mod acks;
+mod campaign;
 mod compaction;
 pub(crate) mod copied;
 mod engine;
@@ -118,7 +120,8 @@ impl RaftEngine {
             transport: options.transport.clone(),
             partition: id.clone(),
             generation,
-            append_timeout: timing.append_timeout(),
+            timing,
+            log: log.clone(),
             follower_space: follower_space.clone(),
             lease: lease.clone(),
             file: file.clone(),

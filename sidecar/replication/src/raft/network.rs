@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_core::{MemberName, NodeId, PartitionId};
 use coterie_env::Env;
+use coterie_mutants::{Mutant, is_on};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
@@ -16,8 +17,11 @@ use openraft::raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderReque
 use openraft::type_config::TypeConfigExt as _;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, StorageError};
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
+use super::acks::AckKind;
 use super::lease::Lease;
+use super::log_storage::LogStorage;
 use super::pipeline::Pipeline;
 use super::quorum_override::QuorumOverride;
 use super::response_observer::{ResponseObserver, unreachable};
@@ -25,9 +29,12 @@ use super::snapshots::{Offer, SendError, SnapshotData, SnapshotFile, SnapshotSen
 use super::state_machine::Snapshot;
 use crate::codec::{self, Kind};
 use crate::free_space::FollowerSpace;
-use crate::layout::{Encoded, HasLayout, UnaryAppendResponse};
+use crate::layout::{Encoded, HasLayout};
+use crate::timing::{STALL_TIMEOUT, Timing};
 use crate::transport::{Target, Transport};
 use crate::types::{AppendResult, RaftNode, TypeConfig, Vote, VoteRequest, VoteResponse};
+
+mod heartbeat;
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -37,8 +44,8 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) partition: PartitionId,
     pub(crate) generation: u64,
-    /// The timeout of an append. The receiver flushes its entries before it responds.
-    pub(crate) append_timeout: Duration,
+    pub(crate) timing: Timing,
+    pub(crate) log: LogStorage,
     /// Collects the free space that the followers report.
     pub(crate) follower_space: Arc<FollowerSpace>,
     /// Is revoked by a leadership transfer.
@@ -70,11 +77,12 @@ impl Network {
             lease: self.lease.clone(),
             env: self.env.clone(),
         };
-        PeerClient { network: self.clone(), appends, observer }
+        PeerClient { network: Arc::new(self.clone()), appends, observer, late_rejection: Arc::default() }
     }
 }
 
 /// How a stream of appends is sent.
+#[derive(Clone, Copy)]
 enum AppendMode {
     /// On an append stream, with many in flight.
     Pipelined,
@@ -83,10 +91,12 @@ enum AppendMode {
 }
 
 /// The client for one other replica.
+#[derive(Clone)]
 pub(crate) struct PeerClient {
-    network: Network,
+    network: Arc<Network>,
     appends: AppendMode,
     observer: ResponseObserver,
+    late_rejection: heartbeat::LateRejection,
 }
 
 impl PeerClient {
@@ -95,14 +105,16 @@ impl PeerClient {
     }
 
     async fn exchange<A: DeserializeOwned>(&self, kind: Kind, payload: Bytes, timeout: Duration) -> RpcResult<A> {
-        let Network { transport, partition, generation, .. } = &self.network;
+        let Network { transport, partition, generation, .. } = &*self.network;
         let response = transport.send(&self.observer.from, partition, kind as u32, payload, timeout).await;
         codec::decode_message(*generation, &response.map_err(unreachable)?).map_err(unreachable)
     }
 
     async fn call<Q: HasLayout, A: HasLayout>(&self, kind: Kind, request: Q, option: &RPCOption) -> RpcResult<A> {
         let payload = codec::encode_message(self.network.generation, &Encoded(request));
-        let Encoded(response) = self.exchange(kind, payload, option.soft_ttl()).await?;
+        // openraft counts a response that comes after its own timeout.
+        let timeout = if is_on(Mutant::DropLateVote) { option.soft_ttl() } else { STALL_TIMEOUT };
+        let Encoded(response) = self.exchange(kind, payload, timeout).await?;
         Ok(response)
     }
 
@@ -118,30 +130,21 @@ impl PeerClient {
 impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotData;
 
-    /// Sends a heartbeat. It has the timeout of an append, because a late response still renews the lease.
+    /// Sends a heartbeat. Entries arrive here only for a replica that is declared lost.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> RpcResult<AppendResult> {
-        let Network { generation, append_timeout, ref lease, .. } = self.network;
         self.observer.record_send(&request);
         if self.overrides() {
+            self.observer.record_ack(request.vote.leader_id.term, AckKind::Heartbeat, Instant::now());
             return Ok(Ok(request.last_log_id()));
         }
-
-        // A heartbeat that still waits for a connection when a pause begins would renew the follower's lease.
-        let mut pauses = lease.are_heartbeats_paused.subscribe();
-        let paused = async { drop(pauses.wait_for(|is_paused| *is_paused).await) };
-        let response = tokio::select! {
-            biased;
-            () = paused => return Err(unreachable("heartbeats pause while the leader has no quorum")),
-            response = self.exchange(Kind::Append, codec::encode_append(generation, &request), append_timeout) => response?,
-        };
-
-        let response: UnaryAppendResponse = self.observer.record_free_space(response);
-        let result = response.into_result(request.prev_log_id, request.last_log_id());
-        result.ok_or_else(|| unreachable("the response does not fit the append"))
+        match self.appends {
+            AppendMode::Unary => self.heartbeat(request).await,
+            AppendMode::Pipelined => Err(unreachable("the replica is lost, and the others are a majority")),
+        }
     }
 
     fn stream_append<'s, S>(
@@ -156,7 +159,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             _ if self.overrides() => stream_append_sequential(self, requests, option),
             AppendMode::Unary => stream_append_sequential(self, requests, option),
             AppendMode::Pipelined => {
-                let Network { ref transport, ref partition, generation, append_timeout, .. } = self.network;
+                let Network { ref transport, ref partition, generation, .. } = *self.network;
                 let stream = transport.open_append_stream(&self.observer.from, partition).map_err(unreachable);
                 let observer = self.observer.clone();
                 Box::pin(async move {
@@ -165,17 +168,25 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                         // busy loop.
                         requests.next().await;
                     }
-                    Ok(Pipeline::new(stream?, requests, generation, append_timeout, observer).into_stream().boxed())
+                    Ok(Pipeline::new(stream?, requests, generation, observer).into_stream().boxed())
                 })
             }
         }
     }
 
     async fn vote(&mut self, request: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
-        self.request_vote(Kind::Vote, request, &option).await
+        let (term, sent) = (request.vote.leader_id.term, Instant::now());
+        let response = self.request_vote(Kind::Vote, request, &option).await?;
+        if response.vote_granted {
+            self.observer.record_ack(term, AckKind::Vote, sent);
+        }
+        Ok(response)
     }
 
     async fn pre_vote(&mut self, request: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
+        if self.network.log.is_electing(&self.network.timing) {
+            return Err(unreachable("the last election may still succeed"));
+        }
         self.request_vote(Kind::PreVote, request, &option).await
     }
 
@@ -193,7 +204,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             return Err(unreachable("only an installed snapshot can be sent").into());
         };
         let offer = Offer::new(vote, snapshot.meta, &stored);
-        let Network { env, file, transport, partition, generation, .. } = &self.network;
+        let Network { env, file, transport, partition, generation, .. } = &*self.network;
         let (transport, to) = (&**transport, &self.observer.from);
         let sender = SnapshotSender { env, file, transport, to, partition, generation: *generation };
         let sent = tokio::select! {

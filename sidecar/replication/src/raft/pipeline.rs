@@ -9,18 +9,19 @@
 //! the follower, such as a task consumer, may be waiting for the change before it writes.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_mutants::{Mutant, is_on};
 use futures_util::stream::{Fuse, Stream, StreamExt as _, unfold};
 use openraft::errors::RPCError;
 use openraft::raft::AppendEntriesRequest;
 use tokio::time::Instant;
 
+use super::acks::AckKind;
 use super::response_observer::{ResponseObserver, unreachable};
 use crate::codec;
 use crate::layout::Encoded;
-use crate::timing::{COMMIT_NOTICE_DELAY_MAX, PIPELINE_BYTES_MAX, PIPELINE_MAX};
+use crate::timing::{COMMIT_NOTICE_DELAY_MAX, PIPELINE_BYTES_MAX, PIPELINE_MAX, Timing, append_timeout};
 use crate::transport::{AppendStream, Error};
 use crate::types::{AppendResult, LogId, TypeConfig};
 
@@ -30,14 +31,19 @@ const UNDELAYED_NOTICES: usize = 64;
 /// The response to one append, or why there is none.
 type Response = Result<AppendResult, RPCError<TypeConfig>>;
 
+struct SentAppend {
+    term: u64,
+    sent: Instant,
+    bytes: usize,
+}
+
 /// The appends of one replication session.
 pub(crate) struct Pipeline<S: Stream> {
     stream: Box<dyn AppendStream>,
     requests: Fuse<S>,
     generation: u64,
-    timeout: Duration,
-    /// The send time and the size of each append in flight.
-    in_flight: VecDeque<(Instant, usize)>,
+    in_flight: VecDeque<SentAppend>,
+    last_response: Instant,
     bytes: usize,
     /// The delayed commit notice and its deadline.
     delayed: Option<(Instant, AppendEntriesRequest<TypeConfig>)>,
@@ -53,20 +59,14 @@ impl<S> Pipeline<S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    pub(crate) fn new(
-        stream: Box<dyn AppendStream>,
-        requests: S,
-        generation: u64,
-        timeout: Duration,
-        observer: ResponseObserver,
-    ) -> Self {
+    pub(crate) fn new(stream: Box<dyn AppendStream>, requests: S, generation: u64, observer: ResponseObserver) -> Self {
         let (requests, in_flight) = (requests.fuse(), VecDeque::new());
         Self {
             stream,
             requests,
             generation,
-            timeout,
             in_flight,
+            last_response: Instant::now(),
             bytes: 0,
             delayed: None,
             undelayed_left: 0,
@@ -91,7 +91,7 @@ where
     async fn next(&mut self) -> Option<Response> {
         loop {
             let can_send = self.in_flight.len() < PIPELINE_MAX && self.bytes < PIPELINE_BYTES_MAX;
-            let oldest = self.in_flight.front().map(|(sent, _)| *sent + self.timeout);
+            let oldest = self.in_flight.front().map(|append| self.deadline(append));
             let delayed = self.delayed.as_ref().map(|(until, _)| *until);
             if self.exhausted && oldest.is_none() && delayed.is_none() {
                 return None;
@@ -120,7 +120,7 @@ where
                 () = tokio::time::sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {
                     let now = Instant::now();
                     if oldest.is_some_and(|deadline| deadline <= now) {
-                        return Some(Err(unreachable("an append timed out")));
+                        return Some(Err(unreachable("the append stream makes no progress")));
                     }
                     if delayed.is_some_and(|until| until <= now) {
                         self.undelayed_left = UNDELAYED_NOTICES;
@@ -133,12 +133,24 @@ where
         }
     }
 
+    /// Returns when the oldest append is given up. Each response is progress, and restarts the wait.
+    fn deadline(&self, oldest: &SentAppend) -> Instant {
+        if is_on(Mutant::DropLateAppend) {
+            return oldest.sent + Timing::NORMAL.lease();
+        }
+        oldest.sent.max(self.last_response) + append_timeout(oldest.bytes)
+    }
+
     /// Handles the response to the oldest append in flight.
     fn receive(&mut self, response: Result<Bytes, Error>) -> Response {
-        let (_, bytes) = self.in_flight.pop_front().expect("a response is awaited only while an append is in flight");
+        let SentAppend { term, sent, bytes } =
+            self.in_flight.pop_front().expect("a response is awaited only while an append is in flight");
         self.bytes -= bytes;
+        self.last_response = Instant::now();
+
         let response = codec::decode_message(self.generation, &response.map_err(unreachable)?).map_err(unreachable)?;
         let Encoded(result) = self.observer.record_free_space(response);
+        self.observer.record_result(term, AckKind::Append, sent, &result);
         Ok(result)
     }
 
@@ -165,7 +177,11 @@ where
         let payload = codec::encode_append(self.generation, request);
         self.last_sent = request.last_log_id();
         self.observer.record_send(request);
-        self.in_flight.push_back((Instant::now(), payload.len()));
+        self.in_flight.push_back(SentAppend {
+            term: request.vote.leader_id.term,
+            sent: Instant::now(),
+            bytes: payload.len(),
+        });
         self.bytes += payload.len();
         self.stream.send(payload)
     }

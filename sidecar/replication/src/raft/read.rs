@@ -11,9 +11,11 @@ use openraft::{LinearizerOption, ReadPolicy};
 use tokio::time::Instant;
 
 use super::RaftEngine;
+use super::acks::{Acks, Electorate};
 use super::errors::not_leader;
 use super::state_machine::Raft;
 use crate::error::{ProposeError, no_quorum, shutting_down};
+use crate::status::while_in_quorum;
 use crate::timing::{FOLLOWER_READ_WAIT_MAX, remaining};
 
 impl RaftEngine {
@@ -25,9 +27,25 @@ impl RaftEngine {
 
     /// Returns how long ago this leader sent the newest append of `term` that a quorum has acknowledged.
     pub(super) fn quorum_ack_age(&self, term: u64) -> Option<Duration> {
+        let sent = self.with_acks(term, |acks, voters| acks.quorum_sent(voters, Instant::now()))?;
+
+        // The leader is part of that quorum, and refuses its own vote to others only once Raft's core has the acks.
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        metrics.last_quorum_acked.filter(|_| metrics.vote.leader_id.term == term).map(|sent| sent.elapsed())
+        let known_to_core = metrics.last_quorum_acked.filter(|_| metrics.vote.leader_id.term == term)?;
+        Some(sent.elapsed().max(known_to_core.elapsed()))
+    }
+
+    /// Returns whether the responses of a quorum keep arriving at the leader of `term`.
+    pub(super) fn is_in_contact(&self, term: u64) -> bool {
+        let (lease, now) = (self.timing.lease(), Instant::now());
+        self.with_acks(term, |acks, voters| acks.has_quorum(voters, |follower| follower.is_in_contact(lease, now)))
+    }
+
+    fn with_acks<T>(&self, term: u64, read: impl FnOnce(&Acks, Electorate<'_>) -> T) -> T {
+        let membership = self.stored_membership();
+        let voters = Electorate { term, leader: self.node.0, voter_sets: membership.membership().get_joint_config() };
+        read(&self.lease.acks.borrow(), voters)
     }
 
     /// Confirms leadership with a majority, and waits until the commit index of that moment is applied.
@@ -38,14 +56,16 @@ impl RaftEngine {
             return Err(no_quorum());
         }
         let since = Instant::now();
-        // A majority that stays silent for two leases is not going to respond.
-        let wait = timeout.min(self.timing.lease() * 2);
-        let index = match tokio::time::timeout(wait, self.index_as_leader()).await {
-            Ok(Some(index)) => index,
-            // Boxed, because this path is rare and its future is large.
-            Ok(None) => self.index_by_heartbeats(remaining(since, wait), remaining(since, timeout)).boxed().await?,
-            Err(_) => return Err(no_quorum()),
+        let confirmed = async {
+            match self.index_as_leader().await {
+                Some(index) => Ok(index),
+                // Boxed, because this path is rare and its future is large.
+                None => self.index_by_heartbeats(remaining(since, timeout)).boxed().await,
+            }
         };
+        let index = while_in_quorum(&self.leadership, self.timing.lease(), timeout, confirmed)
+            .await
+            .ok_or_else(no_quorum)??;
         self.wait_until_applied(index, remaining(since, timeout)).await
     }
 
@@ -72,17 +92,29 @@ impl RaftEngine {
         tokio::time::timeout(timeout, catch_up).await.is_ok_and(|done| done.is_some())
     }
 
-    /// Returns the index that a read must see, once a majority has acknowledged a heartbeat within `wait`.
-    async fn index_by_heartbeats(&self, wait: Duration, timeout: Duration) -> Result<u64, ProposeError> {
-        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(wait);
-        match tokio::time::timeout(timeout, self.raft.get_read_linearizer(option)).await {
-            Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
-            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                Err(not_leader(self.node, forward))
+    /// Returns the index that a read must see, once a majority has acknowledged a heartbeat that was sent after the call.
+    async fn index_by_heartbeats(&self, timeout: Duration) -> Result<u64, ProposeError> {
+        let since = Instant::now();
+        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
+        let linearizer = self.raft.get_read_linearizer(option).await.map_err(|error| match error {
+            RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => not_leader(self.node, forward),
+            RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => no_quorum(),
+            RaftError::Fatal(fatal) => self.fatal(&fatal),
+        })?;
+
+        // Raft may have counted heartbeats that are still in flight (`network/heartbeat.rs`). The log ID to read at is never
+        // below the first of the leader's term.
+        let read_at = *linearizer.read_log_id().log_id();
+        let term = read_at.leader_id.term;
+        let (mut acks, mut leadership) = (self.lease.acks.subscribe(), self.leadership.clone());
+        while !self.with_acks(term, |acks, voters| acks.has_quorum(voters, |follower| follower.sent > Some(since))) {
+            tokio::select! {
+                biased;
+                _ = acks.changed() => {}
+                _ = leadership.wait_for(|now| now.term > term) => return Err(ProposeError::NotLeader(None)),
             }
-            Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) | Err(_) => Err(no_quorum()),
-            Ok(Err(RaftError::Fatal(fatal))) => Err(self.fatal(&fatal)),
         }
+        Ok(read_at.index)
     }
 
     async fn wait_until_applied(&self, index: u64, timeout: Duration) -> Result<(), ProposeError> {

@@ -12,7 +12,6 @@
 //! One round is in flight at a time, and all reads that arrive meanwhile share the next. A round that fails decides
 //! nothing: Raft's own ReadIndex on the leader then serves the read, or names the error.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,8 +24,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
 use super::RaftEngine;
+use super::acks::is_majority;
 use crate::codec::{self, Kind};
 use crate::layout::{self, Encoded};
+use crate::timing::STALL_TIMEOUT;
 use crate::transport::{Target, Transport};
 use crate::types::{StoredMembership, Vote};
 
@@ -81,13 +82,20 @@ impl RaftEngine {
     pub(super) async fn run_read_rounds(self: Arc<Self>, transport: Arc<dyn Transport>) {
         let ReadRounds { started, needed, wanted, finished } = &self.read_rounds;
         let mut closed = self.closed.clone();
+        let mut leadership = self.leadership.clone();
         let rounds = async {
             loop {
                 while needed.load(Ordering::SeqCst) <= started.load(Ordering::SeqCst) {
                     wanted.notified().await;
                 }
                 let number = started.fetch_add(1, Ordering::SeqCst) + 1;
-                finished.send_replace(Round { number, confirmed: self.run_round(&*transport).await });
+                let term = leadership.borrow().term;
+                let confirmed = tokio::select! {
+                    biased;
+                    confirmed = self.run_round(&*transport) => confirmed,
+                    _ = leadership.wait_for(|now| now.term != term || !now.has_quorum) => None,
+                };
+                finished.send_replace(Round { number, confirmed });
             }
         };
         tokio::select! {
@@ -114,7 +122,7 @@ impl RaftEngine {
         };
         let mut asked: FuturesUnordered<_> = membership.voter_ids().filter(|voter| *voter != own).map(ask).collect();
         let mut agreed = vec![own];
-        while !is_majority(membership.membership().get_joint_config(), &agreed) {
+        while !is_majority(membership.membership().get_joint_config(), |voter| agreed.contains(&voter)) {
             agreed.extend(asked.next().await?);
         }
         Some(ConfirmedIndex { index, leader })
@@ -125,7 +133,8 @@ impl RaftEngine {
         let vote = self.log.stored_vote().filter(|vote| vote.leader_id == request.vote.leader_id)?;
         let index = self.leader_index(&vote)?;
         // Only the leader's membership counts. The follower's may be several changes behind.
-        if is_majority(self.stored_membership().membership().get_joint_config(), &[self.node.0, request.follower]) {
+        let agrees = |voter| voter == self.node.0 || voter == request.follower;
+        if is_majority(self.stored_membership().membership().get_joint_config(), agrees) {
             return Some(index);
         }
         self.next_read_round().await.map(|confirmed| confirmed.index)
@@ -140,7 +149,7 @@ impl RaftEngine {
         (leads && !self.quorum_override.is_active()).then(|| self.replica.state().applied().index.max(announced))
     }
 
-    fn stored_membership(&self) -> Arc<StoredMembership> {
+    pub(super) fn stored_membership(&self) -> Arc<StoredMembership> {
         self.raft.server_metrics().borrow_watched().membership_config.clone()
     }
 
@@ -155,30 +164,7 @@ impl RaftEngine {
     ) -> Option<A> {
         let member = MemberName(membership.membership().get_node(&node)?.member.clone());
         let (to, request) = (Target { node: NodeId(node), member }, codec::encode_message(self.generation, request));
-        let response = transport.send(&to, &self.id, kind as u32, request, self.timing.heartbeat()).await.ok()?;
+        let response = transport.send(&to, &self.id, kind as u32, request, STALL_TIMEOUT).await.ok()?;
         codec::decode_message::<Option<A>>(self.generation, &response).ok()?
-    }
-}
-
-/// Returns whether the replicas that `agreed` include a majority of each voter set.
-fn is_majority(voter_sets: &[BTreeSet<u64>], agreed: &[u64]) -> bool {
-    let has_majority =
-        |voters: &BTreeSet<u64>| 2 * voters.iter().filter(|it| agreed.contains(it)).count() > voters.len();
-    !voter_sets.is_empty() && voter_sets.iter().all(has_majority)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_joint_configuration_needs_a_majority_of_both_voter_sets() {
-        let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([3, 4, 5])];
-        assert!(is_majority(&[BTreeSet::from([1])], &[1]));
-        assert!(is_majority(&joint[..1], &[1, 2]));
-        assert!(!is_majority(&joint[..1], &[1, 4]), "4 does not vote");
-        assert!(!is_majority(&joint[..1], &[1, 1]), "a voter counts once");
-        assert!(!is_majority(&joint, &[1, 3]), "the leader is not in the new set");
-        assert!(is_majority(&joint, &[1, 3, 4]));
     }
 }

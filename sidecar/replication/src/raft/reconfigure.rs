@@ -19,6 +19,7 @@ use super::errors::not_leader;
 use super::reconfiguration_plan::{DeclaredVoters, InvalidMembership, ReconfigurationStep, next_step};
 use crate::error::{ProposeError, no_quorum, shutting_down};
 use crate::status::Membership;
+use crate::timing::with_round_trips;
 use crate::transport::Target;
 use crate::types::{self, LogId, RaftMetrics, RaftNode};
 
@@ -61,7 +62,7 @@ impl RaftEngine {
         loop {
             let metrics = metrics_watch.borrow_watched().clone();
             self.check_still_leader(&metrics)?;
-            round.renew(&metrics, self.timing.election_min());
+            round.renew(&metrics, self.catch_up_time());
             // A new leader briefly does not know whether the membership of its predecessor is committed.
             let mut awaited = BTreeSet::new();
             if metrics.committed_membership_config == metrics.membership_config {
@@ -93,7 +94,12 @@ impl RaftEngine {
         }
     }
 
-    /// Returns whether `node` catches up with the current commit index within the shortest election timeout.
+    /// Returns how far a replica that has caught up may lag. A slow one always lacks the appends that are in flight.
+    fn catch_up_time(&self) -> Duration {
+        with_round_trips(self.timing.election_min(), self.lease.acks.borrow().append_time())
+    }
+
+    /// Returns whether `node` catches up with the current commit index within [`Self::catch_up_time`].
     pub(super) async fn keeps_up(&self, node: u64) -> bool {
         let mut metrics_watch = self.raft.metrics();
         let round = CatchUpRound::begin(&metrics_watch.borrow_watched());
@@ -105,7 +111,7 @@ impl RaftEngine {
             }
             true
         };
-        tokio::time::timeout(self.timing.election_min(), is_caught_up).await.unwrap_or(false)
+        tokio::time::timeout(self.catch_up_time(), is_caught_up).await.unwrap_or(false)
     }
 
     /// Appends a membership on top of the one at `present`, and waits until it is committed. Returns `None` if the one

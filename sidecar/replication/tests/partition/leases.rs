@@ -164,15 +164,21 @@ async fn an_idle_leader_keeps_its_lease_though_round_trips_outlast_the_heartbeat
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_has_no_quorum_while_round_trips_outlast_the_lease() {
-    let cluster = Cluster::formed_with(3, Timing::FAST).await;
-    cluster.set_round_trip(Timing::FAST.lease() * 2);
-    let serves = |node| {
+async fn a_leader_serves_without_a_lease_while_round_trips_outlast_it() {
+    let cluster = Cluster::formed(3).await;
+    let round_trip = Timing::NORMAL.lease() * 3 / 2;
+    cluster.set_round_trip(round_trip);
+    let serves_without_lease = |node| {
         let replica = cluster.replica(node);
         let now = replica.leadership().borrow().clone();
-        now.leading && now.has_quorum || replica.leads_by_lease()
+        now.leading && now.has_quorum && !replica.leads_by_lease()
     };
-    until_true_for(Timing::FAST.lease() * 10, || !cluster.nodes().into_iter().any(serves)).await;
+    until_true_for(round_trip * 3, || cluster.nodes().into_iter().any(serves_without_lease)).await;
+
+    let (replica, since) = (cluster.replica(cluster.leader().await), Instant::now());
+    leased(&replica).await.unwrap();
+    assert!(since.elapsed() >= round_trip, "the read rests on a confirmation that was requested after it");
+    cluster.commit(create("a")).await;
 }
 
 /// Waits until `condition` has held for `duration` without a break. A pause of the test machine only restarts the count.

@@ -126,9 +126,15 @@ impl Shared {
     /// Queues a change and waits for its flush.
     pub(super) async fn change(&self, key: &Arc<str>, change: Change) -> io::Result<()> {
         let (done, flushed) = completion();
-        self.open()?.enqueue(key, change, Some(done));
-        self.work.notify_one();
+        self.enqueue(key, change, Some(done))?;
         flushed.await.unwrap_or_else(|_| Err(io::Error::other("the log's writer has stopped")))
+    }
+
+    /// Queues a change without waiting. Only one that has a completion causes a flush.
+    pub(super) fn enqueue(&self, key: &Arc<str>, change: Change, done: Option<Completion>) -> io::Result<()> {
+        self.open()?.enqueue(key, change, done);
+        self.work.notify_one();
+        Ok(())
     }
 
     pub(super) fn defer_committed(&self, key: &Arc<str>, committed: Bytes) {
