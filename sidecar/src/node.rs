@@ -271,7 +271,8 @@ impl Node {
         }
         let leaving = self.transferable().map(|(_, partition)| async move { partition.leave().await });
         let leaving = future::join_all(leaving);
-        if tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), leaving).await.is_err() {
+        if tokio::time::timeout(self.context().peers().with_round_trips(limits::ATTEMPT_MS_MAX), leaving).await.is_err()
+        {
             tracing::info!("leaving the in-sync sets timed out, peers will detect the stop by timeout");
         }
         for partition in self.context().partitions().close() {

@@ -16,8 +16,14 @@ pub const LINK_CALLS_MAX: usize = 4 * 1024;
 pub const APPEND_STREAM_QUEUE_MAX: usize = 128;
 /// Snapshot messages queued for their connection. The sender bounds how far it reads ahead.
 pub const SNAPSHOT_QUEUE_MAX: usize = 1;
-/// How long connecting to a peer, a hello or opening a stream may take. A client sidecar adds its fleet's period.
+/// How long a peer may be silent while a stream to it is opened, besides its round trips. A client sidecar adds its fleet's
+/// period.
 pub const PEER_CONNECT_MS_MAX: u64 = 1_000;
+/// How long a dial, a ping or an internal command may take. No failover waits for this: the silence of a peer and the loss of
+/// a quorum are noticed much sooner.
+pub const STALL_MS: u64 = 10_000;
+/// The longest round trip that extends a timer. A longer one shows an outage rather than a slow link.
+pub const ROUND_TRIP_MS_MAX: u64 = 2_000;
 /// The interval and the timeout of HTTP/2 pings. A peer that misses one is dialled again, as its address may have
 /// changed.
 pub const PEER_KEEP_ALIVE_MS: u64 = 2_000;
@@ -26,7 +32,7 @@ pub const PEER_KEEP_ALIVE_MS: u64 = 2_000;
 pub const ACCEPTED_KEEP_ALIVE_MS: u64 = 10_000;
 /// The most by which a long session timeout multiplies the timers of a client sidecar's routes.
 pub const ROUTE_TIMERS_FACTOR_MAX: u64 = 6;
-/// Searches for a relay after which a client sidecar closes a silent route.
+/// Searches for another route after which a client sidecar closes a silent route.
 pub const RELAY_SEARCHES_MAX: usize = 3;
 /// What each client sidecar adds to the period in which all of them retry once: twice a member's CPU time for a reconnect.
 pub const SPREAD_MS_PER_CLIENT: u64 = 2;
@@ -124,7 +130,8 @@ pub const BACKOFF_MS_MIN: u64 = 10;
 pub const BACKOFF_MS_MAX: u64 = 100;
 /// The longest backoff before a client sidecar reopens a reverse link or a subscription, before the wait for its slot.
 pub const RECONNECT_BACKOFF_MS_MAX: u64 = 2_000;
-/// The timeout of one attempt of a forwarded request, so that a dead peer does not use up the whole deadline.
+/// How long a peer may be silent during a forwarded request, besides its round trips, so that a dead one does not use up the
+/// whole deadline. It is also how long the sidecar's periodic work looks for a leader.
 pub const ATTEMPT_MS_MAX: u64 = 1_000;
 /// How long requests avoid a partition's previous leader. Every member has polled the registry again by then.
 pub const DEPOSED_MS: u64 = REGISTRY_POLL_MS;

@@ -89,7 +89,7 @@ async fn propose(context: &ClusterContext, store: &Storage, founders: Vec<Voter>
         let mut client = context.peers().client(&member)?;
         let call = client.propose_formation(proposal.clone());
         let failed = |reason: String| Rejection::new(ErrorCode::NoQuorum, format!("{member}: {reason}"));
-        let answer = tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call)
+        let answer = tokio::time::timeout(Duration::from_millis(limits::STALL_MS), call)
             .await
             .map_err(|_| failed("timed out recording the formation".to_owned()))?
             .map_err(|status| failed(status.message().to_owned()))?

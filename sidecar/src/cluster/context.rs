@@ -18,7 +18,6 @@ use super::staging::StagedReplicas;
 use crate::applications::sessions::tracker::SessionTrackers;
 use crate::base::deadline::Deadline;
 use crate::base::identity::IdentityStore;
-use crate::base::limits;
 use crate::base::partitions::Partitions;
 use crate::base::state::SidecarState;
 use crate::base::versions::Versions;
@@ -123,7 +122,7 @@ impl ClusterContext {
 
     /// Returns the deadline of one attempt that starts now.
     pub(crate) fn attempt_deadline(&self) -> Deadline {
-        Deadline::after_ms(self.env(), limits::ATTEMPT_MS_MAX)
+        Deadline::for_attempt(self.env())
     }
 
     /// Returns the random ID of this process lifetime.

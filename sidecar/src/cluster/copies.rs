@@ -10,7 +10,6 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::time::Duration;
 
 use coterie_core::machine::Machine;
 use coterie_core::timeline::Timeline;
@@ -22,7 +21,6 @@ use coterie_store::data_dir::{Continuation, Volume};
 use super::context::ClusterContext;
 use super::voters;
 use crate::base::identity::IdentityStore as _;
-use crate::base::limits;
 use crate::base::state::SidecarState;
 use crate::membership::copies::{self, Decision};
 use crate::storage::{self, Storage};
@@ -195,5 +193,5 @@ async fn ask(
     }
     let mut client = context.peers().client(member).ok()?;
     let call = client.describe_replica(peer::DescribeReplicaRequest { partition: Some(to_wire(id)), generation });
-    Some(tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call).await.ok()?.ok()?.into_inner())
+    Some(context.peers().unless_silent(member, call).await.ok()?.into_inner())
 }

@@ -103,7 +103,7 @@ async fn trim(context: &ClusterContext, partition: &Partition, retention: Retent
         }
 
         let body = Envelope { request: None, command: Command::Trim(trim) }.encode().into();
-        if let Err(error) = partition.propose_from_reserve(body, Duration::from_millis(limits::ATTEMPT_MS_MAX)).await {
+        if let Err(error) = partition.propose_from_reserve(body, Duration::from_millis(limits::STALL_MS)).await {
             tracing::debug!(partition = %partition.id(), ?error, "trimming failed, retrying");
             break;
         }

@@ -38,7 +38,10 @@ pub(super) async fn register(context: &ClusterContext) -> bool {
                 // Wait for a view that has this registration: an older one would open and close the wrong replicas.
                 Ok(()) if context.store().is_some() => {
                     let known = context.cluster_view().wait_for_run(context.name(), context.run());
-                    if tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), known).await.is_ok() {
+                    if tokio::time::timeout(context.peers().with_round_trips(limits::ATTEMPT_MS_MAX), known)
+                        .await
+                        .is_ok()
+                    {
                         return true;
                     }
                 }

@@ -40,7 +40,7 @@ pub(super) async fn propose_as_leader(
     op: RegistryOp,
 ) -> Result<Outcome, ProposeError> {
     let body = encode(&Envelope { request: None, command: Command::Registry(op) });
-    let timeout = Duration::from_millis(limits::ATTEMPT_MS_MAX);
+    let timeout = Duration::from_millis(limits::STALL_MS);
     Ok(management.propose_in_term(term, body.into(), timeout).await?.1)
 }
 

@@ -110,11 +110,8 @@ async fn fetch(
     let mut client = context.peers().client(member).map_err(|rejection| rejection.message)?;
     let asked_ms = context.env().clock.monotonic_ms();
     let call = client.directory(peer::DirectoryRequest { machine_version: context.versions().machine, known_revision });
-    let answer = tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), call)
-        .await
-        .map_err(|_| "timed out".to_owned())?
-        .map_err(|status| status.message().to_owned())?
-        .into_inner();
+    let answer =
+        context.peers().unless_silent(member, call).await.map_err(|status| status.message().to_owned())?.into_inner();
 
     let (revision, rules_valid_ms) = (answer.revision, answer.rules_valid_ms);
     apply(context, member, answer, false, other_fork_since_ms).await?;

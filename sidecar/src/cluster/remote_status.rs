@@ -1,7 +1,6 @@
 //! Completes a status with what only other sidecars know. What does not arrive in time is left out.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use coterie_core::registry::MemberKind;
 use coterie_core::tenancy::Access;
@@ -15,8 +14,6 @@ use super::tenancy::{self, Viewer};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 use crate::transport::client::to_wire;
-
-const CALL_TIMEOUT: Duration = Duration::from_millis(limits::STATUS_CALL_MS_MAX);
 
 /// Builds the status. A client sidecar asks a member for the other client sidecars. The leaders report on the partitions
 /// without a local replica.
@@ -53,7 +50,13 @@ pub(crate) async fn collect(context: &ClusterContext) -> v1::StatusResponse {
 
 async fn ask_for_clients(context: &ClusterContext) -> Option<Vec<peer::ClientSidecar>> {
     let mut member = context.peers().client(&context.peer_monitor().reporter()?).ok()?;
-    let response = timeout(CALL_TIMEOUT, member.list_clients(peer::ListClientsRequest {})).await.ok()?.ok()?;
+    let response = timeout(
+        context.peers().with_round_trips(limits::STATUS_CALL_MS_MAX),
+        member.list_clients(peer::ListClientsRequest {}),
+    )
+    .await
+    .ok()?
+    .ok()?;
     Some(response.into_inner().clients)
 }
 

@@ -1,7 +1,6 @@
 //! Asks other members about their replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use coterie_core::{MemberName, PartitionId};
 use coterie_proto::peer;
@@ -19,8 +18,10 @@ pub(super) async fn ask(
     let ask = |member: MemberName| async move {
         let mut client = context.peers().client(&member).ok()?;
         let call = client.list_replicas(peer::ListReplicasRequest {});
-        let response =
-            tokio::time::timeout(Duration::from_millis(limits::STATUS_CALL_MS_MAX), call).await.ok()?.ok()?;
+        let response = tokio::time::timeout(context.peers().with_round_trips(limits::STATUS_CALL_MS_MAX), call)
+            .await
+            .ok()?
+            .ok()?;
         Some((member, response.into_inner().replicas))
     };
     let calls: Vec<_> = members.into_iter().filter(|member| context.is_up(member)).map(ask).collect();

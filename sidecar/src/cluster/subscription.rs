@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coterie_core::{MemberName, version};
 use coterie_proto::peer;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Code, Status, Streaming};
 
 use super::{directory, registry_sync};
@@ -120,8 +120,7 @@ impl Subscription {
         }
         let mut client = self.context.peers().client(member).map_err(|it| Status::unavailable(it.message))?;
         let call = client.subscribe(peer::SubscribeRequest { member: self.context.name().0.clone() });
-        let response = timeout(self.context.peers().spread().open_timeout(), call).await;
-        Ok(response.map_err(|_| Status::unavailable("timed out"))??.into_inner())
+        Ok(self.context.peers().unless_silent(member, call).await?.into_inner())
     }
 
     async fn follow(&mut self, member: &MemberName, mut topologies: Streaming<peer::Topology>) -> Result<(), String> {

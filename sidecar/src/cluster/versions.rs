@@ -48,7 +48,7 @@ async fn raise(context: &ClusterContext, partition: &Partition) {
         return;
     }
     let body = command::encode(&Envelope { request: None, command: Command::RaiseVersion(to) });
-    match partition.propose(body.into(), Duration::from_millis(limits::ATTEMPT_MS_MAX)).await {
+    match partition.propose(body.into(), Duration::from_millis(limits::STALL_MS)).await {
         Ok((_, Ok(_))) => tracing::info!(partition = %id, version = to, "machine version raised"),
         Ok((_, Err(rejection))) => {
             tracing::info!(partition = %id, version = to, reason = %rejection.message, "machine version raise rejected");

@@ -11,7 +11,6 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::deadline::Deadline;
-use crate::base::limits;
 use crate::routing::router::Router;
 
 /// A client of the management group, shared by all partitions of a sidecar.
@@ -45,7 +44,7 @@ impl ManagementClient {
 impl ConfigurationManager for ManagementClient {
     async fn change(&self, partition: &PartitionId, request: ChangeRequest) -> Option<Configuration> {
         let op = RegistryOp::Reconfigure { partition: partition.clone(), request };
-        match self.router.write_registry(op, Deadline::after_ms(&self.router.0.env, limits::ATTEMPT_MS_MAX)).await {
+        match self.router.write_registry(op, Deadline::for_attempt(&self.router.0.env)).await {
             Ok((_, Reply::Configuration(recorded))) => Some(*recorded),
             Ok(_) => None,
             Err(rejection) => {
@@ -63,7 +62,7 @@ impl ConfigurationManager for ManagementClient {
     async fn confirm_run(&self) -> bool {
         let (env, own) = (&self.router.0.env, &self.router.0.own);
         let sent_ms = env.clock.monotonic_ms();
-        let (query, deadline) = (Query::Run(own.clone()), Deadline::after_ms(env, limits::ATTEMPT_MS_MAX));
+        let (query, deadline) = (Query::Run(own.clone()), Deadline::for_attempt(env));
         let read = self.router.read(&PartitionId::system(), query, ReadKind::Linearizable, deadline).await;
         let is_registered = read.is_ok_and(|read| read.answer == QueryResult::Run(Some(self.run)));
         if is_registered {

@@ -123,7 +123,7 @@ impl Backups for Service {
             permit.map_err(|_| Status::unavailable(format!("{own} already serves {} backups", limits::EXPORTS_MAX)))?;
         let not_leader = || Status::unavailable(format!("{own} does not lead {id} with a quorum"));
         let local = self.context.partitions().get(&id).ok_or_else(not_leader)?;
-        local.confirm_leadership(Duration::from_millis(limits::ATTEMPT_MS_MAX)).await.map_err(|_| not_leader())?;
+        local.confirm_leadership(Duration::from_millis(limits::STALL_MS)).await.map_err(|_| not_leader())?;
         let (state, image) = local.with_machine(|machine| {
             let state = admin::ExportedState {
                 generation: local.generation(),
@@ -134,7 +134,7 @@ impl Backups for Service {
             (state, machine.image())
         });
         // An in-memory replica that is deposed may discard its state at any time.
-        local.confirm_leadership(Duration::from_millis(limits::ATTEMPT_MS_MAX)).await.map_err(|_| not_leader())?;
+        local.confirm_leadership(Duration::from_millis(limits::STALL_MS)).await.map_err(|_| not_leader())?;
         tracing::info!(partition = %id, revision = state.revision, "backup of partition began");
         let first = ExportPartitionResponse { state: Some(state), ..Default::default() };
         Ok(Response::new(stream::iter([Ok(first)]).chain(self.encode(image, permit)).boxed()))

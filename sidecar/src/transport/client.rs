@@ -1,14 +1,12 @@
 //! Calls peers by name, and carries replication for the local replicas.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::config::Address;
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_env::spawn::BoxFuture;
@@ -17,25 +15,28 @@ use coterie_proto::peer::frame::Body;
 use coterie_proto::peer::peer_client::PeerClient;
 use coterie_replication::transport::{self, Target, Transport};
 use futures_util::Stream;
-use hyper_util::rt::TokioIo;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Response, Status, Streaming};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status, Streaming};
 
+use self::dial::Http2Pings;
 use crate::base::limits;
 use crate::base::versions::WireVersions;
-use crate::transport::address::{DialledStream, PeerAddress};
+use crate::transport::address::PeerAddress;
 use crate::transport::fork::Fork;
 use crate::transport::link::client::{AppendStream, CallError, Link};
 use crate::transport::liveness::{Liveness, RouteTimers};
 use crate::transport::order::MessageOrder;
-use crate::transport::route::{Destination, Monitor, Route};
+use crate::transport::route::{Destination, Route};
 use crate::transport::shared_name;
 use crate::transport::spread::Spread;
-use crate::transport::tls::{self, Tls};
+use crate::transport::tls::Tls;
 
+mod calls;
+mod dial;
 mod failover;
 mod quiet;
 pub(crate) mod tunnel;
@@ -192,15 +193,6 @@ impl Peers {
         self.known().get(member).map(|known| known.route.clone())
     }
 
-    /// Creates a route, which connects when it is first used.
-    pub(super) fn open_route(&self, destination: Destination) -> Arc<Route> {
-        let (monitor, link) = (Monitor::default(), Link::new(self.0.fork.clone()));
-        let client = service(self.channel(destination.clone(), monitor.clone()));
-        let opening = peer::Opening { route: self.0.routes.fetch_add(1, Ordering::Relaxed), ..self.0.sender.opening() };
-        self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening, self.0.spread.clone())));
-        Arc::new(Route { destination, client, link, monitor })
-    }
-
     /// Sends all later calls over `next`. Returns false if `former` is not the peer's route because its address has
     /// changed.
     pub(super) fn replace_route(&self, former: &Arc<Route>, next: &Arc<Route>) -> bool {
@@ -212,7 +204,7 @@ impl Peers {
     /// Returns the routes to the members that could serve as relays.
     pub(super) fn live_direct_routes(&self) -> Vec<Arc<Route>> {
         let may_answer = |known: &&DialledPeer| match self.0.timers.is_quiet {
-            true => known.route.is_direct() && known.route.monitor.last_read().is_some(),
+            true => known.route.is_direct() && known.route.main.monitor.last_read().is_some(),
             false => known.answers_directly(),
         };
         self.known().values().filter(may_answer).map(|known| known.route.clone()).collect()
@@ -251,9 +243,16 @@ impl Peers {
     ) -> Result<peer::HelloResponse, Status> {
         let route = self.route(member).ok_or_else(|| Status::unavailable(no_address(member)))?;
         let hello = peer::HelloRequest { relayed: !route.is_direct(), ..hello };
-        let response = self.observe(member, route.client.clone().hello(hello)).await.map(Response::into_inner);
+        let (mut client, sent) = (route.for_urgent_request().client.clone(), Instant::now());
+        let response = self.unless_silent(member, client.hello(hello)).await.map(Response::into_inner);
+        // A client sidecar's hellos are rare, and usually include a dial.
+        if response.is_ok() && !self.0.timers.is_quiet {
+            route.main.monitor.set_round_trip(sent.elapsed());
+        }
+
         if let Some(known) = self.known().get_mut(member).filter(|known| Arc::ptr_eq(&known.route, &route)) {
-            known.has_failed = response.is_err();
+            known.has_failed =
+                response.as_ref().is_err_and(|status| known.has_failed || status.code() != Code::DeadlineExceeded);
             known.address.recheck(&self.0.env);
             if let Ok(response) = &response {
                 known.is_verified = response.from.as_ref().is_some_and(|from| from.member == member.0);
@@ -288,12 +287,12 @@ impl Peers {
 
     /// Returns a gRPC client for one peer.
     pub fn client(&self, member: &MemberName) -> Result<PeerClient<Channel>, Rejection> {
-        let client = self.known().get(member).map(|known| known.route.client.clone());
+        let client = self.known().get(member).map(|known| known.route.main.client.clone());
         client.ok_or_else(|| Rejection::new(ErrorCode::NoQuorum, no_address(member)))
     }
 
     fn link(&self, member: &MemberName) -> Result<Link, CallError> {
-        let dialled = self.known().get(member).map(|known| known.route.link.clone());
+        let dialled = self.known().get(member).map(|known| known.route.main.link.clone());
         let link = dialled.or_else(|| self.reverse_links().get(member)?.last().map(|(_, link)| link.clone()));
         link.ok_or_else(|| CallError::NeverSent(no_address(member)))
     }
@@ -308,7 +307,7 @@ impl Peers {
         let known = self.known();
         let mut members: Vec<_> = known.iter().collect();
         members.rotate_left(first % known.len().max(1));
-        members.sort_by_key(|(member, known)| (!known.route.link.is_connected(), Some(*member) != preferred));
+        members.sort_by_key(|(member, known)| (!known.route.main.link.is_connected(), Some(*member) != preferred));
         members.into_iter().map(|(member, _)| member.clone()).collect()
     }
 
@@ -352,11 +351,6 @@ impl Peers {
         calls
     }
 
-    /// Sends one request over the link to a peer and waits for its response.
-    pub async fn call(&self, member: &MemberName, request: Body, timeout: Duration) -> Result<Body, CallError> {
-        self.observe(member, self.link(member)?.call(request, timeout)).await
-    }
-
     /// Sends an application's message to every process that runs as `member`, and waits for the response of the one
     /// that has the receiver.
     pub async fn call_with_message(
@@ -374,27 +368,6 @@ impl Peers {
         Box::pin(shared_name::answer_of_holder(calls)).await
     }
 
-    fn channel(&self, to: Destination, monitor: Monitor) -> Channel {
-        let peers = self.clone();
-        let mut endpoint = Endpoint::from_static("http://peer.coterie.internal");
-        if !self.0.timers.is_quiet {
-            let interval = Duration::from_millis(limits::PEER_KEEP_ALIVE_MS);
-            endpoint =
-                endpoint.http2_keep_alive_interval(interval).keep_alive_timeout(interval).keep_alive_while_idle(true);
-        }
-        endpoint
-            .initial_stream_window_size(1 << 20)
-            // Only the streams' own windows apply backpressure, so unread streams do not stop the link.
-            .initial_connection_window_size(1 << 30)
-            .connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-                let (peers, to, monitor) = (peers.clone(), to.clone(), monitor.clone());
-                async move {
-                    let connecting = monitor.clone().attach(Box::pin(peers.connect(&to, &monitor)));
-                    tokio::time::timeout(peers.spread().open_timeout(), connecting).await?.map(TokioIo::new)
-                }
-            }))
-    }
-
     /// Records the source address of a member's hello.
     pub(crate) fn record_seen_address(&self, member: &MemberName, from: IpAddr) {
         if let Some(known) = self.known().get_mut(member).filter(|_| !from.is_loopback()) {
@@ -406,41 +379,6 @@ impl Peers {
     pub fn lookup_time(&self) -> Duration {
         self.known().values().map(|known| known.address.lookup_time()).max().unwrap_or_default()
     }
-
-    async fn connect_direct(&self, member: &MemberName) -> io::Result<DialledStream> {
-        let address = self.known().get(member).map(|known| known.address.clone());
-        address.ok_or_else(|| io::Error::other(no_address(member)))?.dial(&self.0.env).await
-    }
-
-    /// Opens the connection below TLS, directly or through a relay.
-    async fn dial(&self, to: &Destination, monitor: &Monitor) -> io::Result<Box<dyn coterie_env::Stream>> {
-        let Some(relay) = &to.relay else { return Ok(self.connect_direct(&to.member).await?.stream) };
-        let relay = self.route(relay).ok_or_else(|| io::Error::other(no_address(relay)))?.destination.clone();
-        // A tunnel gets its own connection, so that a stalled one blocks no other traffic to the relay.
-        let channel = self.channel(Destination { relay: None, ..relay }, monitor.secondary());
-        tunnel::open(&self.0.env, service(channel), &to.member).await
-    }
-
-    async fn connect(&self, to: &Destination, monitor: &Monitor) -> io::Result<Box<dyn coterie_env::Stream>> {
-        let address = &to.address;
-        let Some(tls) = &self.0.tls else {
-            if !self.0.plaintext && !address.parse::<Address>().is_ok_and(|address| address.is_loopback()) {
-                let why = format!("{address} is not a loopback address and there are no certificates: set `security`");
-                return Err(io::Error::other(why));
-            }
-            return self.dial(to, monitor).await;
-        };
-        let connector = tokio_rustls::TlsConnector::from(tls.current().client);
-        let stream = self.dial(to, monitor).await?;
-        let handshake = connector.connect(tls::server_name(), stream).await;
-        Ok(Box::new(handshake.inspect_err(|error| tls.note_failed_handshake(address, error))?))
-    }
-}
-
-fn service(channel: Channel) -> PeerClient<Channel> {
-    PeerClient::new(channel)
-        .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
 }
 
 fn no_address(member: &MemberName) -> String {
@@ -483,6 +421,12 @@ impl Transport for Peers {
         }
     }
 
+    fn round_trip(&self) -> Duration {
+        let known = self.known();
+        let answering = known.values().filter(|known| self.0.timers.is_quiet || known.route.is_alive());
+        answering.map(|known| known.route.main.monitor.round_trip()).max().unwrap_or_default()
+    }
+
     fn open_append_stream(
         &self,
         to: &Target,
@@ -509,7 +453,7 @@ impl Transport for Peers {
         };
         messages.try_send(first).expect("the queue has capacity for the first message");
         // A snapshot gets its own connection, so that heartbeats do not wait behind it.
-        let mut client = service(self.channel(route.destination.clone(), route.monitor.secondary()));
+        let mut client = self.grpc_client(route.destination.clone(), route.main.monitor.secondary(), Http2Pings::Off);
         let opened = client.snapshot(ReceiverStream::new(queued)).await;
         let answers = opened.map_err(|status| unreachable(&to.member, status.message()))?.into_inner();
         Ok(Box::new(PeerTransfer { member: to.member.clone(), messages, answers, _client: client }))

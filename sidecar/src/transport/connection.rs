@@ -13,13 +13,18 @@ use coterie_core::tenancy::ClientIdentity;
 use coterie_env::{Env, Listener};
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use crate::base::limits;
 use crate::transport::tls::{self, Roles, Tls};
 use crate::transport::turns::Turns;
+
+/// A caller is sent a receipt once it has sent this many bytes, for this long, without being sent anything.
+const RECEIPT_BYTES: usize = 8 * 1024;
+const RECEIPT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The other end of an accepted connection. The default is an unknown caller without any role.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +37,7 @@ pub struct Caller {
     pub from: Option<IpAddr>,
     certificate: Option<Arc<PeerCertificate>>,
     takes_turns: Arc<AtomicBool>,
+    pub(super) receipt_due: Arc<Notify>,
 }
 
 /// A verified certificate. It is parsed once, because every lock request and ack needs its name.
@@ -91,6 +97,23 @@ impl Caller {
 pub struct Connection {
     stream: Box<dyn coterie_env::Stream>,
     caller: Caller,
+    /// The time of the first read since the last write, and the bytes read since.
+    unanswered: Option<(Instant, usize)>,
+}
+
+impl Connection {
+    fn new(stream: Box<dyn coterie_env::Stream>, caller: Caller) -> Self {
+        Self { stream, caller, unanswered: None }
+    }
+
+    fn note_read(&mut self, bytes: usize) {
+        let (since, total) = self.unanswered.get_or_insert_with(|| (Instant::now(), 0));
+        *total += bytes;
+        if *total >= RECEIPT_BYTES && since.elapsed() >= RECEIPT_INTERVAL {
+            self.unanswered = None;
+            self.caller.receipt_due.notify_one();
+        }
+    }
 }
 
 impl Drop for Connection {
@@ -109,12 +132,18 @@ impl Connected for Connection {
 
 impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        let before = buf.filled().len();
+        let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
+        if let bytes @ 1.. = buf.filled().len() - before {
+            self.note_read(bytes);
+        }
+        polled
     }
 }
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.unanswered = None;
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
@@ -131,6 +160,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.unanswered = None;
         Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 
@@ -197,19 +227,19 @@ async fn handshake(
     let stream = Box::new(turns.pace(stream, Arc::clone(&takes_turns)));
     let caller = |roles: Roles, certificate| {
         takes_turns.store(!roles.member, Ordering::Relaxed);
-        Caller { roles, open, from: Some(from), certificate, takes_turns }
+        Caller { roles, open, from: Some(from), certificate, takes_turns, receipt_due: Arc::default() }
     };
 
     let Some(tls) = tls else {
         if !plaintext && !from.is_loopback() {
             return Err(io::Error::other("plain text is for loopback addresses only: set `security`"));
         }
-        return Ok(Connection { stream, caller: caller(Roles::ALL, None) });
+        return Ok(Connection::new(stream, caller(Roles::ALL, None)));
     };
     let acceptor = tokio_rustls::TlsAcceptor::from(tls.current().server);
     let stream = acceptor.accept(stream).await?;
     let certificate = stream.get_ref().1.peer_certificates().unwrap_or_default().first().cloned();
     let certificate = certificate.map(CertificateDer::into_owned);
     let roles = certificate.as_ref().map(tls::roles).unwrap_or_default();
-    Ok(Connection { stream: Box::new(stream), caller: caller(roles, certificate.map(PeerCertificate::parse)) })
+    Ok(Connection::new(Box::new(stream), caller(roles, certificate.map(PeerCertificate::parse))))
 }

@@ -91,7 +91,7 @@ impl Liveness {
         result
     }
 
-    fn set_suspect(&self, is_suspect: bool) {
+    pub(super) fn set_suspect(&self, is_suspect: bool) {
         self.is_suspect.store(is_suspect, Ordering::Relaxed);
         self.changed.notify_one();
     }

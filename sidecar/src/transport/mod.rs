@@ -1,10 +1,11 @@
-//! Traffic between sidecars: one HTTP/2 connection to each peer, with mTLS below and gRPC inside.
+//! Traffic between sidecars: HTTP/2 connections to each peer, with mTLS below and gRPC inside.
 //!
 //! | module | job |
 //! |---|---|
 //! | [`client`] | calls peers by name and carries replication; chooses a direct or relayed route |
-//! | `route`, `order` | one connection to a peer; keeps application messages in order when the route changes |
+//! | `route`, `order` | the connection to a peer and its spare; keeps application messages in order when the route changes |
 //! | `address` | looks up a peer's name, and remembers its IP address |
+//! | `monitor` | what a route has shown: progress, round trips and bulk |
 //! | [`liveness`] | when a route is checked |
 //! | `link` | the stream that carries all small and frequent messages: client, server and send queue |
 //! | [`reverse_links`], `shared_name` | sidecars without an address; several of them under one name |
@@ -21,6 +22,7 @@ pub mod fork;
 pub(crate) mod issued;
 pub(crate) mod link;
 pub mod liveness;
+mod monitor;
 mod order;
 pub(crate) mod otlp;
 pub mod reverse_links;

@@ -47,6 +47,11 @@ impl Spread {
         Duration::from_millis(self.period_ms.load(Ordering::Relaxed))
     }
 
+    /// Returns whether the cluster has enough client sidecars to keep its members busy.
+    pub(crate) fn is_fleet(&self) -> bool {
+        self.period_ms.load(Ordering::Relaxed) >= limits::FLEET_CLIENTS_MIN as u64 * limits::SPREAD_MS_PER_CLIENT
+    }
+
     /// Returns the time until the first slot that is at least `pause` away.
     pub(crate) fn slot_after(&self, pause: Duration) -> Duration {
         self.slot_within(self.period(), pause)
@@ -77,7 +82,12 @@ impl Spread {
         if is_busy { self.period() * limits::PATIENCE_PERIODS } else { Duration::ZERO }
     }
 
-    /// Returns how long it may take to open a connection or a stream.
+    /// Returns how long it may take to open a connection, or to answer a ping.
+    pub(super) fn stall_timeout(&self) -> Duration {
+        self.open_timeout().max(Duration::from_millis(limits::STALL_MS))
+    }
+
+    /// Returns how long a member may be silent while a stream is opened.
     pub(crate) fn open_timeout(&self) -> Duration {
         Duration::from_millis(limits::PEER_CONNECT_MS_MAX) + self.period() + self.patience()
     }

@@ -24,6 +24,9 @@ pub const RATE_MARGIN: u64 = 100;
 /// How long the tracker clock stays paused after a quorum returns. The quorum was lost some time before that was
 /// noticed, and session clients need time to retry.
 const SETTLE_MS: u64 = SESSION_TTL_MS_MIN;
+/// A loss of the quorum that follows another within this time adds only its own length to the pause. Otherwise a quorum that
+/// lapses every second would stop the clock for good.
+const REPEATED_LOSS_MS: u64 = 5 * SETTLE_MS;
 /// Closed sessions are swept only when there are more than this many.
 const SWEEP_MIN: usize = 1_024;
 
@@ -39,6 +42,8 @@ pub(super) struct Deadlines {
     /// The time of the last check, by the tracker clock.
     tick_ms: u64,
     paused_until_ms: u64,
+    /// The time of the last check that found a quorum.
+    quorum_ms: u64,
     /// The newest session that has been loaded; 0 if none.
     newest: SessionId,
     /// What a new leader adds to every session's timeout: the longest election after the previous leader's lease has
@@ -135,13 +140,26 @@ impl Deadlines {
             let (expiring, proposing) = (std::mem::take(&mut self.expiring), self.proposing);
             *self = Self { term: Some(term), leads: true, expiring, proposing, ..Self::new(self.election_ms) };
         }
-        if !has_quorum {
-            self.paused_until_ms = now_ms + SETTLE_MS;
-        } else if !new_leader && now_ms >= self.paused_until_ms {
+
+        if has_quorum {
+            self.quorum_ms = now_ms;
+        } else {
+            self.pause(now_ms);
+        }
+        if has_quorum && !new_leader && now_ms >= self.paused_until_ms {
             self.tick_ms = self.tracker_time_ms(now_ms);
         }
         self.grace_ms = if new_leader { self.election_ms } else { 0 };
         self.checked_ms = now_ms;
+    }
+
+    fn pause(&mut self, now_ms: u64) {
+        let is_repeated = self.paused_until_ms > 0 && now_ms < self.paused_until_ms + REPEATED_LOSS_MS;
+        let settle_ms = match is_repeated && !is_on(Mutant::PauseClockWithoutLease) {
+            true => now_ms.saturating_sub(self.quorum_ms).clamp(1, SETTLE_MS),
+            false => SETTLE_MS,
+        };
+        self.paused_until_ms = self.paused_until_ms.max(now_ms + settle_ms);
     }
 
     /// Records that this member does not lead.
@@ -632,5 +650,15 @@ mod tests {
         end(&mut deadlines, &[], ProposalState::Unknown);
         deadlines.load_sessions([]);
         assert!(deadlines.due().is_empty());
+    }
+
+    #[test]
+    fn s12_a_session_expires_although_the_quorum_lapses_twice_a_second() {
+        let mut deadlines = leading([1]);
+        let expired_ms = (1..400).map(|tick| tick * limits::EXPIRY_TICK_MS).find(|now_ms| {
+            deadlines.advance(1, now_ms % 500 != 0, *now_ms);
+            !deadlines.due().sessions.is_empty()
+        });
+        assert!(expired_ms.is_some_and(|at_ms| (TTL_MS..2 * TTL_MS).contains(&at_ms)), "{expired_ms:?}");
     }
 }

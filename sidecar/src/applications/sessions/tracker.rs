@@ -261,7 +261,7 @@ impl Expiry {
 }
 
 async fn propose(partition: &Partition, term: u64, what: &str, command: Command) -> ProposalState {
-    let (adds_task, timeout) = (command.submits_scheduled_task(), Duration::from_millis(limits::ATTEMPT_MS_MAX));
+    let (adds_task, timeout) = (command.submits_scheduled_task(), Duration::from_millis(limits::STALL_MS));
     let body = Bytes::from(Envelope { request: None, command }.encode());
     let proposed = match adds_task {
         // It needs space like any task, and it is conditional, so it may be applied in a later term.

@@ -20,7 +20,6 @@ use coterie_replication::ReadKind;
 use super::Router;
 use super::record_cache::{FetchedRecord, RecordCache};
 use crate::base::deadline::Deadline;
-use crate::base::limits::ATTEMPT_MS_MAX;
 use crate::base::rejections::unexpected_reply;
 use crate::routing::cluster_view::RegistryView;
 use crate::routing::location::{PrimitiveLocation, address};
@@ -109,8 +108,7 @@ impl Router {
         let mut known = self.relocate(&view, &location)?;
         if view.is_partial && !known.is_settled {
             // Only the absence of a record needs a quorum. That is the common answer, since a record is cached.
-            let half_ms = u64::try_from(deadline.remaining(&self.0.env).as_millis() / 2).unwrap_or(u64::MAX);
-            let attempt = deadline.reset(&self.0.env, half_ms.min(ATTEMPT_MS_MAX));
+            let attempt = deadline.before_fallback(&self.0.env);
             if let Ok(confirmed) = self.look_up(&known, ReadKind::Linearizable, attempt).await {
                 return Ok(confirmed);
             }

@@ -122,11 +122,7 @@ impl Router {
             let mut known = self.0.cluster_view.leader(partition);
             let member = hint.take().unwrap_or_else(|| self.0.cluster_view.candidate(partition, &self.0.own, round));
             round += 1;
-            let budget = if member == self.0.own {
-                remaining
-            } else {
-                remaining.min(Duration::from_millis(limits::ATTEMPT_MS_MAX))
-            };
+            let budget = remaining + deadline.grace();
             let results = try_at(member, budget, pending.iter().map(|(index, _)| *index).collect()).await;
             let mut again = Vec::new();
             for ((index, mut history), result) in pending.into_iter().zip(results) {
@@ -207,7 +203,8 @@ impl Router {
         body: Body,
         budget: Duration,
     ) -> Result<Body, CallError> {
-        let answer = self.unless_deposed(partition, member, self.0.peers.call(member, body, budget)).await;
+        let answer =
+            self.unless_deposed(partition, member, self.0.peers.call_unless_silent(member, body, budget)).await;
         answer.map_err(|leader| CallError::Unanswered(format!("no response, and {leader} has become the leader")))?
     }
 

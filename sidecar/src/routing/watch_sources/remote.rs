@@ -13,7 +13,7 @@ use coterie_core::{ErrorCode, EventId, MemberName, PartitionId, Primitive, Rejec
 use coterie_env::Env;
 use coterie_mutants::{Mutant, is_on};
 use coterie_proto::peer;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Streaming;
 
 use super::frames::{PeerWatchFrame, join_view};
@@ -232,15 +232,15 @@ impl UpstreamReader {
 
         let (peers, member) = (&self.watches.0.peers, &self.request.member);
         let mut client = peers.client(member).map_err(|_| SourceEnd::Disconnected)?;
-        match timeout(peers.spread().open_timeout(), peers.observe(member, client.watch(request))).await {
-            Ok(Ok(frames)) => Ok(frames.into_inner()),
-            Ok(Err(status)) if status.code() == tonic::Code::NotFound => {
+        match peers.unless_silent(member, client.watch(request)).await {
+            Ok(frames) => Ok(frames.into_inner()),
+            Err(status) if status.code() == tonic::Code::NotFound => {
                 Err(SourceEnd::GroupUnknown(Rejection::new(ErrorCode::GroupUnknown, status.message())))
             }
-            Ok(Err(status)) if status.code() == tonic::Code::PermissionDenied => {
+            Err(status) if status.code() == tonic::Code::PermissionDenied => {
                 Err(SourceEnd::Denied(Rejection::new(ErrorCode::Forbidden, status.message())))
             }
-            Ok(Err(_)) | Err(_) => Err(SourceEnd::Disconnected),
+            Err(_) => Err(SourceEnd::Disconnected),
         }
     }
 

@@ -23,7 +23,7 @@ use super::fan_out::FanOut;
 use super::{convert, look_alikes};
 use crate::base::deadline::Deadline;
 use crate::base::limits::{
-    ATTEMPT_MS_MAX, OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX,
+    OPERATIONS_BYTES_MAX, OPERATIONS_MAX, REQUESTS_MAX, UPKEEP_REQUESTS_MAX, WAITING_ACQUIRES_MAX,
     WAITING_SHARD_RELEASES_MAX, WAITS_MAX,
 };
 use crate::base::rejections::invalid;
@@ -397,9 +397,7 @@ impl Ops {
 
     /// Returns an earlier deadline, which leaves time for a fallback.
     fn half_deadline(&self, deadline: Deadline) -> Deadline {
-        let env = &self.backend().env;
-        let left_ms = u64::try_from(deadline.remaining(env).as_millis()).unwrap_or(u64::MAX);
-        deadline.reset(env, ATTEMPT_MS_MAX.min(left_ms / 2))
+        deadline.before_fallback(&self.backend().env)
     }
 
     pub(super) fn watch_permit(&self) -> Result<OwnedSemaphorePermit> {

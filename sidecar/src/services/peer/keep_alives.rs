@@ -33,7 +33,7 @@ impl Service {
             return peer::KeepAliveResponse { sessions: vec![not_renewed(rejection.into()); sessions.len()] };
         }
 
-        let quorum_timeout = (sessions.len() == 1).then_some(Duration::from_millis(limits::ATTEMPT_MS_MAX));
+        let quorum_timeout = (sessions.len() == 1).then_some(Duration::from_millis(limits::STALL_MS));
         let (session, member) = (SessionId(0), MemberName(member));
         let mut keep_alive = KeepAlive { session, member, incarnation, release_acks: Vec::new() };
         let mut answers = Vec::with_capacity(sessions.len());
@@ -63,9 +63,7 @@ impl Service {
         {
             if is_on(Mutant::EndWithdrawnSession) {
                 let expiry = Envelope { request: None, command: Command::ExpireSessions(vec![keep_alive.session]) };
-                Box::pin(local.propose(expiry.encode().into(), Duration::from_millis(limits::ATTEMPT_MS_MAX)))
-                    .await
-                    .ok();
+                Box::pin(local.propose(expiry.encode().into(), Duration::from_millis(limits::STALL_MS))).await.ok();
             }
             return Err(rejection.clone().into());
         }

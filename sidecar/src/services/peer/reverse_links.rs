@@ -17,7 +17,7 @@ use coterie_proto::peer::{Frame, Frames, Reached};
 use futures_util::StreamExt as _;
 use futures_util::future::ready;
 use futures_util::stream::{self, FuturesUnordered};
-use tonic::{Code, Status};
+use tonic::Code;
 
 use crate::base::limits;
 use crate::services::peer::Service;
@@ -83,11 +83,7 @@ async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName
         side: context.peers().fork().epoch_id(),
     };
     let answers = stream::once(ready(first)).chain(answers.filter_map(|frames| ready(frames.ok())));
-    let opening = async {
-        let opened = tokio::time::timeout(context.peers().spread().open_timeout(), client.reach(answers)).await;
-        opened.unwrap_or_else(|_| Err(Status::unavailable("not connected in time")))
-    };
-    let calls = context.peers().observe(member, opening).await;
+    let calls = context.peers().unless_silent(member, client.reach(answers)).await;
     let _open = open_links.count_link();
     let calls = match calls {
         Ok(calls) => calls.into_inner(),

@@ -2,14 +2,14 @@
 //!
 //! | route | event | next route | the former route |
 //! |---|---|---|---|
-//! | direct | it is silent, and the peer answers through a relay | relayed | closes at once |
-//! | relayed | it is silent, and the peer answers directly or through a relay | the first that answers | closes at once |
+//! | any | it is silent, and the peer answers on a new connection, directly or through a relay | the first that answers | closes at once |
 //! | relayed | the peer answers several direct pings in a row | direct | closes once its calls are answered |
 //! | any | it is silent, and so is every other one, or the topology reports the peer as down | the same; on a client sidecar, one that is not connected | stays; closes |
 //!
 //! [`crate::transport::liveness`] says when a route is checked. A slow route that still delivers bytes is not silent.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -19,19 +19,20 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use crate::base::limits;
 use crate::transport::client::Peers;
 use crate::transport::liveness::{Liveness, RouteTimers};
-use crate::transport::route::{Destination, Route};
-use crate::transport::spread::Spread;
+use crate::transport::route::{Destination, PingResult, Route};
 
 const IDLE: Duration = Duration::from_millis(limits::ROUTE_IDLE_MS);
+/// How long a silent route is kept after another has answered. A peer that was only paused answers on all of them at once.
+const HEAD_START: Duration = Duration::from_millis(50);
 
 /// Keeps a working route to the peer of `route`, until the peer's address changes or is forgotten.
 pub(super) async fn run(peers: Peers, mut route: Arc<Route>, liveness: Arc<Liveness>) {
     loop {
-        let next = tokio::select! {
+        let (next, is_silent) = tokio::select! {
             biased;
-            () = route.monitor.closed.cancelled() => return,
-            next = replacement(&peers, &route, &liveness) => next,
-            next = stable_direct(&peers, &route.destination), if !route.is_direct() => next,
+            () = route.main.monitor.closed.cancelled() => return,
+            next = replacement(&peers, &route, &liveness) => (next, true),
+            next = stable_direct(&peers, &route.destination), if !route.is_direct() => (next, false),
         };
         if !peers.replace_route(&route, &next) {
             return;
@@ -40,74 +41,100 @@ pub(super) async fn run(peers: Peers, mut route: Arc<Route>, liveness: Arc<Liven
         match relay {
             Some(relay) => tracing::warn!(%member, address, %relay, "peer does not answer directly, using a relay"),
             None if !next.is_alive() => tracing::debug!(%member, "peer does not answer, closing its connection"),
+            None if route.is_direct() => {
+                tracing::info!(%member, "connection to peer is silent, using a new one");
+                peers.suspect_others(member);
+            }
             None => tracing::info!(%member, "peer answers directly, leaving the relay"),
         }
-        peers.0.env.spawn.spawn("drain-route", Box::pin(drain(std::mem::replace(&mut route, next))));
+        let former = std::mem::replace(&mut route, next);
+        match is_silent {
+            true => former.close(),
+            false => peers.0.env.spawn.spawn("drain-route", Box::pin(drain(former))),
+        }
     }
 }
 
-/// Waits until `route` is silent while another route answers, and returns that one. A client sidecar has no HTTP/2 pings
-/// that would end the streams of a silent route, so it gives that up even if no other answers.
-async fn replacement(peers: &Peers, route: &Route, liveness: &Liveness) -> Arc<Route> {
+/// Waits until `route` is silent while another route answers, and returns that one.
+async fn replacement(peers: &Peers, route: &Arc<Route>, liveness: &Liveness) -> Arc<Route> {
     // A relay closes a tunnel that moves nothing.
     let timers = if route.is_direct() { peers.0.timers } else { RouteTimers::MEMBER };
-    // Sidecars start with different relays, which spreads the load.
-    let mut first_relay = usize::from(peers.sender().run.to_le_bytes()[0]);
-    let (mut since, mut searches) = (Instant::now(), 0);
+    let (monitor, mut since) = (&route.main.monitor, Instant::now());
     loop {
-        if timers.is_quiet && searches == 0 {
-            liveness.check_due(timers, || route.monitor.last_read()).await;
+        if timers.is_quiet {
+            liveness.check_due(timers, || monitor.last_read()).await;
             since = Instant::now();
             let patience = peers.spread().patience();
             if !patience.is_zero() {
                 sleep(peers.spread().slot_after(patience)).await;
             }
-            if liveness.is_reported_down() && route.monitor.last_read().is_none() {
+            if liveness.is_reported_down() && monitor.last_read().is_none() {
                 continue;
             }
-        } else if timers.is_quiet {
-            sleep(peers.spread().slot_after(timers.idle())).await;
         } else {
             sleep_until(since + timers.idle()).await;
         }
-        if let Some(read) = read_since(route, since, timers, peers.spread()).await {
-            (since, searches) = (read, 0);
-            continue;
-        }
-        liveness.silent.notify_waiters();
-        peers.spread().expect_busy();
 
-        let unconnected = || peers.open_route(Destination { relay: None, ..route.destination.clone() });
-        if liveness.is_reported_down() {
-            return unconnected();
+        // A member's spare must be ready before the first large entry. A client has one only if bulk has made a call late.
+        let needs_spare = if peers.0.timers.is_quiet { monitor.carries_bulk() } else { route.is_alive() };
+        if needs_spare {
+            peers.open_spare(route);
         }
-        if let Some(next) = search(peers, route, since, &mut first_relay).await {
+
+        let found = tokio::select! {
+            biased;
+            () = monitor.read_after(since) => None,
+            found = async { Box::pin(search(peers, route, liveness, timers)).await } => found,
+        };
+        if let Some(next) = found {
             return next;
         }
-        searches = if route.monitor.last_read() > Some(since) { 0 } else { searches + 1 };
-        if peers.0.timers.is_quiet && searches == limits::RELAY_SEARCHES_MAX {
-            return unconnected();
-        }
-        since = Instant::now();
+        since = monitor.last_read().filter(|read| *read > since).unwrap_or_else(Instant::now);
     }
 }
 
-/// Returns when the route last received bytes, if that was after `since`. Pings a route that has received none.
-async fn read_since(route: &Route, since: Instant, timers: RouteTimers, spread: &Spread) -> Option<Instant> {
-    if route.monitor.last_read() <= Some(since) {
-        let deadline = Instant::now() + timers.ping() + spread.period() / 2 + spread.patience();
-        if timeout_at(deadline, route.answers()).await == Ok(true) && timers.is_quiet {
-            return route.monitor.last_read();
+/// Pings a silent route, and then looks for another in rounds. The probes of a round go on during the next ones, because a
+/// slow link takes several round trips to connect.
+///
+/// A client sidecar has no HTTP/2 pings that would end the streams of a silent route. So it gives that up after a few rounds,
+/// even if no other answers. It keeps a route that is still connecting, and returns `None` then.
+async fn search(peers: &Peers, route: &Arc<Route>, liveness: &Liveness, timers: RouteTimers) -> Option<Arc<Route>> {
+    let (monitor, spread) = (&route.main.monitor, peers.spread());
+    let ping_time = || monitor.with_round_trips(timers.ping()) + spread.period() / 2 + spread.patience();
+    peers.ping_in_background(route);
+    // Bulk fills the queues of a slow link, where TCP then loses packets and waits.
+    sleep(ping_time() + if monitor.carries_bulk() { IDLE } else { Duration::ZERO }).await;
+
+    // Sidecars start with different relays, which spreads the load.
+    let mut first_relay = usize::from(peers.sender().run.to_le_bytes()[0]);
+    let mut probes = FuturesUnordered::new();
+    let rounds = if peers.0.timers.is_quiet { limits::RELAY_SEARCHES_MAX } else { usize::MAX };
+    for _ in 0..rounds {
+        liveness.silent.notify_waiters();
+        spread.expect_busy();
+        if liveness.is_reported_down() {
+            break;
         }
-        // Any byte that arrives counts.
-        sleep_until(deadline).await;
+
+        let candidates = candidates(peers, route, &mut first_relay);
+        probes.extend(candidates.into_iter().map(|relay| probe(peers, &route.destination, relay)));
+        peers.ping_in_background(route);
+
+        let round_ends =
+            Instant::now() + spread.slot_after(monitor.with_round_trips(timers.idle()) + spread.patience());
+        while let Ok(Some(probed)) = timeout_at(round_ends, probes.next()).await {
+            if probed.is_some() {
+                sleep(HEAD_START).await;
+                return probed;
+            }
+        }
+        sleep_until(round_ends).await;
     }
-    route.monitor.last_read().filter(|read| *read > since)
+    monitor.last_read().map(|_| peers.open_route(Destination { relay: None, ..route.destination.clone() }))
 }
 
-/// Returns another route on which the peer answers, while `route` has been silent `since`. The next search starts after
-/// the relays of this one.
-async fn search(peers: &Peers, route: &Route, since: Instant, first_relay: &mut usize) -> Option<Arc<Route>> {
+/// Returns the relays to try, and `None` for a new direct connection. The next call starts after the relays of this one.
+fn candidates(peers: &Peers, route: &Route, first_relay: &mut usize) -> Vec<Option<Arc<Route>>> {
     let mut relays = peers.live_direct_routes();
     relays.retain(|relay| relay.destination.member != route.destination.member);
     *first_relay %= relays.len().max(1);
@@ -115,28 +142,22 @@ async fn search(peers: &Peers, route: &Route, since: Instant, first_relay: &mut 
     relays.truncate(limits::RELAYS_ASKED_MAX);
     *first_relay += relays.len();
 
-    let direct = (!route.is_direct()).then_some(None);
-    let candidates = direct.into_iter().chain(relays.into_iter().map(Some));
-    let mut probes: FuturesUnordered<_> = candidates.map(|relay| probe(peers, &route.destination, relay)).collect();
-    while let Some(probed) = probes.next().await {
-        // A peer that was only paused answers on all routes at once.
-        if probed.is_some() && route.monitor.last_read() <= Some(since) {
-            return probed;
-        }
-    }
-    None
+    // A direct route whose ping has failed dials again by itself.
+    let direct = (!route.is_direct() || route.is_pinging.load(Ordering::Relaxed)).then_some(None);
+    direct.into_iter().chain(relays.into_iter().map(Some)).collect()
 }
 
 /// Opens a new route, direct or through `relay`, and returns it if the peer answers on it.
 async fn probe(peers: &Peers, to: &Destination, relay: Option<Arc<Route>>) -> Option<Arc<Route>> {
+    let limit = peers.spread().stall_timeout();
     if let Some(relay) = &relay
-        && !relay.relays_to(&to.member).await
+        && relay.ping(Some(&to.member), limit).await != (PingResult::Answered { can_relay: true })
     {
         return None;
     }
     let relay = relay.map(|relay| relay.destination.member.clone());
     let route = peers.open_route(Destination { relay, ..to.clone() });
-    route.answers().await.then_some(route)
+    route.ping(None, limit).await.is_answered().then_some(route)
 }
 
 /// Waits until a direct route has answered several pings in a row: a link that flaps stays relayed.
@@ -145,7 +166,7 @@ async fn stable_direct(peers: &Peers, to: &Destination) -> Arc<Route> {
         let route = peers.open_route(Destination { relay: None, ..to.clone() });
         for _ in 0..limits::DIRECT_PINGS {
             sleep(IDLE).await;
-            if !route.answers().await {
+            if !route.answers_promptly().await {
                 continue 'reconnect;
             }
         }
@@ -159,7 +180,7 @@ async fn drain(route: Arc<Route>) {
     if route.is_alive() {
         // Hellos and other unary calls do not use the link, so give them time too.
         sleep(IDLE).await;
-        while route.link.has_calls() && route.answers().await {
+        while route.main.link.has_calls() && route.answers_promptly().await {
             sleep(IDLE).await;
         }
     }

@@ -16,7 +16,7 @@ impl Peers {
     }
 
     /// Runs a call to a member, and checks the route if the call fails or is late.
-    pub(crate) fn observe<T, E>(
+    pub(super) fn observe<T, E>(
         &self,
         member: &MemberName,
         call: impl Future<Output = Result<T, E>>,
@@ -45,8 +45,14 @@ impl Peers {
         }
     }
 
-    /// Returns how long a keep-alive may take.
-    pub(crate) fn keep_alive_timeout(&self) -> Duration {
-        self.0.timers.keep_alive() + self.0.spread.patience()
+    /// Has the routes to all other members checked, because what has dropped one connection may have dropped theirs.
+    pub(super) fn suspect_others(&self, member: &MemberName) {
+        self.known().iter().filter(|(other, _)| *other != member).for_each(|(_, it)| it.liveness.set_suspect(true));
+    }
+
+    /// Returns after how long a keep-alive to a member is overdue, if one is sent every `interval`.
+    pub(crate) fn keep_alive_timeout(&self, member: &MemberName, interval: Duration) -> Duration {
+        let timeout = (self.0.timers.keep_alive() + self.0.spread.patience()).min(interval);
+        self.route(member).map_or(timeout, |route| timeout + route.main.monitor.round_trip())
     }
 }

@@ -55,7 +55,7 @@ pub(crate) async fn serve(
         let missing = || Status::invalid_argument("`target` is missing: name a member in the first chunk");
         peers.dial_for_tunnel(&MemberName(target.ok_or_else(missing)?)).await
     };
-    let connected = timeout(Duration::from_millis(limits::PEER_CONNECT_MS_MAX), connecting).await;
+    let connected = timeout(Duration::from_millis(limits::HANDSHAKE_MS_MAX), connecting).await;
     let (stream, permit) = connected.map_err(|_| Status::unavailable("the tunnel was not connected in time"))??;
     let (outbound, chunks) = mpsc::channel(1);
     let copying = async move {

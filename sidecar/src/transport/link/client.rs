@@ -75,6 +75,11 @@ enum Recipient {
     AppendStream(mpsc::UnboundedSender<Result<Bytes, String>>),
 }
 
+/// Returns whether a request is small, and must not wait behind others.
+pub(in crate::transport) fn is_urgent(request: &Body) -> bool {
+    matches!(request, Body::Raft(_) | Body::KeepAlive(_))
+}
+
 impl Shared {
     fn pending(&self) -> MutexGuard<'_, BTreeMap<u64, PendingRequest>> {
         self.pending.lock().expect("no panic while the lock is held")
@@ -82,11 +87,8 @@ impl Shared {
 
     fn push(&self, id: u64, body: Body) -> Result<(), CallError> {
         let bytes = body.encoded_len();
-        let class = match body {
-            Body::Raft(_) | Body::KeepAlive(_) => Class::Urgent,
-            // All frames of an append stream use one class, which keeps their order.
-            _ => Class::Bulk,
-        };
+        // All frames of an append stream use one class, which keeps their order.
+        let class = if is_urgent(&body) { Class::Urgent } else { Class::Bulk };
         // A sidecar has few keep-alives in flight, and requests that fill the queue must not cost it its sessions.
         let push = if matches!(body, Body::KeepAlive(_)) { Queue::push_always } else { Queue::push };
         push(&self.queue, class, Frame { id, body: Some(body) }, bytes)
@@ -150,14 +152,28 @@ impl Link {
     /// Sends one request and waits for its response. Dropping the future cancels the call; the peer is notified only
     /// for an application's message.
     pub(in crate::transport) async fn call(&self, body: Body, timeout: Duration) -> Result<Body, CallError> {
+        self.call_until(body, tokio::time::sleep(timeout)).await
+    }
+
+    /// Like [`Link::call`], until `given_up` completes.
+    pub(in crate::transport) async fn call_until(&self, body: Body, given_up: impl Future) -> Result<Body, CallError> {
         let (answer, answered) = oneshot::channel();
         let entry = self.register(Recipient::Call { answer, must_notify_cancel: matches!(body, Body::Message(_)) });
         self.0.push(entry.id, body)?;
-        match tokio::time::timeout(timeout, answered).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(CallError::Unanswered("the link has ended".to_owned())),
-            Err(_) if entry.cancel() => Err(CallError::Unanswered("the peer did not answer in time".to_owned())),
-            Err(_) => Err(CallError::NeverSent("not connected in time".to_owned())),
+        tokio::select! {
+            biased;
+            result = answered => result.unwrap_or_else(|_| Err(CallError::Unanswered("the link has ended".to_owned()))),
+            _ = given_up => match entry.cancel() {
+                true => Err(CallError::Unanswered("the peer did not answer in time".to_owned())),
+                false => Err(CallError::NeverSent("not connected in time".to_owned())),
+            },
+        }
+    }
+
+    /// Connects without sending anything: no call has the ID of this frame.
+    pub(in crate::transport) fn open(&self) {
+        if !self.is_connected() {
+            _ = self.0.queue.push(Class::Bulk, Frame::default(), 0);
         }
     }
 
@@ -184,7 +200,7 @@ impl Link {
     pub(in crate::transport) async fn run(self, client: PeerClient<Channel>, opening: Opening, spread: Spread) {
         while !self.0.queue.is_closed() {
             self.0.queue.ready().await;
-            let why = self.connect(client.clone(), opening, spread.open_timeout()).await;
+            let why = self.connect(client.clone(), opening, spread.stall_timeout()).await;
             self.0.connected.store(false, Ordering::Relaxed);
             // Replace the reader, so that the ended connection takes no more frames.
             self.0.queue.reader();

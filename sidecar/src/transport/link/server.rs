@@ -8,6 +8,8 @@
 //! Calls are answered as they complete, and the messages of an append stream in order. The server always reads the
 //! link, because heartbeats and keep-alives arrive on it too. It rejects application requests beyond the limit at once,
 //! and stops polling the accepted ones while too many responses wait to be sent.
+//!
+//! While a large request trickles in, the server sends *receipts*: empty frames that show the caller its progress.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -125,6 +127,8 @@ impl<S: LinkHandler> LinkServer<S> {
         let mut urgent = FuturesUnordered::new();
         // Application requests.
         let mut calls = FuturesUnordered::new();
+        let receipt_due = self.by.receipt_due.clone();
+        let mut receipt = std::pin::pin!(receipt_due.notified());
         loop {
             let has_capacity = self.queue.has_capacity();
             tokio::select! {
@@ -140,6 +144,10 @@ impl<S: LinkHandler> LinkServer<S> {
                     if !queue_response(&self.queue, Frame { id, body }) {
                         break;
                     }
+                }
+                () = &mut receipt, if has_capacity => {
+                    receipt.set(receipt_due.notified());
+                    queue_response(&self.queue, Frame::default());
                 }
                 () = self.queue.wait_for_capacity(), if !has_capacity => {}
                 message = requests.next() => {

@@ -3,6 +3,9 @@
 //! A session whose last keep-alive succeeded is batched with the others of its leader. After a failure it is sent
 //! alone, so a partition without a quorum delays no other.
 //!
+//! A keep-alive that is overdue counts as failed, so the next one tries another member. Its confirmation still counts when it
+//! arrives, from the time of sending.
+//!
 //! A member that has left a keep-alive unanswered gets the next only once it has answered an empty one. A sidecar that
 //! hears no confirmations promises nothing, so its keep-alives would only keep its claims from passing on.
 
@@ -15,6 +18,7 @@ use coterie_mutants::{Mutant, Point, is_on, rarely};
 use coterie_proto::peer;
 use coterie_proto::peer::frame::Body;
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -36,6 +40,8 @@ struct KeepAliveResponse {
 
 /// A timer that is later than this shows that the process has not run.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// A confirmation that takes this long shows a slow network, on which a failover would take long too.
+const SLOW_CONFIRMATION: Duration = Duration::from_millis(100);
 
 impl Sessions {
     /// Keeps all sessions alive until the process stops.
@@ -45,16 +51,15 @@ impl Sessions {
         // A random phase keeps sidecars that start together from sending together.
         let phase = interval.mul_f64((parts.env.random.next_u64() >> 11) as f64 / (1_u64 << 53) as f64);
         let mut schedule = KeepAliveSchedule::new(Instant::now(), phase, interval);
-        let mut in_flight = FuturesUnordered::new();
+        let (mut in_flight, mut overdue) = (FuturesUnordered::new(), FuturesUnordered::new());
         let (mut leaders, mut terms) = (parts.cluster_view.subscribe_to_leaders(), BTreeMap::new());
         let is_open = |partition: &PartitionId, id| self.current(partition).is_some_and(|session| session.id == id);
-        let mut woke = Instant::now();
+        let (mut woke, mut answered_by) = (Instant::now(), Instant::now());
         loop {
             let due = schedule.first_due();
-            // A keep-alive in flight has its result within two timeouts: that of an empty one, and its own.
-            let answered = (!in_flight.is_empty()).then(|| woke + 2 * self.keep_alive_timeout());
+            let answered = (!in_flight.is_empty()).then_some(answered_by);
             let wakes_by = due.into_iter().chain(answered).min().map(|at| at.max(woke));
-            let mut response = None;
+            let (mut response, mut late_response) = (None, None);
             let is_due = async {
                 match due {
                     Some(due) => tokio::time::sleep_until(due).await,
@@ -65,6 +70,7 @@ impl Sessions {
                 biased;
                 () = parts.stopping.cancelled() => return,
                 next = in_flight.next(), if !in_flight.is_empty() => response = next,
+                next = overdue.next(), if !overdue.is_empty() => late_response = next,
                 Some(request) = requests.recv() => schedule.add(request, Instant::now(), is_open),
                 Ok(()) = leaders.changed() => {
                     // Only an election counts, and not a hint.
@@ -83,8 +89,12 @@ impl Sessions {
                 let paused_ms = u64::try_from(late.as_millis()).unwrap_or(u64::MAX);
                 self.lock().sessions.values().for_each(|slot| slot.session.report.note_pause(paused_ms));
             }
-            if let Some(response) = response {
+            if let Some((response, exchange)) = response {
                 self.handle_response(&mut schedule, response);
+                overdue.extend(exchange);
+            }
+            if let Some(response) = late_response {
+                self.handle_late_response(response);
             }
 
             let candidate = |partition: &PartitionId, failed| {
@@ -92,29 +102,51 @@ impl Sessions {
                 next_member(failed, in_round, |member| self.lock().unanswered.contains(member))
             };
             for batch in schedule.take_due(Instant::now(), &parts.own, is_open, candidate) {
-                in_flight.push(self.send_batch(batch));
+                let timeout = parts.peers.keep_alive_timeout(&batch.member, interval);
+                answered_by = answered_by.max(woke + timeout);
+                in_flight.push(self.send_batch(batch, timeout));
             }
         }
     }
 
-    async fn send_batch(&self, batch: KeepAliveBatch) -> KeepAliveResponse {
+    /// Returns the response. After `timeout` it returns a failure instead, and the exchange that may still bring one.
+    async fn send_batch(
+        &self,
+        batch: KeepAliveBatch,
+        timeout: Duration,
+    ) -> (KeepAliveResponse, Option<BoxFuture<'_, KeepAliveResponse>>) {
         if rarely(Point::LateKeepAlive) {
             tokio::time::sleep(Duration::from_millis(self.parts.ttl_ms / 3)).await;
         }
         let sent_ms = self.parts.env.clock.monotonic_ms();
-        let timeout = self.keep_alive_timeout();
+        let mut exchange = Box::pin(self.exchange(batch.clone()));
+        if let Ok(response) = tokio::time::timeout(timeout, &mut exchange).await {
+            return (response, None);
+        }
+
+        if batch.member != self.parts.own {
+            self.lock().unanswered.insert(batch.member.clone());
+        }
+        (KeepAliveResponse { batch, sent_ms, results: None }, Some(exchange))
+    }
+
+    async fn exchange(&self, batch: KeepAliveBatch) -> KeepAliveResponse {
+        // A confirmation that takes longer promises nothing.
+        let timeout = Duration::from_millis(self.parts.ttl_ms);
+        let is_deleted = matches!(&*batch.sessions, [(partition, _)] if self.is_deleted(partition));
+        let is_unanswered = !is_deleted && self.lock().unanswered.contains(&batch.member);
+        let is_silent = is_unanswered && self.call(&batch.member, Vec::new(), timeout).await.is_none();
+
+        let sent_ms = self.parts.env.clock.monotonic_ms();
         let results = match &*batch.sessions {
-            [(partition, _)] if self.is_deleted(partition) => Some(vec![KeepAliveResult::Lost]),
+            _ if is_deleted => Some(vec![KeepAliveResult::Lost]),
+            _ if is_silent => None,
             [session] if batch.member == self.parts.own => {
                 self.keep_alive_locally(session, timeout).await.map(|it| vec![it])
             }
             _ => self.keep_alive_remotely(&batch, timeout).await,
         };
         KeepAliveResponse { batch, sent_ms, results }
-    }
-
-    fn keep_alive_timeout(&self) -> Duration {
-        self.parts.peers.keep_alive_timeout().min(Duration::from_millis(self.parts.ttl_ms / 3))
     }
 
     /// Returns the acks for the releases that this sidecar knows of.
@@ -148,11 +180,6 @@ impl Sessions {
         KeepAliveBatch { member, sessions }: &KeepAliveBatch,
         timeout: Duration,
     ) -> Option<Vec<KeepAliveResult>> {
-        let is_unanswered = self.lock().unanswered.contains(member);
-        if is_unanswered {
-            self.call(member, Vec::new(), timeout).await?;
-        }
-
         let named = |(partition, id): &(PartitionId, SessionId)| peer::SessionRef {
             partition: Some(to_wire(partition)),
             session: id.0,
@@ -186,7 +213,7 @@ impl Sessions {
         // `incarnation` is the wire's name for this process's run.
         let request =
             peer::KeepAliveRequest { member: self.parts.own.0.clone(), incarnation: self.parts.incarnation, sessions };
-        match self.parts.peers.call(member, Body::KeepAlive(request), timeout).await {
+        match self.parts.peers.call_idempotent(member, Body::KeepAlive(request), timeout).await {
             Ok(Body::KeptAlive(response)) => {
                 self.lock().unanswered.remove(member);
                 Some(response.sessions)
@@ -207,6 +234,9 @@ impl Sessions {
         let parts = &self.parts;
         let slot_after = |pause| parts.peers.spread().slot_after(pause);
         let is_answered = results.is_some();
+        let took = Duration::from_millis(parts.env.clock.monotonic_ms().saturating_sub(sent_ms));
+        // A member that answers a fleet slowly is busy, and more keep-alives would keep it so.
+        let is_slow = took >= SLOW_CONFIRMATION && !parts.peers.spread().is_fleet();
         let results = results.unwrap_or_else(|| vec![KeepAliveResult::NotLeader(None); sessions.len()]);
         for ((partition, id), mut result) in sessions.into_iter().zip(results) {
             if let KeepAliveResult::NotLeader(named) = &result
@@ -231,6 +261,18 @@ impl Sessions {
             }
             if schedule.record_result(&member, &partition, id, &result, Instant::now(), slot_after) {
                 self.apply_result(&partition, id, sent_ms, &result);
+                if is_slow && matches!(result, KeepAliveResult::Alive(_)) {
+                    schedule.hasten(&partition, took, Instant::now());
+                }
+            }
+        }
+    }
+
+    /// Applies what a leader has decided. The schedule has moved on without this response.
+    fn handle_late_response(&self, KeepAliveResponse { batch, sent_ms, results }: KeepAliveResponse) {
+        for ((partition, id), result) in batch.sessions.iter().zip(results.unwrap_or_default()) {
+            if !matches!(result, KeepAliveResult::NotLeader(_)) {
+                self.apply_result(partition, *id, sent_ms, &result);
             }
         }
     }
@@ -241,7 +283,9 @@ impl Sessions {
         let mut table = self.lock();
         let Some(slot) = table.sessions.get(partition).filter(|slot| slot.session.id == id) else { return };
         let (report, is_past_deadline) = (&slot.session.report, slot.status.borrow().valid_until_ms <= now_ms);
+        let is_overtaken = self.status_after_keep_alive(sent_ms).valid_until_ms < slot.status.borrow().valid_until_ms;
         match result {
+            KeepAliveResult::Alive(_) if is_overtaken => {}
             KeepAliveResult::Alive(releases) => {
                 if is_past_deadline {
                     report.suspended();

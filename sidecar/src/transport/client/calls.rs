@@ -1,0 +1,118 @@
+//! Decides how long a call to a peer waits. A peer that sends any bytes is making progress, however slow the call is.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use coterie_core::MemberName;
+use coterie_proto::peer::frame::Body;
+use coterie_replication::Transport as _;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+
+use super::Peers;
+use crate::base::limits;
+use crate::transport::link::client::{CallError, is_urgent};
+use crate::transport::route::{PingResult, Route};
+
+impl Peers {
+    /// Sends one request over the link to a peer and waits for its response.
+    pub async fn call(&self, member: &MemberName, request: Body, limit: Duration) -> Result<Body, CallError> {
+        self.call_until(member, request, sleep(limit)).await
+    }
+
+    /// Like [`Self::call`], but gives up early on a silent peer, so that the caller can try another.
+    pub(crate) async fn call_unless_silent(
+        &self,
+        member: &MemberName,
+        request: Body,
+        limit: Duration,
+    ) -> Result<Body, CallError> {
+        let silence = Box::pin(timeout(limit, self.silence(member, Duration::from_millis(limits::ATTEMPT_MS_MAX))));
+        self.call_until(member, request, silence).await
+    }
+
+    /// Like [`Self::call`], for a request that may arrive twice. It is sent again if a route that answers replaces its own.
+    pub(crate) async fn call_idempotent(
+        &self,
+        member: &MemberName,
+        request: Body,
+        limit: Duration,
+    ) -> Result<Body, CallError> {
+        let (first, sent) = (self.route(member), Instant::now());
+        let result = self.call(member, request.clone(), limit).await;
+
+        let is_replaced = |(first, next): (Arc<Route>, Arc<Route>)| !Arc::ptr_eq(&first, &next) && next.is_alive();
+        match result {
+            Err(error) if first.zip(self.route(member)).is_some_and(is_replaced) => {
+                self.call(member, request, limit.saturating_sub(sent.elapsed())).await.map_err(|_| error)
+            }
+            result => result,
+        }
+    }
+
+    async fn call_until(&self, member: &MemberName, request: Body, given_up: impl Future) -> Result<Body, CallError> {
+        let (route, sent) = (self.route(member), Instant::now());
+        let link = match &route {
+            Some(route) if is_urgent(&request) => route.for_urgent_request().link.clone(),
+            Some(route) => route.main.link.clone(),
+            None => self.link(member)?,
+        };
+
+        let response = self.observe(member, link.call_until(request, given_up)).await?;
+        if let Some(route) = route {
+            route.main.monitor.bound_round_trip(sent.elapsed());
+        }
+        Ok(response)
+    }
+
+    /// Awaits a gRPC call that the peer answers at once. Fails with `DeadlineExceeded` if the peer is silent or the call stalls.
+    pub(crate) fn unless_silent<T>(
+        &self,
+        member: &MemberName,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> impl Future<Output = Result<T, Status>> {
+        let bounded = async move {
+            let silence = timeout(self.0.spread.stall_timeout(), self.silence(member, self.0.spread.open_timeout()));
+            tokio::select! {
+                biased;
+                result = call => result,
+                _ = silence => Err(Status::deadline_exceeded(format!("{member} does not answer"))),
+            }
+        };
+        self.observe(member, Box::pin(bounded))
+    }
+
+    /// Extends a timer that is meant for a fast network by two round trips to the most distant member.
+    pub(crate) fn with_round_trips(&self, timer_ms: u64) -> Duration {
+        Duration::from_millis(timer_ms) + 2 * self.round_trip()
+    }
+
+    async fn silence(&self, member: &MemberName, limit: Duration) {
+        match self.route(member) {
+            Some(route) => route.main.monitor.silence(limit, || self.ping_in_background(&route)).await,
+            None => sleep(limit).await,
+        }
+    }
+
+    /// Pings a route, unless a ping is in flight. The ping outlives its cause, so a late response still measures the round trip.
+    pub(super) fn ping_in_background(&self, route: &Arc<Route>) {
+        if route.is_pinging.swap(true, Ordering::Relaxed) {
+            return;
+        }
+
+        let (peers, route) = (self.clone(), route.clone());
+        let ping = async move {
+            let (monitor, limit) = (&route.main.monitor, peers.0.spread.stall_timeout());
+            let expected = monitor.with_round_trips(peers.0.timers.ping());
+            match route.ping(None, limit).await {
+                // A second ping tells a pause that has ended from a link that stays slow.
+                PingResult::Answered { .. } if monitor.round_trip() > expected => _ = route.ping(None, limit).await,
+                PingResult::WrongMember => peers.forget_seen_address(&route.destination.member),
+                PingResult::Answered { .. } | PingResult::Failed => {}
+            }
+            route.is_pinging.store(false, Ordering::Relaxed);
+        };
+        self.spawn_until_stop("ping", Box::pin(ping));
+    }
+}

@@ -1,0 +1,116 @@
+//! Opens routes and their connections: TCP or a tunnel, then TLS, then HTTP/2.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use coterie_core::MemberName;
+use coterie_core::config::Address;
+use coterie_proto::peer::Opening;
+use coterie_proto::peer::peer_client::PeerClient;
+use hyper_util::rt::TokioIo;
+use tonic::transport::{Channel, Endpoint, Uri};
+
+use super::{Peers, no_address, tunnel};
+use crate::base::limits;
+use crate::transport::address::DialledStream;
+use crate::transport::link::client::Link;
+use crate::transport::monitor::Monitor;
+use crate::transport::route::{Destination, PeerConnection, Route};
+use crate::transport::tls;
+
+/// Whether a connection closes by itself when it is silent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Http2Pings {
+    On,
+    Off,
+}
+
+impl Peers {
+    /// Creates a route, which connects when it is first used.
+    pub(super) fn open_route(&self, destination: Destination) -> Arc<Route> {
+        let main = self.open_connection(&destination, Monitor::default(), self.usual_pings());
+        Arc::new(Route { destination, main, spare: OnceLock::new(), is_pinging: AtomicBool::new(false) })
+    }
+
+    /// Connects a route's spare, unless it is connected.
+    pub(super) fn open_spare(&self, route: &Route) {
+        let open = || self.open_connection(&route.destination, route.main.monitor.secondary(), Http2Pings::On);
+        route.spare.get_or_init(open).link.open();
+    }
+
+    fn usual_pings(&self) -> Http2Pings {
+        if self.0.timers.is_quiet { Http2Pings::Off } else { Http2Pings::On }
+    }
+
+    fn open_connection(&self, to: &Destination, monitor: Monitor, pings: Http2Pings) -> PeerConnection {
+        let (client, link) = (self.grpc_client(to.clone(), monitor.clone(), pings), Link::new(self.0.fork.clone()));
+        let opening = Opening { route: self.0.routes.fetch_add(1, Ordering::Relaxed), ..self.0.sender.opening() };
+        self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening, self.0.spread.clone())));
+        PeerConnection { client, link, monitor }
+    }
+
+    pub(super) fn grpc_client(&self, to: Destination, monitor: Monitor, pings: Http2Pings) -> PeerClient<Channel> {
+        let peers = self.clone();
+        let mut endpoint = Endpoint::from_static("http://peer.coterie.internal");
+        if pings == Http2Pings::On {
+            let interval = Duration::from_millis(limits::PEER_KEEP_ALIVE_MS);
+            endpoint =
+                endpoint.http2_keep_alive_interval(interval).keep_alive_timeout(interval).keep_alive_while_idle(true);
+        }
+
+        let channel = endpoint
+            .initial_stream_window_size(1 << 20)
+            // Only the streams' own windows apply backpressure, so unread streams do not stop the link.
+            .initial_connection_window_size(1 << 30)
+            .connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+                let (peers, to, monitor) = (peers.clone(), to.clone(), monitor.clone());
+                async move {
+                    let connecting = monitor.clone().attach(Box::pin(peers.connect(&to, &monitor)));
+                    tokio::time::timeout(peers.spread().stall_timeout(), connecting).await?.map(TokioIo::new)
+                }
+            }));
+        PeerClient::new(channel)
+            .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
+    }
+
+    pub(super) async fn connect_direct(&self, member: &MemberName) -> io::Result<DialledStream> {
+        let address = self.known().get(member).map(|known| known.address.clone());
+        address.ok_or_else(|| io::Error::other(no_address(member)))?.dial(&self.0.env).await
+    }
+
+    /// Opens the connection below TLS, directly or through a relay.
+    async fn dial(&self, to: &Destination, monitor: &Monitor) -> io::Result<Box<dyn coterie_env::Stream>> {
+        let Some(relay) = &to.relay else {
+            let DialledStream { stream, round_trip, is_from_memory } = self.connect_direct(&to.member).await?;
+            monitor.set_round_trip(round_trip);
+            if is_from_memory && let Some(route) = self.route(&to.member) {
+                // The response names the member that has the address.
+                self.ping_in_background(&route);
+            }
+            return Ok(stream);
+        };
+
+        let relay = self.route(relay).ok_or_else(|| io::Error::other(no_address(relay)))?.destination.clone();
+        // A tunnel gets its own connection, so that a stalled one blocks no other traffic to the relay.
+        let client = self.grpc_client(Destination { relay: None, ..relay }, monitor.secondary(), self.usual_pings());
+        tunnel::open(&self.0.env, client, &to.member).await
+    }
+
+    async fn connect(&self, to: &Destination, monitor: &Monitor) -> io::Result<Box<dyn coterie_env::Stream>> {
+        let address = &to.address;
+        let Some(tls) = &self.0.tls else {
+            if !self.0.plaintext && !address.parse::<Address>().is_ok_and(|address| address.is_loopback()) {
+                let why = format!("{address} is not a loopback address and there are no certificates: set `security`");
+                return Err(io::Error::other(why));
+            }
+            return self.dial(to, monitor).await;
+        };
+        let connector = tokio_rustls::TlsConnector::from(tls.current().client);
+        let stream = self.dial(to, monitor).await?;
+        let handshake = connector.connect(tls::server_name(), stream).await;
+        Ok(Box::new(handshake.inspect_err(|error| tls.note_failed_handshake(address, error))?))
+    }
+}
