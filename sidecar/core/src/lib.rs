@@ -11,6 +11,7 @@
 //! | [`placement`] | the members that host a partition's replicas |
 //! | [`primary_backup`] | the replication protocol of in-memory partitions |
 //! | [`recovery`] | the partitions that have lost their quorum |
+//! | [`slowness`] | the slow parts of members, and the members that should not lead |
 //! | [`timeline`] | the range of terms, tokens and revisions of a restored cluster |
 //! | [`capacity`] | the writes that a member rejects when memory or disk space runs short |
 //! | [`quota`] | the writes that a partition group rejects at its memory quota |
@@ -42,6 +43,7 @@ pub mod recovery;
 pub mod registry;
 pub mod rights;
 pub mod routing;
+pub mod slowness;
 pub mod tenancy;
 pub mod timeline;
 pub mod validate;
