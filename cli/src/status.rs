@@ -1,6 +1,6 @@
 //! `coterie status`, `members` and `partitions`: the cluster as one sidecar sees it.
 
-use coterie_client::{Client, LookAlikeNames, QuotaUsage, Status, StatusPartition};
+use coterie_client::{Client, LookAlikeNames, QuotaUsage, SlowPart, Status, StatusPartition};
 use coterie_core::quota::format_bytes;
 use serde_json::{Value, json};
 
@@ -24,12 +24,19 @@ pub async fn run(client: &Client, section: Section, format: Format) -> anyhow::R
     let mut json = to_json(&status);
     let (text, json) = match section {
         Section::All => {
-            let (names, default, usage) =
-                tokio::try_join!(client.look_alike_names(), client.default_partition_group(), client.quotas())?;
-            let headline = format!("{}\ndefault partition group: {}", headline(&status), or_dash(&default));
+            let (names, default, usage, slow) = tokio::try_join!(
+                client.look_alike_names(),
+                client.default_partition_group(),
+                client.quotas(),
+                client.slow_parts()
+            )?;
+            let warnings = [headline(&status)].into_iter().chain(slow.iter().map(describe_slow_part));
+            let headline =
+                format!("{}\ndefault partition group: {}", Vec::from_iter(warnings).join("\n"), or_dash(&default));
             json["default_partition_group"] = default.into();
             json["look_alike_names"] = names.iter().map(look_alike_json).collect();
             json["quotas"] = usage.iter().map(quota_json).collect();
+            json["slow_parts"] = slow.iter().map(slow_part_json).collect();
 
             let mut sections =
                 vec![headline, members(&status), partitions(&status), quotas(&usage), look_alikes(&names)];
@@ -115,6 +122,14 @@ fn quotas(usage: &[QuotaUsage]) -> String {
 fn quota_json(QuotaUsage { partition_group, resource, used, limit, .. }: &QuotaUsage) -> Value {
     let [used, limit] = [used, limit].map(u64::to_string);
     json!({"partition_group": partition_group, "resource": resource, "used": used, "limit": limit})
+}
+
+pub(crate) fn describe_slow_part(SlowPart { member, part, delay, .. }: &SlowPart) -> String {
+    format!("the {part} of {member} is slow: {} ms", delay.as_millis())
+}
+
+fn slow_part_json(SlowPart { member, part, delay, .. }: &SlowPart) -> Value {
+    json!({"member": member, "part": part, "delay_ms": delay.as_millis().to_string()})
 }
 
 /// Formats the names that look alike. Returns an empty string if there are none.

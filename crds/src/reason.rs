@@ -127,8 +127,8 @@ reasons! {
     PartitionsWithoutQuorum => "Partitions have no leader with a quorum.",
         "Bring the members back. If a majority of the volumes is permanently lost, create a [Recovery](../operations/backup-and-recovery.md).";
     ReplicasLag => "Replicas are behind or unreachable.", "Check the pods and the network of the members that host them.";
-    WritesRefused => "Partitions reject writes, because [memory or disk space](../operations/capacity.md) is short or fewer than `minInSync` replicas are in sync.",
-        "Raise the memory limit or the volume size, delete data, or bring the backups back. The message has the cause.";
+    WritesRefused => "Partitions reject writes, because [memory or disk space](../operations/capacity.md) is short or fewer than `minInSync` replicas are in sync. Or they are stalled: writes wait and none commits.",
+        "Raise the memory limit or the volume size, delete data, bring the backups back, or repair the slow member. The message has the cause.";
     AuthorityExpires => "The Cluster's certificate authority expires within 30 days, or within a sixth of a shorter lifetime.",
         "Replace it in the Secret `CLUSTER-ca`. No pod restarts.";
     NotRenewed => "Members have less than a fifth of their certificate's lifetime left.",

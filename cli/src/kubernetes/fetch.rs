@@ -160,11 +160,17 @@ impl<'a> Sidecars<'a> {
     async fn observe(&self, pod: Value) -> ObservedMember {
         let forward = match fetched(self.forward(&pod).await) {
             Ok(forward) => forward,
-            Err(cause) => return ObservedMember { pod, status: Err(cause.clone()), metrics: Err(cause) },
+            Err(cause) => {
+                return ObservedMember { pod, status: Err(cause.clone()), metrics: Err(cause), slow_parts: Vec::new() };
+            }
         };
-        let status = async { Ok(self.client(&pod, &forward)?.status().await?) };
+        let status = async {
+            let client = self.client(&pod, &forward)?;
+            anyhow::Ok(tokio::try_join!(client.status(), client.slow_parts())?)
+        };
         let (status, metrics) = tokio::join!(status, http::get(forward.addresses[1], "/metrics"));
-        ObservedMember { pod, status: fetched(status), metrics: fetched(metrics) }
+        let slow_parts = status.as_ref().map(|(_, slow)| slow.clone()).unwrap_or_default();
+        ObservedMember { pod, status: fetched(status.map(|(status, _)| status)), metrics: fetched(metrics), slow_parts }
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) fn cluster(up: &[usize]) -> ObservedCluster {
         };
         let containers = json!([{"name": "coterie", "state": {"running": {}}}]);
         let pod = json!({"metadata": {"name": names[*index]}, "status": {"initContainerStatuses": containers}});
-        ObservedMember { pod, status: Ok(status.into()), metrics: Ok(metrics(10, 900)) }
+        ObservedMember { pod, status: Ok(status.into()), metrics: Ok(metrics(10, 900)), slow_parts: Vec::new() }
     };
     let reported =
         names.each_ref().map(|name| json!({"name": name, "role": "Voter", "ready": true, "state": "running"}));

@@ -1,6 +1,6 @@
 //! What Kubernetes and the members report about one Cluster.
 
-use coterie_client::Status;
+use coterie_client::{SlowPart, Status};
 use serde_json::Value;
 
 use super::object::{self, SIDECAR};
@@ -27,6 +27,7 @@ pub(super) struct ObservedMember {
     pub(super) pod: Value,
     pub(super) status: Fetched<Status>,
     pub(super) metrics: Fetched<String>,
+    pub(super) slow_parts: Vec<SlowPart>,
 }
 
 impl ObservedCluster {

@@ -69,6 +69,14 @@ impl Client {
     pub async fn quotas(&self) -> Result<Vec<crate::status::QuotaUsage>, Error> {
         Ok(self.read_status().await?.quotas.into_iter().map(Into::into).collect())
     }
+
+    /// Returns the slow disks, links, CPUs and DNS lookups of the members.
+    ///
+    /// # Errors
+    /// As for [`Client::status`].
+    pub async fn slow_parts(&self) -> Result<Vec<crate::status::SlowPart>, Error> {
+        Ok(self.read_status().await?.slow_parts.into_iter().map(Into::into).collect())
+    }
 }
 
 #[cfg(test)]

@@ -91,7 +91,7 @@ pub use shards::owners::{OwningMember, ShardOwner, Shards, ShardsEvent, ShardsWa
 pub use shards::shard::Shard;
 pub use shards::shard_of;
 pub use shards::worker::ShardWorker;
-pub use status::{QuotaUsage, Status, StatusMember, StatusPartition, StatusPartitionGroup};
+pub use status::{QuotaUsage, SlowPart, Status, StatusMember, StatusPartition, StatusPartitionGroup};
 pub use subscription::Subscription;
 pub use terms::TermRecord;
 pub use types::{

@@ -1,5 +1,7 @@
 //! The state of the cluster as one sidecar reports it.
 
+use std::time::Duration;
+
 use coterie_proto::v1;
 
 /// The state of the cluster as one sidecar sees it. Returned by [`crate::Client::status`].
@@ -14,7 +16,7 @@ pub struct Status {
     pub cluster_id: String,
     /// `starting`, `waiting_for_members`, `waiting_for_management_group`, `refused`, `running` or `draining`.
     pub state: String,
-    /// Why the sidecar is not running, as a sentence.
+    /// Why the sidecar is not running, or which partition is stalled, as a sentence.
     pub reason: String,
     /// The sidecar's version.
     pub version: String,
@@ -80,7 +82,7 @@ pub struct StatusPartition {
     /// Whether a majority follows the leader, as far as the responding sidecar knows.
     pub has_quorum: bool,
     /// Why the responding sidecar's replica rejects writes, or would as leader: it lacks capacity or in-sync replicas.
-    /// Empty if it accepts writes.
+    /// Also set while the partition is stalled: writes wait and none commits. Empty if it accepts writes.
     pub read_only: String,
     /// For a primary-backup partition, the members that have every acknowledged write.
     pub in_sync: Vec<String>,
@@ -110,6 +112,24 @@ impl From<v1::QuotaUsage> for QuotaUsage {
     }
 }
 
+/// A part of a member that has been slow for several seconds. Returned by [`crate::Client::slow_parts`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SlowPart {
+    /// The member's name.
+    pub member: String,
+    /// `disk`, `link`, `cpu` or `dns`.
+    pub part: String,
+    /// Roughly the longest that a flush, a round trip, a wait for the CPU or a lookup has taken.
+    pub delay: Duration,
+}
+
+impl From<v1::SlowPart> for SlowPart {
+    fn from(v1::SlowPart { member, part, delay_ms }: v1::SlowPart) -> Self {
+        Self { member, part, delay: Duration::from_millis(delay_ms) }
+    }
+}
+
 impl From<v1::StatusResponse> for Status {
     fn from(status: v1::StatusResponse) -> Self {
         let v1::StatusResponse {
@@ -125,6 +145,7 @@ impl From<v1::StatusResponse> for Status {
             look_alike_names: _,
             default_partition_group: _,
             quotas: _,
+            slow_parts: _,
         } = status;
         Self {
             member,

@@ -139,6 +139,8 @@ pub struct Partition {
     pub data_losses: u64,
     /// Why the leader rejects writes, or empty while it accepts them.
     pub read_only: String,
+    /// Whether writes wait and none commits.
+    pub is_stalled: bool,
     /// The memory that the reporting member's replica takes.
     pub memory_bytes: u64,
 }
@@ -154,9 +156,9 @@ impl Partition {
         !self.leaving.is_empty() || !self.coming.is_empty()
     }
 
-    /// Returns whether the partition is available and no replica lags.
+    /// Returns whether the partition is available, commits its writes, and no replica lags.
     pub fn is_healthy(&self) -> bool {
-        self.is_available() && self.lagging.is_empty()
+        self.is_available() && !self.is_stalled && self.lagging.is_empty()
     }
 
     /// Returns whether the leader rejects writes.
@@ -527,6 +529,13 @@ mod tests {
         let view = view([("a", report("1", partition(Some("b"), 5, true))), ("b", report("1", led_partitions))]);
         assert!(view.is_available());
         assert!(!view.is_healthy());
+    }
+
+    #[test]
+    fn a_stalled_partition_is_not_healthy() {
+        let partition =
+            |is_stalled| Partition { leader: Some("a".into()), has_quorum: true, is_stalled, ..Partition::default() };
+        assert!(partition(false).is_healthy() && !partition(true).is_healthy());
     }
 
     #[test]

@@ -174,6 +174,7 @@ fn partition(state: admin::PartitionState) -> (u32, members::Partition) {
         leaving,
         coming,
         memory_bytes,
+        stalled,
     } = state;
     let leader = Some(leader).filter(|leader| !leader.is_empty());
     let state = members::Partition {
@@ -187,6 +188,7 @@ fn partition(state: admin::PartitionState) -> (u32, members::Partition) {
         in_sync,
         data_losses,
         read_only,
+        is_stalled: stalled,
         memory_bytes,
     };
     (partition, state)

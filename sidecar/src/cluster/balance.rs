@@ -12,6 +12,7 @@
 //! The placement is recorded before any step is taken, so the next leader can continue after a crash at any step.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use coterie_core::command::{RegistryOp, ReplicaMove};
 use coterie_core::registry::ClusterRegistry;
@@ -20,6 +21,7 @@ use coterie_mutants::{Point, rarely};
 use coterie_replication::Partition;
 
 use super::registry::{propose_as_leader, view_as_leader};
+use super::voters;
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 
@@ -114,7 +116,9 @@ impl LeaderBalancer {
     }
 
     fn is_fit(&self, context: &ClusterContext, id: &PartitionId, member: &MemberName) -> bool {
-        context.peer_monitor().can_lead(member) && !self.unfit.contains(&(id.clone(), member.clone()))
+        context.peer_monitor().can_lead(member)
+            && !context.slowness().is_quarantined(member)
+            && !self.unfit.contains(&(id.clone(), member.clone()))
     }
 
     /// Returns whether the leadership has moved.
@@ -128,6 +132,46 @@ impl LeaderBalancer {
         }
         has_moved
     }
+}
+
+/// Transfers all leaderships of this member whenever it is much slower than others. The periodic duties cannot do this,
+/// because they may wait for the slow part.
+pub(super) async fn transfer_while_slow(context: ClusterContext) {
+    let mut attempts = 0;
+    loop {
+        context.ticker().next_multiple(Duration::from_millis(limits::REGISTRY_POLL_MS)).await;
+        let transfers = transfers_to_faster(&context, attempts);
+        if transfers.is_empty() {
+            continue;
+        }
+
+        let transfers = transfers.into_iter().map(|(local, to)| async move {
+            if local.transfer_leadership_to(&to).await {
+                tracing::info!(partition = %local.id(), %to, "leadership transferred because this member is slow");
+            }
+        });
+        futures_util::future::join_all(transfers).await;
+        attempts += 1;
+        tokio::time::sleep(Duration::from_millis(limits::LEADER_TRANSFER_PAUSE_MS)).await;
+    }
+}
+
+/// Returns a much faster member for each partition that this member leads. Partitions and attempts take them in turn.
+fn transfers_to_faster(context: &ClusterContext, attempts: usize) -> Vec<(Partition, MemberName)> {
+    let successors = context.slowness().successors(context.name());
+    let Some(view) = context.cluster_view().view().ok().filter(|_| !successors.is_empty()) else { return Vec::new() };
+
+    // A management group in memory has an election of its own.
+    let is_movable = |id: &PartitionId| !(id.group.is_system() && voters::is_in_memory(context));
+    let led = context.partitions().all().into_iter().filter(|(id, local)| local.is_leading() && is_movable(id));
+    let transfers = led.zip(attempts..).filter_map(|((id, local), turn)| {
+        let (_, partition) = view.registry.partition(&id)?;
+        let hosts = partition.replicas.iter().map(|(name, _)| name);
+        let targets: Vec<_> =
+            hosts.filter(|name| successors.contains(name) && context.peer_monitor().can_lead(name)).collect();
+        Some((local, targets[turn.checked_rem(targets.len())?].clone()))
+    });
+    transfers.collect()
 }
 
 fn known_leaders(context: &ClusterContext) -> BTreeMap<PartitionId, MemberName> {

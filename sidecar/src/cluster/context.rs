@@ -6,9 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use coterie_core::config::Config;
 use coterie_core::registry::MemberKind;
+use coterie_core::slowness::SlownessDetector;
 use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, MemberName, NodeId, PartitionGroupName, PartitionId, Rejection};
 use coterie_env::Env;
+use coterie_proto::peer;
 use coterie_replication::{Capacity, Partition, Ticker};
 use coterie_store::data_dir::Identity;
 use tokio::sync::watch;
@@ -77,6 +79,8 @@ pub(crate) struct Parts {
     pub(crate) rules_valid_until_ms: AtomicU64,
     pub(crate) staged_replicas: Mutex<StagedReplicas>,
     pub(crate) awaited_copies: Mutex<BTreeMap<PartitionId, String>>,
+    pub(crate) slowness: Mutex<SlownessDetector>,
+    pub(crate) diagnosis: Mutex<peer::Diagnosis>,
 }
 
 impl ClusterContext {
@@ -276,6 +280,16 @@ impl ClusterContext {
     /// Locks the reasons why copied replicas are not open yet.
     pub(super) fn awaited_copies(&self) -> MutexGuard<'_, BTreeMap<PartitionId, String>> {
         self.0.awaited_copies.lock().expect("no panic while the lock is held")
+    }
+
+    /// Locks this member's verdicts on which members are slow.
+    pub(super) fn slowness(&self) -> MutexGuard<'_, SlownessDetector> {
+        self.0.slowness.lock().expect("no panic while the lock is held")
+    }
+
+    /// Locks the slow parts and the stalled partitions. A client sidecar has them from a member.
+    pub(super) fn diagnosis(&self) -> MutexGuard<'_, peer::Diagnosis> {
+        self.0.diagnosis.lock().expect("no panic while the lock is held")
     }
 
     /// Returns the options of a local Raft replica.

@@ -22,7 +22,7 @@
 //! | `restore`, `staging` | take over the partitions of a backup |
 //! | `copies` | continue from copied volumes |
 //! | [`memory_management`] | a management group without disks |
-//! | [`status`], `remote_status`, `quorum`, `readiness` | what people and probes see |
+//! | [`status`], `remote_status`, `quorum`, `slow_parts`, `readiness` | what people and probes see |
 
 use crate::base::state::SidecarState;
 use context::ClusterContext;
@@ -55,6 +55,7 @@ mod replacement;
 mod replica_reports;
 mod replicas;
 pub(crate) mod restore;
+pub(crate) mod slow_parts;
 mod staging;
 pub mod status;
 mod subscription;
@@ -98,6 +99,8 @@ pub async fn run(context: ClusterContext, on_running: impl FnOnce()) {
         context.peers().spawn_until_stop("quota-names", Box::pin(names::evict_for_quotas(context.clone())));
         context.peers().spawn_until_stop("quota-usage", Box::pin(quotas::follow_usage(context.clone())));
         context.peers().spawn_until_stop("quota-trim", Box::pin(quotas::trim_retained(context.clone())));
+        context.peers().spawn_until_stop("slow-parts", Box::pin(slow_parts::watch(context.clone())));
+        context.peers().spawn_until_stop("slow-leader", Box::pin(balance::transfer_while_slow(context.clone())));
     }
     on_running();
     registry_sync::apply_views(context).await;

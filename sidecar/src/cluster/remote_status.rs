@@ -10,8 +10,8 @@ use coterie_proto::{peer, v1};
 use coterie_replication::Partition;
 use tokio::time::timeout;
 
-use super::status;
 use super::tenancy::{self, Viewer};
+use super::{slow_parts, status};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 use crate::transport::client::to_wire;
@@ -37,7 +37,9 @@ pub(crate) async fn collect(context: &ClusterContext) -> v1::StatusResponse {
         for partition in group.partitions.iter_mut().filter(|partition| !partition.local) {
             let id = PartitionId { group: group.name.as_str().into(), index: partition.partition };
             if let Some(replica) = replicas.remove(&(partition.leader.as_str().into(), id)) {
-                partition.read_only = replica.read_only;
+                if !replica.read_only.is_empty() {
+                    partition.read_only = replica.read_only;
+                }
                 // The registry counts the losses of a partition in memory.
                 partition.data_losses = partition.data_losses.max(replica.data_losses);
 
@@ -92,7 +94,10 @@ pub(crate) fn replicas(context: &ClusterContext, viewer: &Viewer) -> Vec<peer::R
     let shown = context.partitions().all().into_iter().filter(|(id, _)| is_shown(id));
     let replicas = shown.map(|(id, replica)| peer::ReplicaHealth {
         partition: Some(to_wire(&id)),
-        read_only: replica.read_only_reason().unwrap_or_default(),
+        read_only: replica
+            .read_only_reason()
+            .or_else(|| slow_parts::stall(context, &id, context.name().as_str()))
+            .unwrap_or_default(),
         data_losses: replica.with_machine(|machine| machine.recoveries()),
         memory_bytes: replica.charged_memory().bytes,
         coordination_bytes: replica.charged_memory().coordination_bytes,

@@ -8,7 +8,7 @@ use coterie_core::registry::{ClusterRegistry, MemberKind, MemberRecord, Partitio
 use coterie_core::{MemberName, PartitionGroupName, PartitionId, Run, routing};
 use coterie_proto::v1;
 
-use super::{default_group, groups, voters};
+use super::{default_group, groups, slow_parts, voters};
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 
@@ -39,6 +39,7 @@ pub(crate) fn without_members(context: &ClusterContext) -> v1::StatusResponse {
     let cluster_id = view.as_ref().map(|view| view.cluster_id).or(recorded_id);
     let file = default_group::from_config(context.config());
     let default_group = view.as_ref().and_then(|view| routing::resolve(&view.registry, file.as_ref(), None).ok());
+    let partition_groups = partition_groups(context);
     v1::StatusResponse {
         member: context.name().0.clone(),
         cluster: context.config().cluster.clone(),
@@ -49,16 +50,25 @@ pub(crate) fn without_members(context: &ClusterContext) -> v1::StatusResponse {
             .or_else(|| groups::awaited_restore(context, view.as_ref()?).map(str::to_owned))
             .or_else(|| groups::conflict(context))
             .or_else(|| super::copies::closed_replica(context))
+            .or_else(|| first_stall(context, &partition_groups))
             .unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         members: Vec::new(),
-        partition_groups: partition_groups(context),
+        partition_groups,
         start_counter: identity.start_counter,
         // The API adds these: probes and metrics also read this status and should not pay for the scan.
         look_alike_names: Vec::new(),
         quotas: super::quotas::usage(context),
+        slow_parts: slow_parts::list(context),
         default_partition_group: default_group.unwrap_or_default().0,
     }
+}
+
+fn first_stall(context: &ClusterContext, groups: &[v1::PartitionGroupStatus]) -> Option<String> {
+    groups.iter().find_map(|group| {
+        let id = |index| PartitionId { group: group.name.as_str().into(), index };
+        group.partitions.iter().find_map(|it| slow_parts::stall(context, &id(it.partition), &it.leader))
+    })
 }
 
 fn members(context: &ClusterContext, listing: Listing) -> Vec<v1::ClusterMember> {
@@ -233,6 +243,7 @@ fn partition(context: &ClusterContext, id: &PartitionId, replicas: Vec<String>) 
         data_losses = local.with_machine(|machine| machine.recoveries());
         has_quorum = if now.leading { now.has_quorum } else { local.silent_ms() < limits::STALE_MS };
     }
+    let read_only = read_only.or_else(|| slow_parts::stall(context, id, &leader));
     v1::PartitionStatus {
         partition: id.index,
         leader,

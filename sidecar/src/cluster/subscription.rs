@@ -62,6 +62,7 @@ pub(super) async fn run(context: ClusterContext) {
         let period = spread.period().min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
         if subscription.is_polling || uninformed > Duration::from_millis(limits::REACHABLE_MS) + period {
             set_report(&context, None);
+            *context.diagnosis() = peer::Diagnosis::default();
         }
         // The backoff grows with the outage, and is that of a round over all members.
         let round = (uninformed / 2).min(Duration::from_millis(limits::RECONNECT_BACKOFF_MS_MAX));
@@ -166,7 +167,7 @@ impl Subscription {
 
     async fn apply(&mut self, member: &MemberName, topology: peer::Topology) -> Result<(), String> {
         let context = &self.context;
-        let peer::Topology { view, reachable, is_stale: _, spread_ms } = topology;
+        let peer::Topology { view, reachable, is_stale: _, spread_ms, diagnosis } = topology;
         let view = view.ok_or("it sent no view")?;
         let leading = view.leading.clone();
         if let Err(reason) = registry_sync::apply(context, member, view, true, &mut self.other_fork_since_ms).await {
@@ -183,6 +184,7 @@ impl Subscription {
             context.cluster_view().update(RegistryView { registry, is_partial: true, ..*polled });
         }
         context.peers().spread().set_period_ms(spread_ms);
+        *context.diagnosis() = diagnosis.unwrap_or_default();
         if self.roles.replace((leading, reachable.clone())).is_some_and(|before| Some(before) != self.roles) {
             context.peers().spread().expect_busy();
         }

@@ -2,7 +2,7 @@
 //!
 //! | what changes | recipients |
 //! |---|---|
-//! | members, partition groups, rules, leaders, which members are reachable | every subscriber |
+//! | members, partition groups, rules, leaders, which members are reachable or slow, stalls | every subscriber |
 //! | the record or the identity of a client sidecar | that sidecar |
 //! | the record of an ordinary primitive | none |
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use coterie_core::registry::ClusterRegistry;
 use coterie_core::timeline::Timeline;
-use coterie_core::{MemberName, PartitionId, version};
+use coterie_core::{MemberName, PartitionGroupName, PartitionId, version};
 use coterie_proto::peer;
 use futures_util::Stream;
 use tokio::sync::{Notify, watch};
@@ -44,6 +44,7 @@ struct Topology {
     reachable: Vec<String>,
     is_stale: bool,
     spread_ms: u64,
+    diagnosis: peer::Diagnosis,
 }
 
 impl TopologyPublisher {
@@ -135,6 +136,12 @@ impl TopologyPublisher {
         let own = view.registry.clients.get(name).filter(|_| !lacks_identity);
         registry.clients.extend(own.map(|record| (name.clone(), record.clone())));
 
+        let mut diagnosis = topology.diagnosis.clone();
+        diagnosis.stalls.retain(|stall| {
+            let group = PartitionGroupName(stall.group.clone());
+            group.is_system() || registry.partition_groups.contains_key(&group)
+        });
+
         let mut response = peer::DirectoryResponse { revision: view.revision.0, ..topology.view.clone() };
         directory::set_registry(&mut response, None, &registry);
         Some(peer::Topology {
@@ -142,6 +149,7 @@ impl TopologyPublisher {
             reachable: topology.reachable.clone(),
             is_stale: topology.is_stale,
             spread_ms: topology.spread_ms,
+            diagnosis: Some(diagnosis),
         })
     }
 
@@ -164,6 +172,7 @@ impl Topology {
             timeline: Timeline::of(view.revision),
             reachable: reachable.map(|member| member.0.clone()).collect(),
             is_stale: is_stale || context.is_refused(),
+            diagnosis: context.diagnosis().clone(),
             spread_ms,
         }
     }

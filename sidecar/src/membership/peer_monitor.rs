@@ -10,11 +10,9 @@ use coterie_core::config::Timing;
 use coterie_core::{ErrorCode, MemberName, NodeId, Rejection, version};
 use coterie_env::Env;
 use coterie_proto::peer;
-use coterie_replication::Ticker;
 use coterie_replication::storage_key;
 use coterie_store::data_dir::Identity;
 use tokio::sync::{Notify, watch};
-use tokio_util::sync::CancellationToken;
 
 use crate::base::identity::IdentityStore;
 use crate::base::limits;
@@ -23,7 +21,12 @@ use crate::base::versions::{Versions, WireVersions};
 use crate::membership::identity_check::{self, AckedIndex, LiveProcess};
 use crate::transport::client::Peers;
 
+mod delays;
 mod mixed_clusters;
+mod rounds;
+
+/// How long a hello may stay without a response.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What this member knows about a peer's process.
 #[derive(Clone, Debug)]
@@ -40,6 +43,8 @@ pub struct PeerState {
     pub known_starts: u64,
     /// Whether the connection that carried its hello is open. `None` if the peer has only answered hellos.
     open: Option<Arc<AtomicBool>>,
+    /// The round trip of the last hello that this run of the peer has accepted.
+    round_trip: Option<Duration>,
 }
 
 /// The members that another member reaches.
@@ -59,6 +64,9 @@ struct Inner {
     peers: Mutex<BTreeMap<MemberName, PeerState>>,
     report: Mutex<Option<ReachabilityReport>>,
     next_round: Notify,
+    /// The peers with a hello in flight, and whether news has outdated that hello.
+    in_flight: Mutex<BTreeMap<MemberName, bool>>,
+    delays: Mutex<Option<peer::Delays>>,
     rounds: AtomicU64,
     changes: watch::Sender<u64>,
     temporary_refusals: Mutex<BTreeMap<MemberName, Rejection>>,
@@ -102,6 +110,8 @@ impl PeerMonitor {
             peers: Mutex::default(),
             report: Mutex::default(),
             next_round: Notify::new(),
+            in_flight: Mutex::default(),
+            delays: Mutex::default(),
             rounds: AtomicU64::new(0),
             changes: watch::Sender::new(0),
             temporary_refusals: Mutex::default(),
@@ -267,7 +277,7 @@ impl PeerMonitor {
         node != 0 && self.lock().values().any(|state| state.is_mutually_accepted() && is_process(state))
     }
 
-    /// Returns the number of completed rounds of hellos.
+    /// Returns the number of rounds of hellos that were awaited. A member awaits only its first.
     pub fn rounds(&self) -> u64 {
         self.0.rounds.load(Ordering::Acquire)
     }
@@ -286,40 +296,18 @@ impl PeerMonitor {
             Ok(()) => String::new(),
             Err(rejection) => format!("{}: {}", rejection.code.label(), rejection.message),
         };
-        let peer::HelloRequest { wire_version, newest_wire_version, known, from, relayed: _ } = self.hello();
+        let is_member = hello.from.is_some_and(|from| from.voter);
+        let peer::HelloRequest { wire_version, newest_wire_version, known, from, relayed: _ } =
+            self.hello_for(is_member);
         peer::HelloResponse { known, from, refused, wire_version, newest_wire_version }
-    }
-
-    /// Sends rounds of hellos to all peers that have an address, until the process stops.
-    pub async fn run(self, peers: Peers, ticker: Ticker, stop: CancellationToken) {
-        loop {
-            tokio::select! {
-                () = self.send_hellos(&peers) => {}
-                () = stop.cancelled() => return,
-            }
-            tokio::select! {
-                () = ticker.next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
-                () = self.0.next_round.notified() => {}
-                () = stop.cancelled() => return,
-            }
-        }
-    }
-
-    /// Sends one round of hellos, and forgets the client sidecars that have stopped sending theirs.
-    pub(crate) async fn send_hellos(&self, peers: &Peers) {
-        let hellos = peers.members().into_iter().map(|member| self.send_hello(peers.clone(), member));
-        futures_util::future::join_all(hellos).await;
-
-        let now_ms = self.0.env.clock.monotonic_ms();
-        self.lock().retain(|_, state| state.identity.voter || state.is_recent(now_ms));
-        self.0.rounds.fetch_add(1, Ordering::AcqRel);
-        self.notify_changed();
     }
 
     /// Sends a hello to one peer and checks its response.
     pub async fn send_hello(&self, peers: Peers, member: MemberName) {
-        let limit = peers.spread().open_timeout();
-        let hello = self.hello();
+        let limit = HELLO_TIMEOUT + peers.spread().period() + peers.spread().patience();
+        let known_run = || self.lock().get(&member).filter(|it| it.identity.voter).map(|it| it.identity.run);
+        let run_before = known_run();
+        let hello = self.hello_for(run_before.is_some());
         let was_empty = hello.from.as_ref().is_some_and(identity_check::is_empty_directory);
         let sent = tokio::time::Instant::now();
         let response = match tokio::time::timeout(limit, peers.hello(&member, hello)).await {
@@ -327,7 +315,8 @@ impl PeerMonitor {
             Ok(Err(status)) => return tracing::debug!(%member, %status, "hello failed"),
             Err(_) => return,
         };
-        self.0.env.latencies.peer_round_trip.observe(sent.elapsed());
+        let round_trip = sent.elapsed();
+        self.0.env.latencies.peer_round_trip.observe(round_trip);
         let peer::HelloResponse { from, known, refused, wire_version, newest_wire_version } = response;
         // A peer that reports no version has accepted this member's oldest, or it would have refused the hello.
         let wire_version = if wire_version == 0 { self.0.own.versions.wire.oldest } else { wire_version };
@@ -335,6 +324,10 @@ impl PeerMonitor {
         if hello.from.as_ref().is_some_and(|from| from.member != member.0) {
             tracing::warn!(%member, "a different member answers at the peer's address");
             peers.forget_seen_address(&member);
+            return;
+        }
+        // The late response of a process that has been replaced since would look like a rollback.
+        if ![run_before, hello.from.as_ref().map(|from| from.run)].contains(&known_run()) {
             return;
         }
         match self.check_hello(&hello, None) {
@@ -351,6 +344,7 @@ impl PeerMonitor {
                 self.0.temporary_refusals.lock().expect("no panic while the lock is held").remove(&member);
                 if let Some(state) = self.lock().get_mut(&member) {
                     state.accepts = true;
+                    state.round_trip = Some(round_trip);
                 }
                 self.notify_changed();
             }
@@ -425,8 +419,16 @@ impl PeerMonitor {
                     self.0.next_round.notify_one();
                 }
                 let open = open.or_else(|| before.and_then(|state| state.open.clone()));
-                let new =
-                    PeerState { identity: from.clone(), heard_ms: now_ms, refused: None, accepts, known_starts, open };
+                let round_trip = before.and_then(|state| state.round_trip);
+                let new = PeerState {
+                    identity: from.clone(),
+                    heard_ms: now_ms,
+                    refused: None,
+                    accepts,
+                    known_starts,
+                    open,
+                    round_trip,
+                };
                 peers.insert(name, new);
             }
             Err(rejection) => {
@@ -439,6 +441,7 @@ impl PeerMonitor {
                         accepts: false,
                         known_starts,
                         open,
+                        round_trip: None,
                     };
                     let before = peers.insert(name, new);
                     // Copies differ from their peers until all have continued.
@@ -511,6 +514,7 @@ impl PeerMonitor {
             leaves: self.0.leaves.load(Ordering::Acquire),
             side: self.0.fork.lock().expect("no panic while the lock is held").clone(),
             generation: self.0.generation.load(Ordering::Acquire),
+            delays: None,
         }
     }
 
@@ -523,7 +527,7 @@ impl PeerState {
     /// Returns the state of a peer that is accepted and accepts this member, but has been silent since.
     #[cfg(test)]
     pub(super) fn accepted(identity: peer::Identity) -> Self {
-        Self { identity, heard_ms: 0, refused: None, accepts: true, known_starts: 0, open: None }
+        Self { identity, heard_ms: 0, refused: None, accepts: true, known_starts: 0, open: None, round_trip: None }
     }
 
     /// Returns whether this member and the peer accept each other's data directory.
@@ -611,6 +615,16 @@ mod tests {
         let expected = "invalid_argument: c speaks versions 5 to 6 between sidecars, this member 4 to 4";
         assert!(refused.starts_with(expected), "{refused}");
         assert!(!later.handle_hello(one.hello(), None).refused.is_empty());
+    }
+
+    #[test]
+    fn measurements_reach_members_and_no_client_sidecar() {
+        let voter = member("a", true, Timing::Normal);
+        voter.exchange_delays(peer::Delays::default());
+        for is_member in [true, false] {
+            let response = voter.handle_hello(member("b", is_member, Timing::Normal).hello(), None);
+            assert_eq!(response.from.unwrap().delays.is_some(), is_member);
+        }
     }
 
     #[test]

@@ -158,6 +158,8 @@ pub(super) async fn assemble(
         rules_valid_until_ms: Default::default(),
         awaited_copies: std::sync::Mutex::default(),
         staged_replicas: std::sync::Mutex::default(),
+        slowness: Default::default(),
+        diagnosis: Default::default(),
     }));
     let inner = Inner {
         probes: Probes::new(context.clone()),

@@ -70,6 +70,7 @@ impl Service {
             let lags = |member: &&String| !coming.contains(member) && (is_absent(member) || is_behind(member));
             admin::PartitionState {
                 lagging: status.replicas.iter().filter(lags).cloned().collect(),
+                stalled: cluster::slow_parts::stall(&self.context, &id, &status.leader).is_some(),
                 read_only: if status.leader == *own { status.read_only } else { String::new() },
                 partition: status.partition,
                 leader: status.leader,

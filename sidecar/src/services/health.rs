@@ -86,6 +86,11 @@ async fn scrape(State(sources): State<Sources>) -> Response {
         causes: &sources.context.env().causes,
         unreachable_members,
         relayed_peers: sources.context.peers().relayed().len(),
+        round_trips: if sources.context.is_client() {
+            Default::default()
+        } else {
+            sources.context.peer_monitor().round_trips()
+        },
         sessions: sources.sessions.count(),
         memberships: sources.presences.counts(),
         shards: sources.presences.shard_counts(),

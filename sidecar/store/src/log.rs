@@ -63,6 +63,7 @@ use coterie_env::Env;
 
 mod error;
 mod extent;
+mod flush_timer;
 mod format;
 mod recover;
 mod segment;
@@ -193,6 +194,11 @@ impl Log {
     pub fn free_bytes(&self) -> u64 {
         let state = self.handle.shared.lock();
         state.space(self.segment_bytes()).free.unwrap_or(0).saturating_sub(state.queued_bytes as u64)
+    }
+
+    /// Returns how long the latest flush took, or has been hanging. `None` if the log is idle.
+    pub fn flush_time(&self) -> Option<std::time::Duration> {
+        self.handle.shared.flush_timer().current()
     }
 
     /// Returns the size of a segment.

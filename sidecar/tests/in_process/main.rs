@@ -10,4 +10,5 @@ mod client_sidecars;
 #[path = "../common/mod.rs"]
 mod common;
 mod removed_files;
+mod slow_disk;
 mod storage_full;

@@ -1,6 +1,6 @@
 //! The checks of one Cluster: first what its members report, then the operator's conditions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -9,6 +9,7 @@ use super::finding::{Finding, Outcome};
 use crate::kubernetes::object::{self, text};
 use crate::kubernetes::observed::{ObservedCluster, ObservedMember};
 use crate::kubernetes::quorum::{self, Quorum};
+use crate::status::describe_slow_part;
 
 /// The share of the memory budget from which a member gets a warning.
 const MEMORY_WARNING: f64 = 0.8;
@@ -57,6 +58,7 @@ pub(super) fn running(observed: &ObservedCluster) -> Vec<Finding> {
     if quorum == Quorum::Available {
         findings.extend(replicas(observed));
     }
+    findings.extend(slow_parts(observed));
     findings.extend([memory(observed), volumes(observed), ready("ready", cluster)]);
     findings.extend(conditions(cluster));
     if let Some(count @ 1..) = cluster["status"]["outdatedClients"]["count"].as_u64() {
@@ -161,6 +163,14 @@ fn replicas(observed: &ObservedCluster) -> Option<Finding> {
     }
     let message = format!("the replicas on {} are unreachable", Vec::from_iter(down).join(", "));
     Some(Finding::problem(ID, outage(&observed.cluster), message, fix("ReplicasLag")))
+}
+
+/// Warns once of each part that any member finds slow.
+fn slow_parts(observed: &ObservedCluster) -> Vec<Finding> {
+    let reported = observed.members.iter().flat_map(|member| &member.slow_parts);
+    let distinct: BTreeMap<_, _> = reported.map(|slow| ((&slow.member, &slow.part), slow)).collect();
+    let fix = "Check that member's volume, node and CPU limit, or the DNS (docs/alerts/CoterieMemberSlow.md).";
+    distinct.into_values().map(|slow| Finding::problem("slow", Warning, describe_slow_part(slow), fix)).collect()
 }
 
 /// Returns the member with the highest ratio of two gauges, and their values in MiB.

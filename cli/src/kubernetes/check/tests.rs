@@ -46,6 +46,18 @@ fn an_outdated_status_and_an_unknown_reason_are_problems() {
 }
 
 #[test]
+fn a_slow_part_is_named_once_and_a_stall_fails() {
+    let mut observed = fixtures::cluster(&[0, 1, 2]);
+    let slow = coterie_proto::v1::SlowPart { member: "orders-1".into(), part: "disk".into(), delay_ms: 400 };
+    observed.members.iter_mut().for_each(|member| member.slow_parts.push(slow.clone().into()));
+    fixtures::partition(&mut observed, 0).read_only = "system/1 is stalled".into();
+
+    let findings = cluster::running(&observed);
+    assert_eq!(problems(&findings), [("replicas", Failed), ("slow", Warning)]);
+    assert!(Checklist::new(findings).to_string().contains("the disk of orders-1 is slow: 400 ms"));
+}
+
+#[test]
 fn the_fullest_member_decides_about_capacity() {
     for (data, free, expected) in [
         (85, 900, ("memory", Warning)),

@@ -56,6 +56,7 @@ pub fn partition(leader: Option<&str>, term: u64) -> Partition {
         in_sync: Vec::new(),
         data_losses: 0,
         read_only: String::new(),
+        is_stalled: false,
         memory_bytes: 0,
     }
 }

@@ -61,7 +61,7 @@ metrics! {
     REPLICA_LAG = gauge "coterie_replica_lag_entries" ["partition_group", "partition", "member"]
         "Log entries that the leader has applied and `member` has not acknowledged; all of them until it answers this leader.";
     PARTITION_READ_ONLY = gauge "coterie_partition_read_only" ["partition_group", "partition"]
-        "1 if the local replica rejects writes for lack of free space or in-sync replicas, or would as leader.";
+        "1 if the local replica rejects writes for lack of free space or in-sync replicas, or would as leader. Also 1 while the partition is stalled.";
     PARTITION_IN_SYNC = gauge "coterie_partition_in_sync" ["partition_group", "partition"]
         "In-sync replicas of a primary-backup partition; 0 for a Raft partition.";
     PARTITION_DATA_LOSSES = gauge "coterie_partition_data_losses" ["partition_group", "partition"]
@@ -76,6 +76,10 @@ metrics! {
         "The time to write one batch to the log and flush it. Absent without a volume.";
     PEER_ROUND_TRIP = histogram "coterie_peer_round_trip_seconds" []
         "The round trip of the answered hellos, which a member sends to each other member twice a second.";
+    PEER_LAST_ROUND_TRIP = gauge "coterie_peer_last_round_trip_seconds" ["member"]
+        "The round trip of the last hello that `member` answered. Absent on a client sidecar.";
+    MEMBER_SLOW = gauge "coterie_member_slow" ["member", "part"]
+        "1 while the `disk`, `link`, `cpu` or `dns` of `member` is slow, and absent otherwise.";
     PEERS_RELAYED = gauge "coterie_peers_relayed" []
         "Peers that this sidecar reaches only through a relay. Above 0, a network link is broken.";
     SESSIONS = gauge "coterie_sessions" []

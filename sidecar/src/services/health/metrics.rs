@@ -3,11 +3,14 @@
 //! There is no registry. Each scrape reads the gauges from their sources, so a deleted group leaves no series behind, and
 //! labels keep the catalog's order, which scripts that match whole lines rely on.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use coterie_core::capacity::{MemoryUsage, VolumeUsage};
 use coterie_core::command::{Presence, QueueStatus};
 use coterie_core::machine::ShardStatus;
 use coterie_core::machine::group_leadership::GroupLeadership;
-use coterie_core::{PartitionGroupName, QueueId};
+use coterie_core::{MemberName, PartitionGroupName, QueueId};
 use coterie_env::{CauseCounter, Causes, Latencies, LatencyHistogram};
 use coterie_proto::v1::{PartitionStatus, StatusResponse};
 use coterie_replication::election_causes;
@@ -33,6 +36,7 @@ pub(super) struct Scrape<'a> {
     pub(super) causes: &'a Causes,
     pub(super) unreachable_members: usize,
     pub(super) relayed_peers: usize,
+    pub(super) round_trips: BTreeMap<MemberName, Duration>,
     pub(super) sessions: usize,
     pub(super) memberships: [(Presence, usize); 3],
     pub(super) shards: ShardCounts,
@@ -70,6 +74,8 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
     text.histograms(&catalog::PROPOSAL_DURATION, [([], &scrape.latencies.proposal)]);
     text.histograms(&catalog::LOG_FLUSH_DURATION, scrape.volume.map(|_| ([], &scrape.latencies.log_flush)));
     text.histograms(&catalog::PEER_ROUND_TRIP, [([], &scrape.latencies.peer_round_trip)]);
+    text.round_trips(&scrape.round_trips);
+    text.family(&catalog::MEMBER_SLOW, status.slow_parts.iter().map(|it| ([&it.member, &it.part], 1)));
     text.single(&catalog::PEERS_RELAYED, Some(count(scrape.relayed_peers)));
     text.single(&catalog::SESSIONS, Some(count(scrape.sessions)));
     let Causes { suspensions, losses, expiries, elections } = scrape.causes;
@@ -133,7 +139,7 @@ impl Text {
     ) {
         let mut all = Vec::new();
         for (values, value) in samples {
-            all.push(with_labels(number(*kind, value), labels, &values.each_ref().map(AsRef::as_ref)));
+            all.push(with_labels(number(*kind, value as f64), labels, &values.each_ref().map(AsRef::as_ref)));
         }
         self.encode(name, *kind, help, all);
     }
@@ -179,6 +185,13 @@ impl Text {
         self.family(&catalog::QUOTA_LIMIT, led.map(|it| ([&it.partition_group, &it.resource], it.limit)));
     }
 
+    fn round_trips(&mut self, times: &BTreeMap<MemberName, Duration>) {
+        let Metric { name, kind, labels, help } = catalog::PEER_LAST_ROUND_TRIP;
+        let samples =
+            times.iter().map(|(to, time)| with_labels(number(kind, time.as_secs_f64()), &labels, &[to.as_str()]));
+        self.encode(name, kind, help, samples.collect());
+    }
+
     fn groups(&mut self, groups: &[(PartitionGroupName, GroupLeadership)]) {
         let labelled = groups.iter().map(|(partition_group, it)| ([partition_group.as_str(), it.group.as_str()], it));
         self.family(&catalog::GROUP_MEMBERS, labelled.clone().map(|(labels, it)| (labels, count(it.members))));
@@ -220,15 +233,15 @@ impl Text {
     }
 }
 
-fn number(kind: MetricType, value: u64) -> proto::Metric {
+fn number(kind: MetricType, value: f64) -> proto::Metric {
     let mut sample = proto::Metric::default();
     if kind == MetricType::COUNTER {
         let mut counter = proto::Counter::default();
-        counter.set_value(value as f64);
+        counter.set_value(value);
         sample.set_counter(counter);
     } else {
         let mut gauge = proto::Gauge::default();
-        gauge.set_value(value as f64);
+        gauge.set_value(value);
         sample.set_gauge(gauge);
     }
     sample
@@ -247,10 +260,8 @@ fn with_labels(mut sample: proto::Metric, names: &[&str], values: &[&str]) -> pr
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use coterie_core::{PartitionId, Term};
-    use coterie_proto::v1::{PartitionGroupStatus, QuotaUsage};
+    use coterie_proto::v1::{PartitionGroupStatus, QuotaUsage, SlowPart};
 
     use super::*;
 
@@ -282,6 +293,7 @@ mod tests {
                 group("elsewhere", partition("member-2", false)),
             ],
             quotas: vec![quota("shop"), quota("elsewhere")],
+            slow_parts: vec![SlowPart { member: "member-2".into(), part: "disk".into(), delay_ms: 400 }],
             ..StatusResponse::default()
         };
         let queue = QueueStatus { ready: 4, delayed: 1, consumers: 2, oldest_ms: 17_999, ..QueueStatus::default() };
@@ -308,6 +320,7 @@ mod tests {
             causes: &Causes::default(),
             unreachable_members: 0,
             relayed_peers: 1,
+            round_trips: [("member-2".into(), Duration::from_millis(250))].into(),
             sessions: 2,
             memberships: [(Presence::Stream, 5), (Presence::Lease, 0), (Presence::Probe, 1)],
             shards: ShardCounts { owned: 3, timed_out_releases: 4 },
@@ -338,6 +351,8 @@ mod tests {
             "coterie_machine_version 3",
             "coterie_supported_machine_version 4",
             "coterie_timeline 2",
+            "coterie_member_slow{member=\"member-2\",part=\"disk\"} 1",
+            "coterie_peer_last_round_trip_seconds{member=\"member-2\"} 0.25",
             "coterie_sessions 2",
             "coterie_memory_data_bytes 70",
             "coterie_memory_budget_bytes 100",

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use coterie_env::Disk;
 use tokio::sync::{Notify, watch};
 
+use super::flush_timer::FlushTimer;
 use super::format::Change;
 use super::segment::{Location, Segment};
 use super::space::Demand;
@@ -18,6 +19,7 @@ use crate::limits;
 /// The log's state, and the means to wait for its changes.
 pub(super) struct Shared {
     state: Mutex<State>,
+    flush_timer: Mutex<FlushTimer>,
     pub(super) disk: Arc<dyn Disk>,
     /// The folder of the segments.
     pub(super) folder: PathBuf,
@@ -46,6 +48,7 @@ impl Shared {
     ) -> Self {
         Shared {
             state: Mutex::new(state),
+            flush_timer: Mutex::default(),
             disk,
             folder,
             segment_bytes,
@@ -57,6 +60,10 @@ impl Shared {
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn flush_timer(&self) -> MutexGuard<'_, FlushTimer> {
+        self.flush_timer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the state, if the log is open and the append is not too large.

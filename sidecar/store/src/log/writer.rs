@@ -163,7 +163,11 @@ type Locations = Vec<(u64, Location)>;
 impl Writer {
     async fn run(mut self) {
         loop {
-            match self.step() {
+            self.shared.flush_timer().set_busy(true);
+            let outcome = self.step();
+            self.shared.flush_timer().set_busy(false);
+
+            match outcome {
                 // Yield in case the task shares its thread, as in the simulator.
                 Ok(AfterStep::Again) => tokio::task::yield_now().await,
                 Ok(AfterStep::Wait) => self.shared.work.notified().await,
@@ -316,6 +320,7 @@ impl Writer {
             self.active.file.sync_data()?;
         }
         self.flush_latency.observe(started.elapsed());
+        self.shared.flush_timer().record_flush(started);
         self.offset += self.buffer.len() as u64;
         self.next_batch += 1;
         Ok((segment, locations))

@@ -237,6 +237,11 @@ pub(super) fn status(value: &Value) -> v1::StatusResponse {
             used: number(value, "used"),
             limit: number(value, "limit"),
         }),
+        slow_parts: list(value, "slow_parts", |value| v1::SlowPart {
+            member: text(value, "member"),
+            part: text(value, "part"),
+            delay_ms: number(value, "delay_ms"),
+        }),
         start_counter: number(value, "start_counter"),
     }
 }
