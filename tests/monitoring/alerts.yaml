@@ -76,6 +76,24 @@ tests:
               runbook_url: pages/CoterieWritesRejected.md
       - {eval_time: 90s, alertname: CoterieWritesRejected, exp_alerts: []}
 
+  - name: a slow disk that two members report fires once, and names its member
+    interval: 1m
+    input_series:
+      - series: coterie_member_slow{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", member="orders-1", part="disk"}
+        values: 1+0x5 stale
+      - series: coterie_member_slow{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-2", member="orders-1", part="disk"}
+        values: 1+0x5 stale
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CoterieMemberSlow, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieMemberSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders, member: orders-1, part: disk}
+            exp_annotations:
+              summary: The disk of shop/orders-1 is slow.
+              runbook_url: pages/CoterieMemberSlow.md
+      - {eval_time: 6m, alertname: CoterieMemberSlow, exp_alerts: []}
+
   - name: a loss that another leader reports fires for an hour, and a replica that replays an old loss does not
     interval: 10s
     input_series:

@@ -80,6 +80,13 @@ groups:
         annotations:
           summary: The Cluster {{ $labels.namespace }}/{{ $labels.coterie_cluster }} is degraded.
 
+      - alert: CoterieMemberSlow
+        expr: max by (namespace, coterie_cluster, member, part) (coterie_member_slow{job="coterie-sidecars"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The {{ $labels.part }} of {{ $labels.namespace }}/{{ $labels.member }} is slow.
+
       - alert: CoterieShardsUnowned
         expr: |
           max by (namespace, coterie_cluster, partition_group, group) (coterie_group_shards{job="coterie-sidecars", state="unowned"}) > 0

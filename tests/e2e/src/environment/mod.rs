@@ -297,6 +297,13 @@ impl Environment {
         self.run_on_node(node, &format!("kill -{signal} {}", self.process_of(node, container)?)).map(drop)
     }
 
+    /// Lets a container's first process run for only a tenth of the time, for about a minute.
+    pub(crate) fn throttle_container(&self, node: &str, container: &str) -> Result<()> {
+        let process = self.process_of(node, container)?;
+        let period = format!("kill -STOP {process}; sleep 0.36; kill -CONT {process}; sleep 0.04");
+        self.run_on_node(node, &format!("for _ in $(seq 150); do {period}; done")).map(drop)
+    }
+
     /// Exhausts a container's memory from another process, so that the kernel kills the container's first process.
     pub(crate) fn exhaust_memory(&self, node: &str, container: &str) -> Result<()> {
         let process = self.process_of(node, container)?;

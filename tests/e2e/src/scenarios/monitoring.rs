@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::reporting::while_cordoned;
 use crate::api::Api;
 use crate::context::Context;
-use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT};
+use crate::fixture::{CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT, container};
 use crate::manifests::{CLUSTER, GROUP, partition_group_in_memory, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -17,11 +17,12 @@ use crate::process;
 use crate::prometheus::{self, Prometheus, items, text};
 
 /// The alerts that wait for minutes. They wait 10 s here, and tests/monitoring checks their defaults.
-const SHORTENED: [&str; 10] = [
+const SHORTENED: [&str; 11] = [
     "CoterieBackupFailing",
     "CoterieClusterUnavailable",
     "CoterieClusterDegraded",
     "CoterieWritesRejected",
+    "CoterieMemberSlow",
     "CoterieMemoryFillingUp",
     "CoterieQuotaFillingUp",
     "CoterieShardsUnowned",
@@ -62,6 +63,13 @@ fn cause_everything(context: &Context<'_>) -> Result<()> {
     let mut alerts = AlertWatch { context, prometheus, fired: BTreeSet::new() };
     alerts.wait_firing("CoterieShardsUnowned", CLUSTER)?;
     api.request("DELETE", "/v1/groups/devices", None)?.ok()?;
+    alerts.wait_only(&[])?;
+
+    context.step("a member is throttled");
+    let node = context.kube.run(&["get", "pod", "orders-1", "--output=jsonpath={.spec.nodeName}"])?;
+    context.environment.throttle_container(node.trim(), &container(&context.kube, "orders-1", "coterie")?)?;
+    // The member counts as slow for another 16 s.
+    alerts.wait_firing("CoterieMemberSlow", CLUSTER)?;
     alerts.wait_only(&[])?;
 
     super::backups::schedule_failing(context)?;
