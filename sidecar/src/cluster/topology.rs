@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_core::registry::ClusterRegistry;
+use coterie_core::tenancy::Access;
 use coterie_core::timeline::Timeline;
-use coterie_core::{MemberName, PartitionGroupName, PartitionId, version};
+use coterie_core::{MemberName, PartitionId, version};
 use coterie_proto::peer;
 use futures_util::Stream;
 use tokio::sync::{Notify, watch};
@@ -137,10 +138,11 @@ impl TopologyPublisher {
         registry.clients.extend(own.map(|record| (name.clone(), record.clone())));
 
         let mut diagnosis = topology.diagnosis.clone();
-        diagnosis.stalls.retain(|stall| {
-            let group = PartitionGroupName(stall.group.clone());
-            group.is_system() || registry.partition_groups.contains_key(&group)
-        });
+        if let Viewer::Client(identity) = viewer {
+            diagnosis
+                .stalls
+                .retain(|it| view.registry.access(&it.group.as_str().into(), identity.as_ref()) >= Access::Read);
+        }
 
         let mut response = peer::DirectoryResponse { revision: view.revision.0, ..topology.view.clone() };
         directory::set_registry(&mut response, None, &registry);

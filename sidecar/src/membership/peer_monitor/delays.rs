@@ -21,7 +21,7 @@ impl PeerMonitor {
         self.of_reachable_members(|state| state.round_trip)
     }
 
-    /// Builds a hello. Only members get the measurements, which name the partitions of all tenants.
+    /// Builds a hello. Only members get the measurements, which include the stalls of all tenants.
     pub(super) fn hello_for(&self, is_member: bool) -> peer::HelloRequest {
         let mut hello = self.hello();
         if let Some(from) = hello.from.as_mut().filter(|_| is_member) {

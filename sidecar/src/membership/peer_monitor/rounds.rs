@@ -25,7 +25,9 @@ impl PeerMonitor {
             loop {
                 tokio::select! {
                     biased;
-                    () = self.0.next_round.notified() => self.in_flight().values_mut().for_each(|is_outdated| *is_outdated = true),
+                    () = self.0.next_round.notified() => {
+                        self.in_flight().values_mut().for_each(|is_outdated| *is_outdated = true);
+                    }
                     () = ticker.next_multiple(Duration::from_millis(limits::HELLO_INTERVAL_MS)) => {}
                 }
                 self.start_hellos(&peers);
