@@ -1,6 +1,5 @@
 //! Opens what a member keeps on its volume: the identity, the log and the snapshots.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,12 +11,12 @@ use coterie_core::{ErrorCode, PartitionId, Rejection};
 use coterie_env::Env;
 use coterie_proto::peer;
 use coterie_replication::storage_key;
-use coterie_store::data_dir::{self, Continuation, Identity, KnownPeer};
+use coterie_store::data_dir::{self, Continuation, Identity};
 use coterie_store::{Log, Snapshots, log};
 
 use crate::base::deadline::Deadline;
 use crate::base::error::Error;
-use crate::base::identity::IdentityStore;
+use crate::base::identity::{IdentityStore, PeerRecords};
 use crate::base::limits;
 
 mod complete;
@@ -101,8 +100,8 @@ impl IdentityStore for Storage {
         state.vote.is_some() || state.last.is_some() || state.purged.is_some()
     }
 
-    fn record_peers(&self, seen: BTreeMap<String, KnownPeer>) -> io::Result<()> {
-        self.data_dir.update(|identity| identity.peers.extend(seen)).map_err(io::Error::other)
+    fn update_peers(&self, change: &dyn Fn(&mut PeerRecords)) -> io::Result<()> {
+        self.data_dir.update(|identity| change(&mut identity.peers)).map_err(io::Error::other)
     }
 
     fn copy(&self) -> Option<peer::StoredReplica> {

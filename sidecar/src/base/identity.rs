@@ -8,14 +8,17 @@ use coterie_core::MemberName;
 use coterie_proto::peer;
 use coterie_store::data_dir::{Continuation, Identity, KnownPeer};
 
+/// The identities of peers, by their names.
+pub type PeerRecords = BTreeMap<String, KnownPeer>;
+
 /// Reads and updates this member's identity and its records of peers.
 pub trait IdentityStore: Send + Sync + 'static {
     /// Returns the current identity.
     fn identity(&self) -> Identity;
     /// Returns whether this member has a log or a vote of the management group.
     fn has_log(&self) -> bool;
-    /// Records the identities of peers, durably if there is a data directory.
-    fn record_peers(&self, seen: BTreeMap<String, KnownPeer>) -> io::Result<()>;
+    /// Changes the records of peers. With a data directory, this blocks until the change is durable.
+    fn update_peers(&self, change: &dyn Fn(&mut PeerRecords)) -> io::Result<()>;
     /// Returns the replica of the management group while the data directory is a copy that has not joined a cluster.
     fn copy(&self) -> Option<peer::StoredReplica> {
         None
@@ -55,8 +58,8 @@ impl IdentityStore for EphemeralIdentity {
         false
     }
 
-    fn record_peers(&self, seen: BTreeMap<String, KnownPeer>) -> io::Result<()> {
-        self.0.lock().expect("no panic while the lock is held").peers.extend(seen);
+    fn update_peers(&self, change: &dyn Fn(&mut PeerRecords)) -> io::Result<()> {
+        change(&mut self.0.lock().expect("no panic while the lock is held").peers);
         Ok(())
     }
 }

@@ -23,10 +23,10 @@ use crate::transport::client::Peers;
 
 mod delays;
 mod mixed_clusters;
+mod records;
 mod rounds;
 
-/// How long a hello may stay without a response.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+use records::NewRecords;
 
 /// What this member knows about a peer's process.
 #[derive(Clone, Debug)]
@@ -63,6 +63,8 @@ struct Inner {
     identity_store: Arc<dyn IdentityStore>,
     peers: Mutex<BTreeMap<MemberName, PeerState>>,
     report: Mutex<Option<ReachabilityReport>>,
+    /// Held while records of peers are flushed, so that a stuck disk takes only one thread.
+    recording: Arc<tokio::sync::Mutex<()>>,
     next_round: Notify,
     /// The peers with a hello in flight, and whether news has outdated that hello.
     in_flight: Mutex<BTreeMap<MemberName, bool>>,
@@ -109,6 +111,7 @@ impl PeerMonitor {
             identity_store,
             peers: Mutex::default(),
             report: Mutex::default(),
+            recording: Arc::default(),
             next_round: Notify::new(),
             in_flight: Mutex::default(),
             delays: Mutex::default(),
@@ -195,7 +198,7 @@ impl PeerMonitor {
             return Ok(());
         }
         let failed = |error| Rejection::new(ErrorCode::Internal, format!("record the lost directories: {error}"));
-        self.0.identity_store.record_peers(lost).map_err(failed)?;
+        self.0.identity_store.update_peers(&|records| records.extend(lost.clone())).map_err(failed)?;
         for state in peers.values_mut().filter(|state| nodes.contains(&state.identity.node_id)) {
             state.refused = Some(identity_check::lost_directory_rejection(&state.identity.member));
         }
@@ -291,8 +294,8 @@ impl PeerMonitor {
     }
 
     /// Checks a peer's hello and builds the response.
-    pub fn handle_hello(&self, hello: peer::HelloRequest, open: Option<Arc<AtomicBool>>) -> peer::HelloResponse {
-        let refused = match self.check_hello(&hello, open) {
+    pub async fn handle_hello(&self, hello: peer::HelloRequest, open: Option<Arc<AtomicBool>>) -> peer::HelloResponse {
+        let refused = match self.check_hello(&hello, open).await {
             Ok(()) => String::new(),
             Err(rejection) => format!("{}: {}", rejection.code.label(), rejection.message),
         };
@@ -304,16 +307,14 @@ impl PeerMonitor {
 
     /// Sends a hello to one peer and checks its response.
     pub async fn send_hello(&self, peers: Peers, member: MemberName) {
-        let limit = HELLO_TIMEOUT + peers.spread().period() + peers.spread().patience();
         let known_run = || self.lock().get(&member).filter(|it| it.identity.voter).map(|it| it.identity.run);
         let run_before = known_run();
         let hello = self.hello_for(run_before.is_some());
         let was_empty = hello.from.as_ref().is_some_and(identity_check::is_empty_directory);
         let sent = tokio::time::Instant::now();
-        let response = match tokio::time::timeout(limit, peers.hello(&member, hello)).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(status)) => return tracing::debug!(%member, %status, "hello failed"),
-            Err(_) => return,
+        let response = match peers.hello(&member, hello).await {
+            Ok(response) => response,
+            Err(status) => return tracing::debug!(%member, %status, "hello failed"),
         };
         let round_trip = sent.elapsed();
         self.0.env.latencies.peer_round_trip.observe(round_trip);
@@ -330,7 +331,7 @@ impl PeerMonitor {
         if ![run_before, hello.from.as_ref().map(|from| from.run)].contains(&known_run()) {
             return;
         }
-        match self.check_hello(&hello, None) {
+        match self.check_hello(&hello, None).await {
             Ok(()) if !refused.is_empty() => {
                 let (label, message) = refused.split_once(": ").unwrap_or(("internal", &refused));
                 let code = ErrorCode::from_label(label).unwrap_or(ErrorCode::Internal);
@@ -367,7 +368,12 @@ impl PeerMonitor {
         }
     }
 
-    fn check_hello(&self, hello: &peer::HelloRequest, open: Option<Arc<AtomicBool>>) -> Result<(), Rejection> {
+    /// Accepts or refuses a hello, or returns the records that must be stored before it can be accepted.
+    fn judge_hello(
+        &self,
+        hello: &peer::HelloRequest,
+        open: Option<Arc<AtomicBool>>,
+    ) -> Result<Option<NewRecords>, Rejection> {
         let from = hello.from.as_ref().ok_or_else(|| {
             Rejection::new(ErrorCode::InvalidArgument, "`from` is missing: a hello must name its sender")
         })?;
@@ -403,10 +409,7 @@ impl PeerMonitor {
             seen.insert(from.member.clone(), *new);
         }
         if !seen.is_empty() {
-            // Store the record before accepting the peer, so that a rollback is noticed after a restart too.
-            self.0.identity_store.record_peers(seen).map_err(|error| {
-                Rejection::new(ErrorCode::Internal, format!("record the identity of {}: {error}", from.member))
-            })?;
+            return Ok(Some(NewRecords { before: own.peers, seen }));
         }
         let known_starts =
             hello.known.iter().find(|known| known.node_id == own.node_id).map_or(0, |it| it.start_counter);
@@ -466,7 +469,7 @@ impl PeerMonitor {
             self.refuse_self(rejection);
         }
         self.notify_changed();
-        Ok(())
+        Ok(None)
     }
 
     /// Refuses a peer whose binary lacks the active machine version of a local replica.
@@ -583,55 +586,55 @@ mod tests {
         PeerMonitor::new(&coterie_env::real::real(), own, identity_store)
     }
 
-    #[test]
-    fn members_with_different_timing_profiles_refuse_each_other_until_they_agree() {
+    #[tokio::test]
+    async fn members_with_different_timing_profiles_refuse_each_other_until_they_agree() {
         let normal = member("a", true, Timing::Normal);
         let fast = member("b", true, Timing::Fast);
         for (one, other, expected) in [(&normal, &fast, "b runs with `timing: fast`"), (&fast, &normal, "a runs with")]
         {
-            let refused = one.handle_hello(other.hello(), None).refused;
+            let refused = one.handle_hello(other.hello(), None).await.refused;
             assert!(refused.starts_with(&format!("invalid_argument: {expected}")), "{refused}");
         }
         let name = MemberName("b".to_owned());
         assert!(!normal.reachable(&name));
         let changed = member("b", true, Timing::Normal);
-        assert_eq!(normal.handle_hello(changed.hello(), None).refused, "");
+        assert_eq!(normal.handle_hello(changed.hello(), None).await.refused, "");
         assert!(normal.reachable(&name));
     }
 
-    #[test]
-    fn peers_need_a_common_wire_version_and_a_refusal_names_both_ranges() {
+    #[tokio::test]
+    async fn peers_need_a_common_wire_version_and_a_refusal_names_both_ranges() {
         let speaks = |name, oldest, newest| {
             let versions = Versions { wire: WireVersions { oldest, newest }, ..Versions::default() };
             member_of(name, true, Timing::Normal, versions)
         };
         let (one, next, later) = (speaks("a", 4, 4), speaks("b", 4, 5), speaks("c", 5, 6));
-        assert_eq!(one.handle_hello(next.hello(), None).refused, "");
-        assert_eq!(next.handle_hello(one.hello(), None).refused, "");
+        assert_eq!(one.handle_hello(next.hello(), None).await.refused, "");
+        assert_eq!(next.handle_hello(one.hello(), None).await.refused, "");
         // An older release advertises only one version.
         let before = peer::HelloRequest { newest_wire_version: 0, ..one.hello() };
-        assert_eq!(next.handle_hello(before, None).refused, "");
-        let refused = one.handle_hello(later.hello(), None).refused;
+        assert_eq!(next.handle_hello(before, None).await.refused, "");
+        let refused = one.handle_hello(later.hello(), None).await.refused;
         let expected = "invalid_argument: c speaks versions 5 to 6 between sidecars, this member 4 to 4";
         assert!(refused.starts_with(expected), "{refused}");
-        assert!(!later.handle_hello(one.hello(), None).refused.is_empty());
+        assert!(!later.handle_hello(one.hello(), None).await.refused.is_empty());
     }
 
-    #[test]
-    fn measurements_reach_members_and_no_client_sidecar() {
+    #[tokio::test]
+    async fn measurements_reach_members_and_no_client_sidecar() {
         let voter = member("a", true, Timing::Normal);
         voter.exchange_delays(peer::Delays::default());
         for is_member in [true, false] {
-            let response = voter.handle_hello(member("b", is_member, Timing::Normal).hello(), None);
+            let response = voter.handle_hello(member("b", is_member, Timing::Normal).hello(), None).await;
             assert_eq!(response.from.unwrap().delays.is_some(), is_member);
         }
     }
 
-    #[test]
-    fn a_client_sidecar_may_use_another_timing_profile() {
+    #[tokio::test]
+    async fn a_client_sidecar_may_use_another_timing_profile() {
         let voter = member("a", true, Timing::Fast);
         let client = member("c", false, Timing::Normal);
-        assert_eq!(voter.handle_hello(client.hello(), None).refused, "");
-        assert_eq!(client.handle_hello(voter.hello(), None).refused, "");
+        assert_eq!(voter.handle_hello(client.hello(), None).await.refused, "");
+        assert_eq!(client.handle_hello(voter.hello(), None).await.refused, "");
     }
 }

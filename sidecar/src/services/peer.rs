@@ -374,7 +374,7 @@ impl Peer for PeerGate {
             from.node_id = 0;
         }
         let member = hello.from.as_ref().filter(|_| !hello.relayed).map(|from| MemberName(from.member.clone()));
-        let answer = service.context.peer_monitor().handle_hello(hello, Some(caller.open));
+        let answer = service.context.peer_monitor().handle_hello(hello, Some(caller.open)).await;
         if let (Some(member), Some(at), true) = (member, caller.from, answer.refused.is_empty()) {
             service.context.peers().record_seen_address(&member, at);
         }
