@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use coterie_mutants::{Mutant, Point};
 use coterie_sim::cluster::StorageMode;
 use coterie_sim::faults::FaultKind;
 use coterie_sim::summary::Summary;
-use coterie_sim::{expected, histories};
+use coterie_sim::{expected, histories, slow};
 
 /// The minimum of acknowledged writes in the median run. Below it, the batch proves too little.
 const ACKNOWLEDGED_MIN: u64 = 200;
@@ -54,6 +54,8 @@ const TENANTS: &str = "--tenants";
 const TENANTS_ONE_OF: u64 = 3;
 /// The seeds for `--tenants` that every batch runs.
 const TENANT_REGRESSION_SEEDS: [u64; 1] = [2];
+/// The flag that selects the slow scenario.
+const SLOW: &str = "--slow";
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The interval between checks whether a child process has exited.
@@ -129,6 +131,43 @@ pub fn run(batch: Batch) -> Result<()> {
     if problems.is_empty() { Ok(()) } else { bail!("{}", problems.join("\n")) }
 }
 
+/// Runs every named slow condition with each seed of a batch, and prints a line for each run. Fails if one fails.
+pub fn named_conditions(batch: Batch) -> Result<()> {
+    let seeds = batch.from..batch.from.saturating_add(batch.seeds);
+    let runs = slow::NAMED.iter().flat_map(|(name, _)| seeds.clone().map(move |seed| format!("{seed} {SLOW} {name}")));
+    run_slow(batch, runs.collect())
+}
+
+/// Like [`named_conditions`], with the condition that each seed draws.
+pub fn drawn_conditions(batch: Batch) -> Result<()> {
+    let seeds = batch.from..batch.from.saturating_add(batch.seeds);
+    run_slow(batch, seeds.map(|seed| format!("{seed} {SLOW}")).collect())
+}
+
+fn run_slow(batch: Batch, runs: Vec<String>) -> Result<()> {
+    let binary = std::env::current_exe().context("find the simulator binary")?;
+    let storage = if batch.storage == StorageMode::OnDisk { "" } else { IN_MEMORY };
+    let width = runs.iter().map(String::len).max().unwrap_or_default();
+
+    let passed = in_parallel(batch.jobs, &runs, |run| {
+        let arguments = format!("{run:<width$} {storage}");
+        let ran = run_for_last_line(Command::new(&binary).args(arguments.split_whitespace()));
+        match &ran {
+            Ok(measures) => println!("{arguments} passed {measures}"),
+            Err(error) => println!("{arguments} FAILED {}", error.to_string().trim_start_matches("exit status: 1: ")),
+        }
+        ran.is_ok()
+    });
+
+    let failed = passed.iter().filter(|passed| !**passed).count();
+    ensure!(
+        failed == 0,
+        "{failed} of {} slow runs failed; each line begins with the arguments that replay it",
+        runs.len()
+    );
+    Ok(())
+}
+
 /// Writes the histories of a batch to `folder`, including those of failing seeds, which [`run`] reports. Fails if a
 /// seed wrote no histories.
 pub fn histories(batch: Batch, folder: &Path) -> Result<()> {
@@ -171,9 +210,10 @@ pub fn mutants(batch: Batch, mutants: &[Mutant]) -> Result<()> {
 fn try_detect(mutant: Mutant, seed: u64) -> Option<Result<String, String>> {
     let clients = Mutant::CLIENTS.contains(&mutant).then_some(CLIENTS);
     let sidecars = clients.or(Mutant::TENANTS.contains(&mutant).then_some(TENANTS));
+    let condition = expected::slow_condition(mutant).map_or(Vec::new(), |name| vec![SLOW, name]);
     let run = |extra_args: &[&str]| {
         let binary = std::env::current_exe().context("find the simulator binary")?;
-        run_process(Command::new(binary).arg(seed.to_string()).args(sidecars).args(extra_args))
+        run_for_last_line(Command::new(binary).arg(seed.to_string()).args(sidecars).args(&condition).args(extra_args))
     };
     let first_line =
         |stderr: &str| stderr.lines().next().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect::<String>();
@@ -202,8 +242,14 @@ fn in_parallel<T: Sync, R: Send>(jobs: usize, of: &[T], run: impl Fn(&T) -> R + 
     ran.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect()
 }
 
-/// Runs one simulation process until it exits or times out.
+/// Runs one chaos process, and returns its summary.
 fn run_process(command: &mut Command) -> Result<Summary> {
+    let line = run_for_last_line(command)?;
+    line.parse().ok().with_context(|| format!("{line:?} is not a summary"))
+}
+
+/// Runs one simulation process until it exits or times out, and returns the last line of its stderr.
+fn run_for_last_line(command: &mut Command) -> Result<String> {
     let mut child = command
         .envs(KEEP_MEMORY)
         .stdin(Stdio::null())
@@ -219,7 +265,7 @@ fn run_process(command: &mut Command) -> Result<Summary> {
     });
     let ended = wait(&mut child)?;
     let stderr = stderr.join().expect("reading does not panic").context("read its stderr")?;
-    let summary = stderr.lines().last().and_then(|line| line.parse().ok());
+    let summary = stderr.lines().last().map(str::to_owned);
     match (ended, summary) {
         (Some(status), Some(summary)) if status.success() => Ok(summary),
         (None, _) => bail!("the simulation did not finish in {SEED_TIMEOUT:?}"),

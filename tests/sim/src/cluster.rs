@@ -1,28 +1,30 @@
 //! The simulated hosts, each with a disk, a clock, a sidecar and its applications, and the driver that steps them.
 
+mod settings;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
-use coterie_core::config::{Config, Overrides, PARTITIONS_DEFAULT};
-use coterie_core::routing::partition_of;
-use coterie_core::{PartitionId, PrimitiveKind, version};
+use anyhow::{Result, bail};
+use coterie_core::config::Config;
+use coterie_core::version;
 use coterie_env::mem::{MemDisk, SeededRandom, SilentSync};
 use coterie_sidecar::Node;
 use coterie_sidecar::base::versions::{Versions, WireVersions};
 use coterie_sidecar::node::{Options, Sizes};
-use coterie_workloads::registers::MAP;
-use coterie_workloads::rng::SeededRng;
 use tokio::sync::watch;
 
+use self::settings::{Settings, add_neighbour, config, drift, sizes};
+pub use self::settings::{is_asynchronous, partitions, register_partition};
 use crate::certificates;
 use crate::history::{ClusterObservations, History};
 use crate::process::Process;
+use crate::slow_network::SlowNetwork;
 use crate::volume::Volume;
-use crate::world::{self, API_PORT, CLIENT_HOSTS, ClockDrift, ClockSkew, HOSTS};
+use crate::world::{self, CLIENT_HOSTS, ClockSkew, HOSTS, SimNetwork};
 
 /// The simulated time after which a wait fails.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,12 +32,6 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 pub const LATENCY_MAX: Duration = Duration::from_millis(3);
 /// The delay before an exited process is restarted.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
-/// How much slower than real time a monotonic clock may run, in ppm. Sessions allow for 1 %.
-const SLOW_PPM_MAX: u64 = 9_000;
-/// How much faster or slower a wall clock may run, in ppm.
-const WALL_PPM_MAX: i64 = 20_000;
-/// The maximum constant offset of a wall clock.
-const WALL_OFF_MS_MAX: i64 = 120_000;
 /// The time limit of a graceful stop, after which Kubernetes would kill the sidecar.
 const STOP_MAX: Duration = Duration::from_secs(30);
 /// Part of the error message of a write to a full disk.
@@ -100,6 +96,8 @@ pub struct SimHost {
     pub process: Process,
     /// The segment size and snapshot interval.
     pub sizes: Sizes,
+    settings: Settings,
+    slow_network: Option<SlowNetwork>,
     storage: StorageMode,
     random: Arc<SeededRandom>,
     /// The release of the next process.
@@ -123,6 +121,8 @@ impl SimHost {
             skew: ClockSkew::new(drift(seed, host)),
             process: Process::new(seed, host),
             sizes: sizes(seed),
+            settings: Settings::from_seed(seed, storage),
+            slow_network: None,
             storage,
             random: Arc::new(SeededRandom::new(seed.wrapping_mul(31).wrapping_add(number))),
             release: Mutex::new(Release::Older),
@@ -211,6 +211,8 @@ pub struct Cluster<'a> {
     /// The observations so far.
     pub history: History,
     sim_hosts: BTreeMap<&'static str, Arc<SimHost>>,
+    /// The network of a cluster with default settings.
+    slow_network: Option<SlowNetwork>,
     /// The restart time and host of each process that exited by itself.
     ended: Vec<(Duration, &'static str)>,
 }
@@ -219,6 +221,21 @@ impl Cluster<'_> {
     /// Starts the cluster for a seed, with `applications` on every host. `simulated` limits the simulated time.
     pub fn start(seed: u64, simulated: Duration, storage: StorageMode, applications: Applications) -> Self {
         Self::start_on_copies(BTreeMap::new(), seed, simulated, storage, applications)
+    }
+
+    /// Like [`Cluster::start`], with default settings and sizes, on a network that can be slow.
+    pub fn start_with_defaults(
+        network: SlowNetwork,
+        seed: u64,
+        simulated: Duration,
+        storage: StorageMode,
+        applications: Applications,
+    ) -> Self {
+        let mut cluster = Self { slow_network: Some(network), ..Self::without_hosts(seed, simulated, storage) };
+        for (number, host) in (1..).zip(HOSTS) {
+            cluster.add(seed, SimHost::new(seed, number, host, storage), applications);
+        }
+        cluster
     }
 
     /// Like [`Cluster::start`], with copies of another cluster's disks for some hosts.
@@ -231,6 +248,15 @@ impl Cluster<'_> {
     ) -> Self {
         // The processes must not draw the IDs of the other cluster again.
         let (volume_id, first_number) = if copies.is_empty() { ("original", 1) } else { ("copy", 11) };
+        let mut cluster = Self::without_hosts(seed, simulated, storage);
+        for (number, host) in (first_number..).zip(HOSTS) {
+            let (disk, volume_id) = (copies.remove(host).unwrap_or_default(), volume_id.to_owned());
+            cluster.add(seed, SimHost { disk, volume_id, ..SimHost::new(seed, number, host, storage) }, applications);
+        }
+        cluster
+    }
+
+    fn without_hosts(seed: u64, simulated: Duration, storage: StorageMode) -> Self {
         let history = History::default();
         let sim = turmoil::Builder::new()
             .rng_seed(seed)
@@ -240,12 +266,7 @@ impl Cluster<'_> {
             .max_message_latency(LATENCY_MAX)
             .tcp_capacity(4096)
             .build();
-        let mut cluster = Self { sim, storage, history, sim_hosts: BTreeMap::new(), ended: Vec::new() };
-        for (number, host) in (first_number..).zip(HOSTS) {
-            let (disk, volume_id) = (copies.remove(host).unwrap_or_default(), volume_id.to_owned());
-            cluster.add(seed, SimHost { disk, volume_id, ..SimHost::new(seed, number, host, storage) }, applications);
-        }
-        cluster
+        Self { sim, storage, history, sim_hosts: BTreeMap::new(), slow_network: None, ended: Vec::new() }
     }
 
     /// Adds the hosts of the client sidecars, which run `release` and `applications`.
@@ -256,7 +277,12 @@ impl Cluster<'_> {
         }
     }
 
-    fn add(&mut self, seed: u64, sim_host: SimHost, applications: Applications) {
+    fn add(&mut self, seed: u64, mut sim_host: SimHost, applications: Applications) {
+        if let Some(network) = &self.slow_network {
+            sim_host.slow_network = Some(network.clone());
+            (sim_host.settings, sim_host.sizes) = (Settings::DEFAULT, Sizes::default());
+        }
+
         let (sim_host, history) = (Arc::new(sim_host), self.history.clone());
         self.sim_hosts.insert(sim_host.host, sim_host.clone());
         self.sim.host(sim_host.host, move || run_host(seed, sim_host.clone(), history.clone(), applications));
@@ -351,6 +377,9 @@ impl Cluster<'_> {
 
     fn step(&mut self) -> Result<()> {
         self.history.set_now_ms(u64::try_from(self.sim.elapsed().as_millis()).unwrap_or(u64::MAX));
+        if let Some(network) = &self.slow_network {
+            network.tick();
+        }
         let stepped = crate::std_clock::stopped_at(self.sim.elapsed(), || self.sim.step());
         stepped.map_err(|error| anyhow::anyhow!("{error}\n{}", self.tail()))?;
         for host in self.hosts() {
@@ -374,103 +403,6 @@ impl Cluster<'_> {
         let lines: Vec<&str> = seen.trace.lines().collect();
         lines[lines.len().saturating_sub(TRACE_TAIL_LINES)..].join("\n")
     }
-}
-
-/// Chooses the storage sizes. One simulation in three uses the production sizes. The others use sizes so small that the
-/// log rolls over and is compacted within seconds.
-fn sizes(seed: u64) -> Sizes {
-    let rng = SeededRng::new(seed, "sizes");
-    let (segment_bytes, snapshot_entries) = (4_096 << (2 * rng.below(3)), rng.choose(&[10, 30, 80]));
-    if rng.below(3) == 0 { Sizes::default() } else { Sizes { segment_bytes, snapshot_entries } }
-}
-
-/// Chooses a host's clock drift. In every second simulation no host drifts.
-fn drift(seed: u64, host: &str) -> ClockDrift {
-    if SeededRng::new(seed, "clocks").below(2) == 0 {
-        return ClockDrift::default();
-    }
-    let rng = SeededRng::new(seed, &format!("clocks of {host}"));
-    let around_0 = |most: i64| rng.millis(0, 2 * most.unsigned_abs()).as_millis() as i64 - most;
-    ClockDrift {
-        slow_ppm: rng.below(SLOW_PPM_MAX),
-        wall_ppm: around_0(WALL_PPM_MAX),
-        wall_off_ms: around_0(WALL_OFF_MS_MAX),
-    }
-}
-
-/// Chooses the timing preset, which sets how fast a lost leader is detected and how long its lease lasts.
-fn timing(seed: u64) -> &'static str {
-    SeededRng::new(seed, "timing").choose(&["normal", "fast", "slow"])
-}
-
-/// Returns whether the partition group replicates asynchronously, as it does in every second in-memory simulation. The
-/// clients' primitives are synchronous regardless, and so live in the group's additional partitions.
-pub fn is_asynchronous(seed: u64, storage: StorageMode) -> bool {
-    storage == StorageMode::InMemory && SeededRng::new(seed, "replication").below(2) == 0
-}
-
-/// Returns a sidecar's configuration. Any name but a member's makes it a client.
-fn config(name: &str, seed: u64, storage: StorageMode) -> Result<Config> {
-    let timing = timing(seed);
-    let members: String =
-        HOSTS.iter().map(|host| format!("    {host}: {{type: persistent, address: \"{host}:7301\"}}\n")).collect();
-    let (all, backups) = (HOSTS.join(", "), HOSTS.len() - 1);
-    let is_member = HOSTS.contains(&name);
-    let peer = if is_member { "peer: {bind: \"0.0.0.0:7301\"}\n" } else { "" };
-    let groups = match storage {
-        _ if !is_member => "profiles: [client]".to_owned(),
-        StorageMode::OnDisk => "profiles: [consensus]".to_owned(),
-        // Like the profile `data-grid`, with all data on every member.
-        StorageMode::DataGrid => format!(
-            "management-group: {{type: primary-backup, members: [{all}]}}\n\
-             partition-groups:\n  data: {{type: primary-backup, backups: {backups}}}"
-        ),
-        StorageMode::InMemory => format!(
-            "management-group: {{type: raft, members: [{all}]}}\n\
-             partition-groups:\n  data: {{type: primary-backup, backups: {backups}, replication: {}}}",
-            if is_asynchronous(seed, storage) { "asynchronous" } else { "synchronous" }
-        ),
-    };
-    let file = format!(
-        "cluster:\n  local-member: {{name: {name}}}\n  members:\n{members}{groups}\n\
-         api: {{port: {API_PORT}}}\n{peer}health: {{port: 7302}}\nsecurity: {{plaintext: true}}\ntiming: {timing}\n",
-    );
-    let mut config = Config::from_yaml(&file, &Overrides::default())?;
-    config.partition_groups.values_mut().for_each(|group| group.partitions = Some(partition_count(seed)));
-    Ok(config)
-}
-
-/// Adds the partition group [`NEIGHBOUR`] to a member's configuration.
-fn add_neighbour(config: &mut Config) {
-    let Some((name, group)) = config.partition_groups.first_key_value() else { return };
-    let mut neighbour = group.clone();
-    (neighbour.partitions, neighbour.is_of_profile) = (Some(1), false);
-    config.default_partition_group = Some(name.clone());
-    config.partition_groups.insert(NEIGHBOUR.into(), neighbour);
-}
-
-/// Returns the size of the partition group: mostly several partitions, whose leaders spread, and otherwise the default.
-fn partition_count(seed: u64) -> u32 {
-    SeededRng::new(seed, "partitions").choose(&[PARTITIONS_DEFAULT, 3, 3, 3])
-}
-
-/// Returns the configured partitions.
-pub fn partitions(seed: u64, storage: StorageMode) -> Result<Vec<PartitionId>> {
-    let groups = config(HOSTS[0], seed, storage)?.partition_groups.into_keys();
-    let sets = 1 + u32::from(is_asynchronous(seed, storage));
-    let of_groups = groups.flat_map(|group| {
-        (1..=partition_count(seed) * sets).map(move |index| PartitionId { group: group.clone(), index })
-    });
-    Ok([PartitionId::system()].into_iter().chain(of_groups).collect())
-}
-
-/// Returns the partition of the keys that clients write.
-pub fn register_partition(seed: u64, storage: StorageMode) -> Result<PartitionId> {
-    let of_users: Vec<_> = partitions(seed, storage)?.into_iter().filter(|id| !id.group.is_system()).collect();
-    let others = u32::from(is_asynchronous(seed, storage));
-    let count = u32::try_from(of_users.len())? / (1 + others);
-    let index = count * others + partition_of(PrimitiveKind::Map.label(), MAP, count);
-    of_users.into_iter().find(|id| id.index == index).context("there is one partition group")
 }
 
 /// Runs a host's sidecar and applications until the host crashes. The sidecar may exit only after a stop request, on a
@@ -498,12 +430,12 @@ async fn run_sidecar(
 ) -> Result<(), String> {
     let (host, number) = (sim_host.host, sim_host.run_count.fetch_add(1, Ordering::Relaxed));
     let release = sim_host.release();
-    history.note(host, &format!("STARTS {release:?} {:?} timing={}", sim_host.sizes, timing(seed)));
+    history.note(host, &format!("STARTS {release:?} {:?} timing={}", sim_host.sizes, sim_host.settings.timing));
     history.observations().versions.record_start(host, release.versions().machine);
     // A client's container restarts under its name, and every second time a new pod takes its place.
     let name = if HOSTS.contains(&host) { host.to_owned() } else { format!("{host}-{}", number / 2) };
 
-    let mut config = config(&name, seed, sim_host.storage).map_err(format_with_causes)?;
+    let mut config = config(&name, sim_host.settings, sim_host.storage).map_err(format_with_causes)?;
     let mut volume = Volume { host, disk: sim_host.disk.clone(), secrets: BTreeMap::new(), history: history.clone() };
     if history.observations().rights.has_rules() {
         let identity = CLIENT_HOSTS.contains(&host).then(|| world::identity(host));
@@ -512,8 +444,9 @@ async fn run_sidecar(
         add_neighbour(&mut config);
     }
 
+    let network = SimNetwork { host, process: sim_host.process.clone(), slow: sim_host.slow_network.clone() };
     let options = Options {
-        env: world::env(volume, &sim_host.random, &sim_host.skew, &sim_host.process),
+        env: world::env(volume, &sim_host.random, &sim_host.skew, network),
         config: Config { volume_id: sim_host.volume_id.clone(), ..config },
         data_directory: PathBuf::from("/data"),
         api_socket: None,

@@ -2,6 +2,14 @@
 
 use coterie_mutants::Mutant;
 
+/// The seeded bugs that only the slow scenario detects, each with the name of its condition.
+const SLOW_CONDITIONS: &[(Mutant, &str)] = &[];
+
+/// Returns the name of the slow condition that a seeded bug needs, if any.
+pub fn slow_condition(mutant: Mutant) -> Option<&'static str> {
+    SLOW_CONDITIONS.iter().find(|(known, _)| *known == mutant).map(|(_, name)| *name)
+}
+
 /// Returns message fragments, of which one must match.
 pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
     const NOT_LINEARIZABLE: &str = "is not linearizable";

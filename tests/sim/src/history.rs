@@ -12,6 +12,7 @@ use crate::invariants::logs::Logs;
 use crate::invariants::rights::Rights;
 use crate::invariants::states::{StateDigest, States};
 use crate::invariants::versions::Versions;
+use crate::progress::Progress;
 use crate::world::HOSTS;
 
 /// Shared by all hosts and the driver. It is outside the simulated world and survives crashes.
@@ -128,6 +129,8 @@ pub struct ClusterObservations {
     pub late: LateJoin,
     /// The observations of the `data-grid` scenario.
     pub data_grid: DataGridObservations,
+    /// The observations of the slow scenario.
+    pub(crate) progress: Progress,
     /// The replicas' digests by host and partition, taken after the clients have stopped.
     pub digests: BTreeMap<(&'static str, String), StateDigest>,
     /// The leader of each partition in each term.

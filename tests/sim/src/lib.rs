@@ -4,6 +4,7 @@
 //!   that all replicas agree.
 //! - [`smoke::run`] crashes the leader and then all three sidecars, losing unflushed data. It checks that no
 //!   acknowledged write is missing and that terms keep rising.
+//! - [`slow::run`] demands progress while disks, links or lookups stay slow.
 //! - [`stop::run`] stops a sidecar whose application does not give up leadership.
 //! - [`upgrade::run`] upgrades from the first machine version, goes back, and upgrades again.
 //! - [`restore::run`] takes a backup under load, and restores it into a new cluster whose members crash.
@@ -29,7 +30,11 @@ mod inspector;
 pub mod invariants;
 pub mod members;
 pub mod process;
+mod progress;
 pub mod restore;
+pub mod slow;
+pub mod slow_disk;
+pub mod slow_network;
 pub mod smoke;
 mod std_clock;
 pub mod stop;

@@ -8,8 +8,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use coterie_mutants::Mutant;
 use coterie_sim::chaos::Sidecars;
 use coterie_sim::cluster::{FlushMode, StorageMode};
+use coterie_sim::slow::Condition;
 use coterie_sim::summary::Summary;
-use coterie_sim::{chaos, data_grid, histories, restore, smoke, stop, upgrade};
+use coterie_sim::{chaos, data_grid, histories, restore, slow, smoke, stop, upgrade};
 
 mod batch;
 
@@ -18,12 +19,16 @@ use batch::Batch;
 const USAGE: &str =
     "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --copies | --grid | --in-memory | --histories FOLDER] [--clients | --tenants] [--without-flush] [--mutant NAME]
        coterie-sim --seeds COUNT [--from SEED] [--jobs COUNT] [--in-memory | --histories FOLDER]
+       coterie-sim SEED --slow [CONDITION] [--in-memory] [--mutant NAME]
+       coterie-sim --slow [all] [--seeds COUNT] [--from SEED] [--jobs COUNT] [--in-memory]
        coterie-sim --mutants COUNT [--from SEED] [--jobs COUNT] [--first NUMBER --every COUNT]";
 
 /// The parsed command line.
 enum Invocation {
     One(u64, Simulation, FlushMode),
     Many(Batch),
+    NamedConditions(Batch),
+    DrawnConditions(Batch),
     Histories(Batch, PathBuf),
     Mutants(Batch, Vec<Mutant>),
 }
@@ -31,6 +36,7 @@ enum Invocation {
 enum Simulation {
     /// With the folder for its histories, if requested.
     Chaos(StorageMode, Sidecars, Option<PathBuf>),
+    Slow(StorageMode, Condition),
     Smoke,
     Stop,
     Upgrade,
@@ -47,6 +53,8 @@ fn main() -> ExitCode {
     let ran = arguments().and_then(|invocation| match invocation {
         Invocation::One(seed, simulation, flush) => run_one(seed, simulation, flush),
         Invocation::Many(batch) => batch::run(batch),
+        Invocation::NamedConditions(batch) => batch::named_conditions(batch),
+        Invocation::DrawnConditions(batch) => batch::drawn_conditions(batch),
         Invocation::Histories(batch, folder) => batch::histories(batch, &folder),
         Invocation::Mutants(batch, mutants) => batch::mutants(batch, &mutants),
     });
@@ -75,6 +83,11 @@ fn run_one(seed: u64, simulation: Simulation, flush: FlushMode) -> Result<()> {
             let summary = Summary::from_report(seed, &report).to_string();
             (report.trace, summary)
         }
+        Simulation::Slow(storage, condition) => {
+            let (trace, outcome) = slow::run(seed, storage, condition);
+            let measures = outcome.inspect_err(|_| print!("{trace}"))?;
+            (trace, measures)
+        }
         Simulation::Smoke => {
             let report = smoke::run(seed, flush)?;
             (report.trace, format!("{} acknowledged, {} terms", report.acknowledged, report.leaders.len()))
@@ -98,13 +111,15 @@ fn arguments() -> Result<Invocation> {
     let (mut seeds, mut from, mut jobs) = (None, 1, std::thread::available_parallelism().map_or(1, usize::from));
     let (mut mutant, mut mutants, mut storage) = (None, None, StorageMode::OnDisk);
     let (mut first, mut every, mut sidecars) = (1, 1, Sidecars::Members);
-    let mut arguments = std::env::args().skip(1);
+    let (mut is_slow, mut condition) = (false, None);
+    let mut arguments = std::env::args().skip(1).peekable();
     while let Some(argument) = arguments.next() {
         let mut word = || arguments.next().with_context(|| format!("{argument} needs a value"));
         let number =
             |word: String| -> Result<u64> { word.parse().with_context(|| format!("{word:?} is not a number")) };
         match argument.as_str() {
             "--smoke" => scripted = Some(Simulation::Smoke),
+            "--slow" => (is_slow, condition) = (true, arguments.next_if(|it| it.starts_with(char::is_alphabetic))),
             "--in-memory" => storage = StorageMode::InMemory,
             "--clients" => sidecars = Sidecars::WithClients,
             "--tenants" => sidecars = Sidecars::WithTenants,
@@ -138,6 +153,21 @@ fn arguments() -> Result<Invocation> {
         }
         coterie_mutants::switch_on(mutant);
     }
+    if is_slow {
+        let has_other_scenario = scripted.is_some() || mutants.is_some() || folder.is_some();
+        ensure!(!has_other_scenario && sidecars == Sidecars::Members && flush == FlushMode::Honest, USAGE);
+
+        let batch = Batch { from: seed.unwrap_or(from), seeds: seeds.unwrap_or(1), jobs, storage };
+        return match (seed, seeds, condition.as_deref()) {
+            (_, _, Some("all")) if mutant.is_none() => Ok(Invocation::NamedConditions(batch)),
+            (None, _, None) => Ok(Invocation::DrawnConditions(batch)),
+            (Some(seed), None, name) => {
+                let condition = name.map_or_else(|| Ok(Condition::from_seed(seed)), parse_condition)?;
+                Ok(Invocation::One(seed, Simulation::Slow(storage, condition), flush))
+            }
+            _ => bail!(USAGE),
+        };
+    }
     match (seed, scripted, seeds, mutants, folder) {
         (Some(seed), Some(scripted), None, None, None) => Ok(Invocation::One(seed, scripted, flush)),
         (Some(seed), None, None, None, folder) => {
@@ -154,6 +184,11 @@ fn arguments() -> Result<Invocation> {
         }
         _ => bail!(USAGE),
     }
+}
+
+fn parse_condition(name: &str) -> Result<Condition> {
+    let names: Vec<&str> = slow::NAMED.iter().map(|(name, _)| *name).collect();
+    Condition::named(name).with_context(|| format!("{name:?} is none of {}", names.join(", ")))
 }
 
 fn parse_mutant(name: &str) -> Result<Mutant> {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | pause | its tasks are not polled ([`Gate`]) and its connections neither read nor write; time and applications continue |
 //! | slow disk | each task with a dedicated disk thread waits before every step, as it would for a flush |
+//! | slow flushes | each flush of such a task takes a fixed time ([`FlushTime`]) |
 //! | connection reset | each connection to another host breaks at random, and both ends find it closed |
 //!
 //! A pause does not stop the tasks that the gRPC server and client spawn for a connection. They wait for the paused
@@ -18,12 +19,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use coterie_env::Stream;
 use coterie_env::pause::Gate;
 use coterie_env::spawn::BoxFuture;
 use coterie_workloads::rng::SeededRng;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
-use turmoil::net::TcpStream;
+
+use crate::slow_disk::FlushTime;
 
 /// The fault state of one host's successive processes. Clones share it.
 #[derive(Clone)]
@@ -34,6 +37,7 @@ struct Inner {
     rng: SeededRng,
     /// The maximum latency of a disk step; 0 means none.
     disk_ms: AtomicU64,
+    flush_time: FlushTime,
     connections: Mutex<Connections>,
 }
 
@@ -50,7 +54,13 @@ impl Process {
     /// Creates the state for a host.
     pub fn new(seed: u64, host: &str) -> Self {
         let rng = SeededRng::new(seed, &format!("process of {host}"));
-        Self(Arc::new(Inner { gate: Gate::default(), rng, disk_ms: AtomicU64::new(0), connections: Mutex::default() }))
+        Self(Arc::new(Inner {
+            gate: Gate::default(),
+            rng,
+            disk_ms: AtomicU64::new(0),
+            flush_time: FlushTime::default(),
+            connections: Mutex::default(),
+        }))
     }
 
     /// Returns the gate that pauses the process while it is closed.
@@ -61,6 +71,11 @@ impl Process {
     /// Makes each disk step take up to `most_ms`.
     pub fn slow_disk(&self, most_ms: u64) {
         self.0.disk_ms.store(most_ms, Ordering::Relaxed);
+    }
+
+    /// Returns the time of each flush.
+    pub fn flush_time(&self) -> &FlushTime {
+        &self.0.flush_time
     }
 
     /// Breaks about half of the connections to other hosts, and returns their number.
@@ -86,21 +101,22 @@ impl Process {
 
     /// Wraps a task that would have a dedicated thread for disk I/O.
     pub fn with_disk(&self, task: BoxFuture) -> impl Future<Output = ()> + use<> {
+        let task = Box::pin(self.0.flush_time.clone().run(task));
         self.task(WithDisk { process: self.clone(), task, step: None })
     }
 
     /// Wraps a connection to another host.
-    pub fn connection(&self, stream: TcpStream) -> Connection {
+    pub fn connection(&self, stream: impl Stream) -> Connection {
         let mut connections = self.connections();
         connections.last += 1;
         let number = connections.last;
         connections.open.insert(number, (false, Vec::new()));
-        Connection { process: self.clone(), number: Some(number), stream }
+        Connection { process: self.clone(), number: Some(number), stream: Box::new(stream) }
     }
 
     /// Wraps a connection to a local application, which never breaks.
-    pub fn local_connection(&self, stream: TcpStream) -> Connection {
-        Connection { process: self.clone(), number: None, stream }
+    pub fn local_connection(&self, stream: impl Stream) -> Connection {
+        Connection { process: self.clone(), number: None, stream: Box::new(stream) }
     }
 
     fn connections(&self) -> MutexGuard<'_, Connections> {
@@ -139,7 +155,7 @@ pub struct Connection {
     process: Process,
     /// `None` for a local connection.
     number: Option<u64>,
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
 }
 
 impl Connection {

@@ -9,7 +9,7 @@ use coterie_env::mem::MemDisk;
 use coterie_env::{Disk, File, Lock};
 
 use crate::history::{History, SnapshotOrigin};
-use crate::world;
+use crate::{slow_disk, world};
 
 /// A finite capacity above any simulation's needs. Subtracting the free space from it gives the bytes in use.
 const PROBE_CAPACITY: u64 = 1 << 50;
@@ -95,6 +95,7 @@ impl Disk for Volume {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        slow_disk::flush()?;
         self.disk.sync_dir(path)
     }
 
@@ -136,6 +137,10 @@ impl File for RecordingFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        // The identity is flushed under a mutex. A task that waited for the mutex would stop simulated time for good.
+        if !self.path.ends_with("identity") {
+            slow_disk::flush()?;
+        }
         self.file.sync_data()
     }
 

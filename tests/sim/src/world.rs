@@ -12,6 +12,8 @@ use coterie_env::spawn::BoxFuture;
 use coterie_env::{Clock, Disk, Env, Listener, Network, Spawn, Stream};
 
 use crate::process::Process;
+use crate::slow_disk;
+use crate::slow_network::SlowNetwork;
 
 /// The cluster's members. Each runs on a host of the same name.
 pub const HOSTS: [&str; 3] = ["member-1", "member-2", "member-3"];
@@ -30,14 +32,14 @@ pub fn identity(host: &str) -> ClientIdentity {
 }
 
 /// Returns the environment of one host.
-pub fn env(disk: impl Disk, random: &Arc<SeededRandom>, skew: &ClockSkew, process: &Process) -> Env {
+pub fn env(disk: impl Disk, random: &Arc<SeededRandom>, skew: &ClockSkew, network: SimNetwork) -> Env {
     Env {
         clock: Arc::new(SimClock(skew.clone())),
         random: random.clone(),
         disk: Arc::new(disk),
         memory: Arc::new(coterie_env::FixedMemory(None)),
-        network: Arc::new(SimNetwork(process.clone())),
-        spawn: Arc::new(SimSpawn(process.clone())),
+        spawn: Arc::new(SimSpawn(network.process.clone())),
+        network: Arc::new(network),
         latencies: Arc::default(),
         causes: Arc::default(),
     }
@@ -45,8 +47,7 @@ pub fn env(disk: impl Disk, random: &Arc<SeededRandom>, skew: &ClockSkew, proces
 
 /// Returns the milliseconds since the start of the simulation.
 pub fn now_ms() -> u64 {
-    let elapsed = turmoil::sim_elapsed().unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(slow_disk::elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
 /// How a host's clocks differ from simulated time. Clones share the state.
@@ -138,16 +139,49 @@ impl Spawn for SimSpawn {
     }
 
     fn dedicated(&self, name: &'static str, task: BoxFuture) {
-        tokio::spawn(THREAD.scope(name, self.0.with_disk(task)));
+        tokio::spawn(self.0.with_disk(Box::pin(THREAD.scope(name, task))));
     }
 }
 
-struct SimNetwork(Process);
+/// The network, as the process of one host uses it.
+#[derive(Clone)]
+pub struct SimNetwork {
+    /// The host's name.
+    pub host: &'static str,
+    /// The process that owns the connections.
+    pub process: Process,
+    /// Carries the bytes between hosts in place of turmoil, in the slow scenario.
+    pub slow: Option<SlowNetwork>,
+}
+
+impl SimNetwork {
+    /// Resolves `host:port`. A name takes as long as the name server does, and an IP address takes no time.
+    async fn look_up(&self, address: &str) -> io::Result<SocketAddr> {
+        if let Ok(literal) = address.parse() {
+            return Ok(literal);
+        }
+        if let Some(slow) = &self.slow {
+            slow.ask_dns().await?;
+        }
+
+        let (name, port) = address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+        // Only members listen, and turmoil would invent an address for any other name.
+        if !HOSTS.contains(&name) {
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("no address for {name}")));
+        }
+        Ok(SocketAddr::new(turmoil::lookup(name), port.parse().map_err(io::Error::other)?))
+    }
+}
 
 #[async_trait::async_trait]
 impl Network for SimNetwork {
     async fn connect(&self, address: &str) -> io::Result<Box<dyn Stream>> {
-        Ok(Box::new(self.0.connection(turmoil::net::TcpStream::connect(address).await?)))
+        let to = self.look_up(address).await?;
+        let connection = match self.slow.as_ref().filter(|_| !to.ip().is_loopback()) {
+            Some(slow) => self.process.connection(slow.connect(turmoil::lookup(self.host), to).await?),
+            None => self.process.connection(turmoil::net::TcpStream::connect(to).await?),
+        };
+        Ok(Box::new(connection))
     }
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
@@ -155,18 +189,22 @@ impl Network for SimNetwork {
         if address.is_ipv6() {
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, "the simulated network is IPv4"));
         }
-        Ok(Box::new(SimListener(turmoil::net::TcpListener::bind(address).await?, self.0.clone())))
+        Ok(Box::new(SimListener(turmoil::net::TcpListener::bind(address).await?, self.clone())))
     }
 }
 
-struct SimListener(turmoil::net::TcpListener, Process);
+struct SimListener(turmoil::net::TcpListener, SimNetwork);
 
 #[async_trait::async_trait]
 impl Listener for SimListener {
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
         let (stream, from) = self.0.accept().await?;
-        let is_local = from.ip().is_loopback();
-        let connection = if is_local { self.1.local_connection(stream) } else { self.1.connection(stream) };
+        let SimNetwork { process, slow, .. } = &self.1;
+        let connection = match slow {
+            _ if from.ip().is_loopback() => process.local_connection(stream),
+            Some(slow) => process.connection(slow.attach(stream)?),
+            None => process.connection(stream),
+        };
         Ok((Box::new(connection), from))
     }
 
