@@ -128,6 +128,7 @@ pub fn run(batch: Batch) -> Result<()> {
         let failed: Vec<String> = failed.iter().map(|(seed, _)| seed.to_string()).collect();
         problems.insert(0, format!("seeds that failed: {}", failed.join(", ")));
     }
+    problems.extend(drawn_conditions(batch).err().map(|error| error.to_string()));
     if problems.is_empty() { Ok(()) } else { bail!("{}", problems.join("\n")) }
 }
 

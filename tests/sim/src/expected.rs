@@ -3,7 +3,11 @@
 use coterie_mutants::Mutant;
 
 /// The seeded bugs that only the slow scenario detects, each with the name of its condition.
-const SLOW_CONDITIONS: &[(Mutant, &str)] = &[];
+const SLOW_CONDITIONS: &[(Mutant, &str)] = &[
+    (Mutant::DropLateAppend, "last-follower-disk"),
+    (Mutant::DropLateVote, "election-disks"),
+    (Mutant::PauseClockWithoutLease, "expiry-links"),
+];
 
 /// Returns the name of the slow condition that a seeded bug needs, if any.
 pub fn slow_condition(mutant: Mutant) -> Option<&'static str> {
@@ -31,6 +35,9 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         ],
         Mutant::SkipFence => &["held by two", BEYOND_PERMITS],
         Mutant::GrantPastDeadline => &["held by two", BEYOND_PERMITS, "renewed for 0 ms"],
+        Mutant::DropLateAppend => &["no write within"],
+        Mutant::DropLateVote => &["no election within"],
+        Mutant::PauseClockWithoutLease => &["no expiry within"],
         Mutant::SkipCondition => &[NOT_LINEARIZABLE],
         Mutant::ReuseMemberIdentity => &["joined again", "is elected while", "which has left"],
         Mutant::ReuseTerm => &["both led in term", "after term", "no larger term"],

@@ -184,6 +184,10 @@ impl Network for SimNetwork {
         Ok(Box::new(connection))
     }
 
+    async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        Ok(vec![self.look_up(address).await?])
+    }
+
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         let address: SocketAddr = address.parse().map_err(io::Error::other)?;
         if address.is_ipv6() {
