@@ -16,10 +16,9 @@ ifeq ($(filter yes no,$(PGO)),)
 $(error PGO is `$(PGO)`; choose yes or no)
 endif
 FIRST_RELEASE := c794394
-LAST_RELEASE := 74ec68a
-# The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=74ec68a
+# The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=eeb1d3f
 # test-upgrade also takes the last commits of machine versions 2 and 3, which are 07f4f18 and 4a58996.
-RELEASED := c794394 74ec68a
+RELEASED := c794394 74ec68a eeb1d3f
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -46,6 +45,8 @@ sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
 RELEASED_SIDECARS := $(RELEASED:%=target/released/%/coterie-sidecar)
+# The released sidecars with which the present SDKs run their scenarios.
+SDK_RELEASED_SIDECARS := $(filter-out %/$(FIRST_RELEASE)/coterie-sidecar,$(RELEASED_SIDECARS))
 UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),--seed "$(SEED)")
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
@@ -208,12 +209,10 @@ ifneq ($(SHORT),yes)
 	else echo 'Kubernetes: SKIPPED, tests/kube cannot run here'; fi
 endif
 
-test-released: needs-cargo needs-go $(filter %/$(LAST_RELEASE)/coterie-sidecar,$(RELEASED_SIDECARS)) ## each release's SDKs, programs, configuration files and manifests against this tree
+test-released: needs-cargo needs-go $(SDK_RELEASED_SIDECARS) ## each release's SDKs, programs, configuration files and manifests against this tree
 	$(BUILD)
 	for commit in $(RELEASED); do tests/released/run.sh $$commit; done
-ifneq ($(filter $(LAST_RELEASE),$(RELEASED)),)
-	$(sdk_suite) --released=$(CURDIR)/target/released/$(LAST_RELEASE)/coterie-sidecar
-endif
+	for sidecar in $(SDK_RELEASED_SIDECARS); do $(sdk_suite) --released="$(CURDIR)/$$sidecar"; done
 
 # Builds all programs of the first release, and prints their directory.
 released: $(addprefix target/released/$(FIRST_RELEASE)/,coterie coterie-sidecar coterie-operator coterie-worker)

@@ -47,6 +47,8 @@ def prerequisites(key: str) -> dict[str, str]:
         return {f"{table}.type": "primary-backup"}
     if table.startswith("security") and name != "plaintext":
         return {k: EXAMPLES[k] for k in KEYS if k.rpartition(".")[0] == table and k != "security.plaintext"}
+    if key.startswith(rules := "partition-groups.<name>.clients"):
+        return {k: EXAMPLES[k] for k in ("security.ca", "security.certificate", "security.key", rules)}
     if key == "profile-partitions":
         return {"profiles": EXAMPLES["profiles"]}
     if key == "peer.bind":
@@ -64,6 +66,6 @@ def test_a_key_is_accepted_with_its_example(key: str, tmp_path: Path) -> None:
         *tables, name = path.replace("members.<name>", "members.member-4").replace("<name>", "data").split(".")
         table = config
         for part in tables:
-            table = table.setdefault(part, {})
+            table = table[part.removesuffix("[]")][0] if part.endswith("[]") else table.setdefault(part, {})
         table[name] = yaml.safe_load(value)
     check(yaml.safe_dump(config), tmp_path)

@@ -27,8 +27,9 @@ def run_released_tests(sdk: Path, excluded: Iterable[str], *arguments: str) -> N
 
 
 def test_the_released_sdk_passes_its_tests_with_the_present_sidecar() -> None:
-    # The installed package names a plugin of pytest that the released sources lack.
-    run_released_tests(RELEASED_SDK, exclusions.PYTHON_TESTS, "-p", "no:coterie")
+    # The installed package names a plugin of pytest that the sources of early releases lack.
+    plugins = [] if (RELEASED_SDK / "src/coterie/_pytest.py").exists() else ["-p", "no:coterie"]
+    run_released_tests(RELEASED_SDK, exclusions.PYTHON_TESTS, *plugins)
 
 
 def test_the_released_tests_pass_with_the_present_sdk() -> None:

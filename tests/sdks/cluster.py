@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import signal
 import urllib.request
 from asyncio.subprocess import PIPE, Process
@@ -71,6 +72,12 @@ class Sidecar:
         return self.pid is not None
 
 
+def _supported_machine_version(health: str) -> int:
+    with _http.open(f"{health}/metrics", timeout=HTTP_TIMEOUT) as reply:
+        [version] = re.findall(rb"^coterie_supported_machine_version (\d+)", reply.read(), re.MULTILINE)
+    return int(version)
+
+
 class Cluster:
     def __init__(self, coterie: Path, sidecar: Path, *, with_clients: bool) -> None:
         self._command = [
@@ -90,7 +97,9 @@ class Cluster:
         assert self._up.stdout
         if not (ready := await self._up.stdout.readline()):
             pytest.exit("the cluster did not start", returncode=2)
-        for item in json.loads(ready)["members"]:
+        members = json.loads(ready)["members"]
+        self.machine_version = await asyncio.to_thread(_supported_machine_version, members[0]["health"])
+        for item in members:
             self._sidecars[item["name"]] = Sidecar(item["name"], item["api"], item["socket"], item["pid"])
         self._following = asyncio.create_task(self._follow_restarts(self._up.stdout))
         return self

@@ -31,13 +31,6 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("kind", metafunc.config.getoption("sidecars") or KINDS)
 
 
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.config.getoption("released") and item.get_closest_marker("unreleased"):
-        pytest.skip("a released sidecar lacks this")
-    if not item.config.getoption("released") and item.get_closest_marker("released"):
-        pytest.skip("only a released sidecar refuses this")
-
-
 @pytest.fixture(scope="session")
 def language(request: pytest.FixtureRequest) -> Language:
     chosen = LANGUAGES[request.param]
@@ -69,7 +62,14 @@ async def shared_driver(language: Language) -> AsyncIterator[SharedDriver]:
 
 
 @pytest.fixture
-async def world(cluster: Cluster, shared_driver: SharedDriver, kind: str) -> AsyncIterator[World]:
+async def world(
+    request: pytest.FixtureRequest, cluster: Cluster, shared_driver: SharedDriver, kind: str
+) -> AsyncIterator[World]:
+    if any(cluster.machine_version <= mark.args[0] for mark in request.node.iter_markers("sidecar_newer_than")):
+        pytest.skip("this release's sidecar lacks this")
+    if any(cluster.machine_version > mark.args[0] for mark in request.node.iter_markers("sidecar_up_to")):
+        pytest.skip("only an older sidecar refuses this")
+
     async with AsyncExitStack() as cleanup:
         world = World(cluster, cluster.sidecars(kind), shared_driver.language, await shared_driver.get(), cleanup)
         yield world

@@ -91,7 +91,7 @@ async def test_a_broken_connection_loses_its_locks_and_shares(world: World, name
             await guard.release()
 
 
-@pytest.mark.unreleased  # A released client sidecar renews a lock that another sidecar has released.
+@pytest.mark.sidecar_newer_than(7)  # An older client sidecar renews a lock that another sidecar has released.
 async def test_a_holder_learns_that_its_lock_was_revoked(world: World, here: Client, name: str) -> None:
     guard = await here.lock(name).acquire()
     await world.sidecars[1].http("POST", f"/v1/locks/{name}/release", {"token": str(guard["token"])})

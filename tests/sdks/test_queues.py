@@ -57,7 +57,7 @@ async def test_a_requeued_task_is_a_dead_letter_after_its_last_attempt(queue: Qu
         await submitted.end()
 
 
-@pytest.mark.unreleased
+@pytest.mark.sidecar_newer_than(7)
 async def test_a_delivery_counts_its_attempts_and_a_dead_letter_has_the_last_reason(queue: Queue) -> None:
     submitted, consumer = await queue.submit(max_attempts=2), queue.consume()
     for used in (1, 2):

@@ -1,4 +1,4 @@
-"""What a released sidecar lacks, and no fallback can replace."""
+"""What a sidecar of machine version 7 lacks, and no fallback can replace."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from protocol import fails, until
 from sdk import Client, Queue
 
 
-@pytest.mark.released
+@pytest.mark.sidecar_up_to(7)
 async def test_shards_and_sequences_are_refused_and_not_ignored(queue: Queue, here: Client, name: str) -> None:
     group = here.group(name)
     for call in (

@@ -7,7 +7,7 @@ import pytest
 from protocol import Like, fails
 from sdk import Client, Queue
 
-pytestmark = pytest.mark.unreleased
+pytestmark = pytest.mark.sidecar_newer_than(7)
 
 
 async def test_a_sequence_keeps_its_order_through_a_retry_and_delays_no_other(queue: Queue) -> None:

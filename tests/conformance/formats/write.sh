@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # write.sh SIDECAR NAME: runs a released sidecar, and stores its data directory as NAME.tar.gz and its responses as NAME.answers.
 # 1.* and 1-registry.* come from commit c794394: make target/released/c794394/coterie-sidecar. Only the second has a snapshot of
-# the management group. 7.* comes from commit aa7f871, and holds what machine version 7 adds. The files of a released format
-# never change.
+# the management group. 7.* comes from commit aa7f871, and holds what machine version 7 adds. 12.* comes from commit eeb1d3f,
+# and holds shards, sequences, past terms and a requeue's reason. The files of a released format never change.
 set -euo pipefail
 sidecar=$1 name=$2 port=${PORT:-21700} home=$(mktemp -d)
 case $name in
 1 | 1-registry) version=1 session_timeout_ms=5000 ;;
-# Shares and ephemeral entries last as long as this sidecar's session, also after the directory is opened again.
-7) version=7 session_timeout_ms=3600000 ;;
-*) echo "NAME is $name; choose 1, 1-registry or 7, or add its contents to this script" >&2; exit 2 ;;
+# Shares, shards and ephemeral entries last as long as this sidecar's session, also after the directory is opened again.
+7 | 12) version=$name session_timeout_ms=3600000 ;;
+*) echo "NAME is $name; choose 1, 1-registry, 7 or 12, or add its contents to this script" >&2; exit 2 ;;
 esac
 cat >"$home/config.yaml" <<END
 cluster:
@@ -74,6 +74,23 @@ fill_7() { # fill_7 NAME: shares, entries that end, additions, a transaction and
   until [ "$(api GET "$queues/interval" | field ready)" != 0 ]; do sleep 0.1; done # waits for a condition
   api DELETE "$queues/interval/schedules/often"
   reads+=("locks/$1" "$map/entries" "$queues/cron/schedules" "$queues/interval/schedules" "$queues/interval")
+}
+
+fill_12() { # fill_12 NAME: shards, sequences, their fences, past terms and a requeue's reason
+  local group=groups/$1 queue=groups/$1/queues/orders map=maps/$1 member dead token
+  member=$(api POST "$group/members" --json '{"ttl_ms": "3600000"}' | field id)
+  api DELETE "$group/members/$member"
+  api POST "$group/members" --json '{"ttl_ms": "3600000", "shards": 4, "max_shards": 3, "rebalance_delay_ms": 1234}'
+  api PUT "$map/entries/shard?fence=shard/$1/0/99" --data-binary checkpoint
+  dead=$(api POST "$queue/tasks?detached=true&sequence=bob&max-attempts=1" --data-binary dead | field task)
+  api GET "$queue/tasks" -N >"$home/$1.orders" 2>&1 &
+  until grep -qs sequence_token "$home/$1.orders"; do sleep 0.1; done # waits for a condition
+  token=$(grep sequence_token "$home/$1.orders" | field sequence_token)
+  api PUT "$map/entries/sequence?fence=sequence/$1/orders/bob/$token" --data-binary state
+  api POST "$queue/tasks/$dead/requeue?attempt=1" --json '{"reason": "out of stock"}'
+  api POST "$group/queues/waiting/tasks?detached=true&sequence=ada" --data-binary first
+  api POST "$group/queues/waiting/tasks?detached=true&sequence=ada" --data-binary second
+  reads+=("$group/shards" "$group/terms" "$map/entries" "$queue/dead" "$group/queues/waiting/waiting")
 }
 
 "fill_$version" snapshot >/dev/null

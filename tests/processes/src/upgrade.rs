@@ -6,7 +6,8 @@
 //! | way back | this build | the earlier release | stays |
 //! | final upgrade | the earlier release | this build | stays while a client sidecar runs the earlier release |
 //!
-//! Then that client is replaced too. The machine version rises, and the earlier release is refused as a member.
+//! Then that client is replaced too. The machine version rises, and the earlier release is refused as a member. If both
+//! have the same machine version, the earlier release stays welcome.
 //!
 //! From machine version 7 on, clients and members mix freely. So a second client sidecar runs this build from the start,
 //! and the first goes back to the earlier release once the version has risen.
@@ -23,7 +24,7 @@ use anyhow::{Context as _, Result, ensure};
 use coterie_cli::local::{HomeDir, LocalCluster, PARTITION_GROUP, Plan};
 use coterie_client::{Client, ClientOptions};
 use coterie_core::config::builder::{Group, Profile};
-use coterie_core::version::{OLDEST_CLIENT, TRANSACTIONS};
+use coterie_core::version::{MACHINE_VERSION, OLDEST_CLIENT, TRANSACTIONS};
 use coterie_workloads::progress::Activity;
 use coterie_workloads::real::Clients;
 use reqwest::Method;
@@ -149,17 +150,24 @@ impl Upgrade<'_> {
         }
         ensure!(raised() == 0, "the machine version rose before every sidecar supported it");
         self.replace(CLIENT, current, "this build").await?;
-        self.wait_until("every partition to raise its machine version", || raised() >= partitions).await?;
-        self.report(&format!("the machine version rose from {version} to {}", self.machine_version().await?));
+        let rises = version < MACHINE_VERSION;
+        if rises {
+            self.wait_until("every partition to raise its machine version", || raised() >= partitions).await?;
+            self.report(&format!("the machine version rose from {version} to {}", self.machine_version().await?));
+        }
 
         if self.mixes_clients {
             self.replace(CLIENT, released, "the earlier release").await?;
             self.clients.wait_for_progress(&DELIVERIES).await?;
             self.check_older_client().await?;
         }
-        self.expect_refusal(0, released).await?;
-        self.cluster.spawn_with(0, current)?;
-        self.check_started(0, "this build").await?;
+        if rises {
+            self.expect_refusal(0, released).await?;
+            self.cluster.spawn_with(0, current)?;
+            self.check_started(0, "this build").await?;
+        } else {
+            self.replace(0, released, "the earlier release, which has the same machine version").await?;
+        }
 
         println!("{}", writers.finish().await?);
         if version < TRANSACTIONS {

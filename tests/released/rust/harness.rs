@@ -22,8 +22,11 @@ pub trait Wire {}
 pub trait Primitives {}
 
 pub struct LocalCluster;
-pub struct Seat;
 pub struct Grpc;
+
+pub struct Seat {
+    pub name: String,
+}
 
 #[derive(Debug)]
 pub struct Failure {
@@ -53,6 +56,7 @@ macro_rules! signatures {
 
 signatures! {
     async fn shared() -> &'static LocalCluster;
+    async fn shared_sidecars() -> [Seat; 3];
     async fn cluster() -> LocalCluster;
     async fn start(cluster: &LocalCluster, members: impl IntoIterator<Item = usize>) -> ();
     async fn partition_leader(cluster: &LocalCluster, kind: &str, name: &str, not: Option<usize>) -> usize;
@@ -78,6 +82,7 @@ impl LocalCluster {
 
 impl Seat {
     signatures! {
+        fn endpoint(&self) -> String;
         fn socket(&self) -> PathBuf;
     }
 }

@@ -76,6 +76,21 @@ fn shares_lifetimes_and_schedules_of_machine_version_7_open_without_loss() {
     });
 }
 
+#[test]
+fn shards_sequences_and_their_fences_of_machine_version_12_open_without_loss() {
+    run(async {
+        let (cluster, _) = open("12").await;
+        for name in ["snapshot", "log"] {
+            for (key, stale_token) in [("shard", "0/98"), ("sequence", "orders/bob/1")] {
+                let url =
+                    format!("{}/v1/maps/{name}/entries/{key}?fence={key}/{name}/{stale_token}", cluster.endpoint(0));
+                let response = coterie_workloads::http::client().put(&url).send().await.expect("a response");
+                assert_eq!(parse(&response.text().await.expect("a body"))["code"], "stale_term", "{url}");
+            }
+        }
+    });
+}
+
 /// Starts a member on a stored data directory, and compares its responses with the recorded ones, which it returns.
 async fn open(name: &str) -> (LocalCluster, String) {
     let stored = format!("{}/formats/{name}", env!("CARGO_MANIFEST_DIR"));

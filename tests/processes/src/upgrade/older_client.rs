@@ -1,4 +1,4 @@
-//! A released client sidecar, which knows neither shards nor sequences, in a group that uses both.
+//! A released client sidecar, which may know neither shards nor sequences, in a group that uses both.
 
 use anyhow::{Context as _, Result, ensure};
 use reqwest::{Method, Response};
