@@ -51,7 +51,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -108,6 +108,12 @@ bench-shards: needs-cargo ## the hand-over of shards in rollouts and after a cra
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench --example shards
 
+bench-faults: needs-cargo needs-go ## Coterie beside etcd while disks, links and DNS are slow (root): make bench-faults FAULTS='flush-1s rtt-500ms'
+	@for tool in unshare nsenter ip ss; do command -v $$tool >/dev/null || { echo "$$tool is missing: sudo apt-get install util-linux iproute2" >&2; exit 1; }; done
+	$(if $(filter --sidecar% --help,$(FAULTS)),,$(CARGO) build --release --package coterie-sidecar)
+	$(BUILD)
+	target/debug/coterie-processes bench-faults $(FAULTS)
+
 test: needs-lint needs-curl ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace $(QUICK_LINT_TARGETS) -- -D warnings
@@ -141,7 +147,7 @@ test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the mod
 test-go: needs-cargo needs-go ## the Go SDK's linter, and its tests against real processes
 	$(BUILD)
 	$(call sdk_tests,go)
-	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet .
+	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet ./...
 
 test-python: needs-cargo needs-python ## the same for Python, and the tests of tooz; installs its dependencies into target/python
 	$(BUILD)
@@ -231,6 +237,7 @@ lint: needs-lint ## formatting, clippy, ShellCheck and actionlint, warnings are 
 	else echo 'ShellCheck: SKIPPED, it is missing: sudo apt-get install shellcheck'; fi
 	@if command -v actionlint >/dev/null; then actionlint; \
 	else echo 'actionlint: SKIPPED, it is missing: https://github.com/rhysd/actionlint'; fi
+	[ "$$(uname)" != Linux ] || cc -fsyntax-only -Wall -Wextra -Werror tests/processes/tools/*.c
 	release/version.sh --check
 	.github/rust-version.sh --check
 	$(CARGO) fmt --all --check

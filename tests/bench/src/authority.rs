@@ -7,13 +7,13 @@ use anyhow::{Context as _, Result};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
 /// A certificate authority that exists only while a cluster is set up.
-pub(crate) struct Authority {
+pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
 
 /// PEM files.
-pub(crate) struct Files {
+pub struct Files {
     /// The authority's certificate.
     pub(crate) ca: PathBuf,
     /// The member's certificate.
@@ -24,7 +24,7 @@ pub(crate) struct Files {
 
 impl Authority {
     /// Creates a self-signed authority.
-    pub(crate) fn create() -> Result<Self> {
+    pub fn create() -> Result<Self> {
         let key = KeyPair::generate().context("generate a key")?;
         let mut params = CertificateParams::new(Vec::<String>::new()).context("create the authority")?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -35,8 +35,13 @@ impl Authority {
 
     /// Issues a server and client certificate for 127.0.0.1, and writes it to `directory`.
     pub(crate) fn issue(&self, directory: &Path) -> Result<Files> {
+        self.issue_for(vec!["127.0.0.1".to_owned()], directory)
+    }
+
+    /// Issues a server and client certificate for these host names and addresses, and writes it to `directory`.
+    pub fn issue_for(&self, names: Vec<String>, directory: &Path) -> Result<Files> {
         let key = KeyPair::generate().context("generate a key")?;
-        let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).context("create a certificate")?;
+        let mut params = CertificateParams::new(names).context("create a certificate")?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.issuer).context("sign a certificate")?;

@@ -19,6 +19,7 @@
 //! | [`machine`] | memory, CPU time and flushes |
 //! | [`results`], [`table`], [`plot`] | the output |
 
+pub mod authority;
 pub mod clients;
 pub mod fanout;
 pub mod load;
@@ -33,5 +34,4 @@ pub mod rounds;
 pub mod system;
 pub mod table;
 
-mod authority;
 mod ports;

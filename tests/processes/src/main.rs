@@ -6,7 +6,9 @@
 //! with this process.
 //!
 //! With `--upgrade-from PROGRAM`, the same clients run through a rolling upgrade instead ([`upgrade`]).
+//! `coterie-processes bench-faults` measures availability beside etcd ([`mod@bench`]).
 
+mod bench;
 mod driver;
 mod faults;
 mod links;
@@ -18,11 +20,14 @@ use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
-use clap::Parser;
+use clap::{Parser, Subcommand};
 
 /// Runs workloads against real sidecar processes under faults.
 #[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
+    #[command(subcommand)]
+    benchmark: Option<Benchmark>,
     /// Decides the faults and the clients' requests. Default: the current time.
     #[arg(long)]
     seed: Option<u64>,
@@ -43,11 +48,20 @@ pub(crate) struct Arguments {
     revisions: usize,
 }
 
+#[derive(Subcommand)]
+enum Benchmark {
+    /// Measures Coterie and etcd while disks, links and DNS are slow or half broken.
+    BenchFaults(bench::Options),
+    /// One run of `bench-faults`, inside its namespaces.
+    #[command(hide = true)]
+    BenchRun(bench::Run),
+}
+
 fn main() -> ExitCode {
     match run() {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("chaos: {error:#}");
+            eprintln!("coterie-processes: {error:#}");
             ExitCode::FAILURE
         }
     }
@@ -55,6 +69,12 @@ fn main() -> ExitCode {
 
 fn run() -> Result<ExitCode> {
     let arguments = Arguments::parse();
+    match &arguments.benchmark {
+        Some(Benchmark::BenchFaults(options)) => return bench::compare(options).map(|()| ExitCode::SUCCESS),
+        Some(Benchmark::BenchRun(run)) => return run.measure().map(|()| ExitCode::SUCCESS),
+        None => {}
+    }
+
     if arguments.upgrade_from.is_none()
         && let Some(code) = volume::rerun_in_mount_namespace()?
     {
@@ -64,7 +84,7 @@ fn run() -> Result<ExitCode> {
         Some(seed) => seed,
         None => SystemTime::now().duration_since(UNIX_EPOCH).context("read the clock")?.as_secs(),
     };
-    let Arguments { seed: _, rounds, folder, upgrade_from, in_memory, revisions } = arguments;
+    let Arguments { benchmark: _, seed: _, rounds, folder, upgrade_from, in_memory, revisions } = arguments;
     if folder.exists() {
         std::fs::remove_dir_all(&folder).with_context(|| format!("remove {}", folder.display()))?;
     }

@@ -17,6 +17,16 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
+/// Returns the start of a command that runs a program as root of a private mount namespace.
+pub(crate) fn unshare() -> Command {
+    let mut command = Command::new("unshare");
+    command.arg("--mount").arg("--propagation=private");
+    if !is_root() {
+        command.arg("--map-root-user");
+    }
+    command
+}
+
 /// Runs this binary again in a private mount namespace, and returns its exit code. Returns `None` in that child.
 ///
 /// # Errors
@@ -25,13 +35,8 @@ pub(crate) fn rerun_in_mount_namespace() -> Result<Option<ExitCode>> {
     if std::env::var_os(INSIDE).is_some() {
         return Ok(None);
     }
-    let mut command = Command::new("unshare");
-    command.arg("--mount").arg("--propagation=private");
-    if is_root() {
-        command.env(INSIDE, "ext4");
-    } else {
-        command.arg("--map-root-user").env(INSIDE, "tmpfs");
-    }
+    let mut command = unshare();
+    command.env(INSIDE, if is_root() { "ext4" } else { "tmpfs" });
     let status = command.arg("--").args(std::env::args_os()).status().context("run unshare (of util-linux)")?;
     Ok(Some(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE }))
 }
@@ -89,10 +94,11 @@ impl Volume {
     }
 }
 
-fn run(command: &mut Command) -> Result<()> {
+/// Returns the output of a command, which must succeed.
+pub(crate) fn run(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("run {command:?}"))?;
     if !output.status.success() {
         bail!("{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
