@@ -16,10 +16,9 @@ ifeq ($(filter yes no,$(PGO)),)
 $(error PGO is `$(PGO)`; choose yes or no)
 endif
 FIRST_RELEASE := c794394
-LAST_RELEASE := 74ec68a
-# The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=74ec68a
+# The releases that test-released and test-upgrade cover. To pick one: make test-upgrade RELEASED=eeb1d3f
 # test-upgrade also takes the last commits of machine versions 2 and 3, which are 07f4f18 and 4a58996.
-RELEASED := c794394 74ec68a
+RELEASED := c794394 74ec68a eeb1d3f
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -46,11 +45,13 @@ sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
 RELEASED_SIDECARS := $(RELEASED:%=target/released/%/coterie-sidecar)
+# The released sidecars with which the present SDKs run their scenarios.
+SDK_RELEASED_SIDECARS := $(filter-out %/$(FIRST_RELEASE)/coterie-sidecar,$(RELEASED_SIDECARS))
 UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),--seed "$(SEED)")
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short
 
 help: ## list these targets
@@ -107,6 +108,12 @@ bench-shards: needs-cargo ## the hand-over of shards in rollouts and after a cra
 	$(CARGO) build --release --package coterie-sidecar
 	$(CARGO) run --release --quiet --package coterie-bench --example shards
 
+bench-faults: needs-cargo needs-go ## Coterie beside etcd while disks, links and DNS are slow (root): make bench-faults FAULTS='flush-1s rtt-500ms'
+	@for tool in unshare nsenter ip ss; do command -v $$tool >/dev/null || { echo "$$tool is missing: sudo apt-get install util-linux iproute2" >&2; exit 1; }; done
+	$(if $(filter --sidecar% --help,$(FAULTS)),,$(CARGO) build --release --package coterie-sidecar)
+	$(BUILD)
+	target/debug/coterie-processes bench-faults $(FAULTS)
+
 test: needs-lint needs-curl ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace $(QUICK_LINT_TARGETS) -- -D warnings
@@ -140,7 +147,7 @@ test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the mod
 test-go: needs-cargo needs-go ## the Go SDK's linter, and its tests against real processes
 	$(BUILD)
 	$(call sdk_tests,go)
-	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet .
+	cd tests/bench/generators/go && test -z "$$(gofmt -l .)" && $(GO) vet ./...
 
 test-python: needs-cargo needs-python ## the same for Python, and the tests of tooz; installs its dependencies into target/python
 	$(BUILD)
@@ -208,12 +215,10 @@ ifneq ($(SHORT),yes)
 	else echo 'Kubernetes: SKIPPED, tests/kube cannot run here'; fi
 endif
 
-test-released: needs-cargo needs-go $(filter %/$(LAST_RELEASE)/coterie-sidecar,$(RELEASED_SIDECARS)) ## each release's SDKs, programs, configuration files and manifests against this tree
+test-released: needs-cargo needs-go $(SDK_RELEASED_SIDECARS) ## each release's SDKs, programs, configuration files and manifests against this tree
 	$(BUILD)
 	for commit in $(RELEASED); do tests/released/run.sh $$commit; done
-ifneq ($(filter $(LAST_RELEASE),$(RELEASED)),)
-	$(sdk_suite) --released=$(CURDIR)/target/released/$(LAST_RELEASE)/coterie-sidecar
-endif
+	for sidecar in $(SDK_RELEASED_SIDECARS); do $(sdk_suite) --released="$(CURDIR)/$$sidecar"; done
 
 # Builds all programs of the first release, and prints their directory.
 released: $(addprefix target/released/$(FIRST_RELEASE)/,coterie coterie-sidecar coterie-operator coterie-worker)
@@ -232,6 +237,7 @@ lint: needs-lint ## formatting, clippy, ShellCheck and actionlint, warnings are 
 	else echo 'ShellCheck: SKIPPED, it is missing: sudo apt-get install shellcheck'; fi
 	@if command -v actionlint >/dev/null; then actionlint; \
 	else echo 'actionlint: SKIPPED, it is missing: https://github.com/rhysd/actionlint'; fi
+	[ "$$(uname)" != Linux ] || cc -fsyntax-only -Wall -Wextra -Werror tests/processes/tools/*.c
 	release/version.sh --check
 	.github/rust-version.sh --check
 	$(CARGO) fmt --all --check
