@@ -759,7 +759,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("member", "cluster", "cluster_id", "state", "reason", "version", "members", "partition_groups", "start_counter", "look_alike_names", "default_partition_group", "quotas")
+    __slots__ = ("member", "cluster", "cluster_id", "state", "reason", "version", "members", "partition_groups", "start_counter", "look_alike_names", "default_partition_group", "quotas", "slow_parts")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -772,6 +772,7 @@ class StatusResponse(_message.Message):
     LOOK_ALIKE_NAMES_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     QUOTAS_FIELD_NUMBER: _ClassVar[int]
+    SLOW_PARTS_FIELD_NUMBER: _ClassVar[int]
     member: str
     cluster: str
     cluster_id: str
@@ -784,7 +785,18 @@ class StatusResponse(_message.Message):
     look_alike_names: _containers.RepeatedCompositeFieldContainer[LookAlikeNames]
     default_partition_group: str
     quotas: _containers.RepeatedCompositeFieldContainer[QuotaUsage]
-    def __init__(self, member: _Optional[str] = ..., cluster: _Optional[str] = ..., cluster_id: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., version: _Optional[str] = ..., members: _Optional[_Iterable[_Union[ClusterMember, _Mapping]]] = ..., partition_groups: _Optional[_Iterable[_Union[PartitionGroupStatus, _Mapping]]] = ..., start_counter: _Optional[int] = ..., look_alike_names: _Optional[_Iterable[_Union[LookAlikeNames, _Mapping]]] = ..., default_partition_group: _Optional[str] = ..., quotas: _Optional[_Iterable[_Union[QuotaUsage, _Mapping]]] = ...) -> None: ...
+    slow_parts: _containers.RepeatedCompositeFieldContainer[SlowPart]
+    def __init__(self, member: _Optional[str] = ..., cluster: _Optional[str] = ..., cluster_id: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., version: _Optional[str] = ..., members: _Optional[_Iterable[_Union[ClusterMember, _Mapping]]] = ..., partition_groups: _Optional[_Iterable[_Union[PartitionGroupStatus, _Mapping]]] = ..., start_counter: _Optional[int] = ..., look_alike_names: _Optional[_Iterable[_Union[LookAlikeNames, _Mapping]]] = ..., default_partition_group: _Optional[str] = ..., quotas: _Optional[_Iterable[_Union[QuotaUsage, _Mapping]]] = ..., slow_parts: _Optional[_Iterable[_Union[SlowPart, _Mapping]]] = ...) -> None: ...
+
+class SlowPart(_message.Message):
+    __slots__ = ("member", "part", "delay_ms")
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    PART_FIELD_NUMBER: _ClassVar[int]
+    DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    member: str
+    part: str
+    delay_ms: int
+    def __init__(self, member: _Optional[str] = ..., part: _Optional[str] = ..., delay_ms: _Optional[int] = ...) -> None: ...
 
 class QuotaUsage(_message.Message):
     __slots__ = ("partition_group", "resource", "used", "limit")
