@@ -56,7 +56,7 @@ const BYTES_IN_FLIGHT_MAX: usize = 2 * PIPELINE_BYTES_MAX;
 const QUEUE_DELAY_MAX: Duration = Duration::from_secs(1);
 /// A full entry that commits within this time ends an overload. At that rate, all that flow control admits takes about a second.
 const QUICK_ENTRY: Duration = Duration::from_millis(60);
-/// An overload rejects no batch below this size, so locks, joins and releases pass.
+/// An overload rejects only batches with a command of this size, so locks, joins and releases pass.
 const SHED_BYTES_MIN: usize = 1024;
 /// The longest pause of a paced partition. It bounds what pacing costs with distant replicas or a slow disk.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
@@ -70,6 +70,8 @@ pub(crate) struct Batch {
     pub(crate) bodies: Vec<Bytes>,
     /// If set, the only term in which the commands may enter the log.
     pub(crate) term: Option<u64>,
+    /// Whether an overload may reject the batch.
+    pub(crate) is_bulk: bool,
     /// Released when the engine is done with the commands, not when the caller gives up. Until then they occupy the
     /// log.
     pub(crate) permit: Permit,
@@ -204,10 +206,8 @@ impl Queue {
             return;
         }
         for slot in self.waiting.iter_mut().rev() {
-            let is_excess = |pending: &mut PendingBatch| {
-                let bytes = pending.batch.bytes();
-                pending.batch.term.is_none() && is_excess(bytes, self.bytes - bytes)
-            };
+            let is_excess =
+                |it: &mut PendingBatch| it.batch.is_bulk && self.bytes - it.batch.bytes() >= ENTRY_BYTES_TARGET;
             let Some(PendingBatch { batch, result, .. }) = slot.take_if(is_excess) else { continue };
             self.commands -= batch.bodies.len();
             self.bytes -= batch.bytes();
@@ -290,9 +290,9 @@ impl Queue {
     }
 }
 
-/// Returns whether an overloaded partition rejects a batch beside this many other queued bytes.
-fn is_excess(bytes: usize, queued_bytes: usize) -> bool {
-    bytes >= SHED_BYTES_MIN && queued_bytes >= ENTRY_BYTES_TARGET
+/// Returns whether an overload may reject these commands of an application.
+pub(crate) fn is_bulk(bodies: &[Bytes]) -> bool {
+    bodies.iter().any(|body| body.len() >= SHED_BYTES_MIN)
 }
 
 fn overloaded() -> ProposeError {
@@ -316,10 +316,14 @@ impl Proposer {
         self.lock().is_paced = is_paced;
     }
 
-    /// Rejects a batch of this size if it would add to an overload.
-    pub(crate) fn check_backlog(&self, bytes: usize) -> Result<(), ProposeError> {
+    /// Rejects these commands if they would add to an overload.
+    pub(crate) fn check_backlog(&self, bodies: &[Bytes]) -> Result<(), ProposeError> {
+        if !is_bulk(bodies) {
+            return Ok(());
+        }
+
         let (mut queue, now) = (self.lock(), Instant::now());
-        if is_excess(bytes, queue.bytes) && queue.is_overloaded(now) {
+        if queue.bytes >= ENTRY_BYTES_TARGET && queue.is_overloaded(now) {
             queue.overloaded_until = Some(now + QUEUE_DELAY_MAX);
             return Err(overloaded());
         }
@@ -388,6 +392,10 @@ mod tests {
 
     const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
+    fn commands(count: usize, bytes: usize) -> Vec<Bytes> {
+        vec![Bytes::from(vec![0; bytes]); count]
+    }
+
     struct Fixture {
         proposer: Arc<Proposer>,
         flow_control: Arc<FlowControl>,
@@ -401,7 +409,8 @@ mod tests {
 
         fn batch(&self, count: usize, bytes: usize, term: Option<u64>) -> Batch {
             let permit = self.flow_control.try_acquire(count, count * bytes).unwrap();
-            Batch { bodies: vec![Bytes::from(vec![0; bytes]); count], term, permit }
+            let bodies = commands(count, bytes);
+            Batch { is_bulk: is_bulk(&bodies), bodies, term, permit }
         }
 
         /// Queues `count` batches of one command each.
@@ -568,19 +577,19 @@ mod tests {
         fixture.queue(2, ENTRY_BYTES_TARGET);
         fixture.queue(1, SHED_BYTES_MIN - 1);
         assert_eq!(fixture.take().0, 0, "the backlog stays out of the log");
-        assert!(fixture.proposer.check_backlog(SHED_BYTES_MIN).is_ok(), "a burst is no overload");
+        assert!(fixture.proposer.check_backlog(&commands(2, SHED_BYTES_MIN)).is_ok(), "a burst is no overload");
 
         tokio::time::advance(QUEUE_DELAY_MAX).await;
         fixture.take();
         let rejected = Vec::from_iter(fixture.queued.iter_mut().map(|queued| queued.result.try_recv().is_ok()));
         assert_eq!(rejected, [false, false, true, false]);
-        assert!(fixture.proposer.check_backlog(SHED_BYTES_MIN).is_err());
-        assert!(fixture.proposer.check_backlog(SHED_BYTES_MIN - 1).is_ok());
+        assert!(fixture.proposer.check_backlog(&commands(2, SHED_BYTES_MIN)).is_err());
+        assert!(fixture.proposer.check_backlog(&commands(2, SHED_BYTES_MIN - 1)).is_ok());
         assert_eq!(fixture.proposer.commit_wait(), QUEUE_DELAY_MAX);
 
         drop(slow);
         assert_eq!(fixture.take().0, 1);
         fixture.queue(1, ENTRY_BYTES_TARGET);
-        assert!(fixture.proposer.check_backlog(SHED_BYTES_MIN).is_ok());
+        assert!(fixture.proposer.check_backlog(&commands(2, SHED_BYTES_MIN)).is_ok());
     }
 }

@@ -57,7 +57,7 @@ pub(crate) async fn set(
     }
 
     let shown = context.cluster_view().wait_for(|view| view.revision >= revision || recorded(view, name) == tenancy);
-    let shown = tokio::time::timeout(Duration::from_millis(limits::ATTEMPT_MS_MAX), shown).await;
+    let shown = tokio::time::timeout(Duration::from_millis(limits::STALL_MS), shown).await;
     shown.map(drop).map_err(|_| Rejection::new(ErrorCode::Unknown, "the rules have not reached this member yet"))
 }
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use coterie_env::{Env, Stream};
 use futures_util::FutureExt as _;
-use futures_util::future::select_ok;
+use futures_util::future::{ready, select_ok};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-/// How long a dial waits for DNS before it also tries the last known address.
+/// How long a dial by name may take before it also tries the last known address.
 const LOOKUP_HEAD_START: Duration = Duration::from_millis(250);
 /// How long the duration of a finished lookup is reported.
 const LOOKUP_REPORTED: Duration = Duration::from_secs(30);
@@ -30,8 +30,9 @@ pub(super) struct PeerAddress {
 
 #[derive(Default)]
 struct AddressState {
-    /// What the name last resolved to, or where the peer's last hello came from.
+    /// The latest news: the source of the peer's last hello, or a changed result of a lookup. A cache may repeat an old one.
     known: Vec<SocketAddr>,
+    last_resolved: Vec<SocketAddr>,
     /// The start of the lookup in flight.
     resolving_since: Option<Instant>,
     last_lookup: Option<Lookup>,
@@ -89,19 +90,24 @@ impl PeerAddress {
 
         let head_start = if self.lookup_time() > LOOKUP_HEAD_START { Duration::ZERO } else { LOOKUP_HEAD_START };
         self.start_lookup(env);
-        if let Ok(Ok(resolved)) = timeout(head_start, self.resolved()).await {
-            return connect(env, &resolved, false).await;
+        let mut by_name = async { connect(env, &self.resolved().await?, false).await }.boxed();
+        match timeout(head_start, &mut by_name).await {
+            Ok(Err(error)) if error.kind() != io::ErrorKind::ConnectionRefused => by_name = ready(Err(error)).boxed(),
+            Ok(result) => return result,
+            Err(_) => {}
         }
 
-        let known = self.state.borrow().known.clone();
-        let by_name = async { connect(env, &self.resolved().await?, false).await };
+        let resolved = self.resolved().now_or_never().and_then(Result::ok).unwrap_or_default();
+        let mut known = self.state.borrow().known.clone();
+        known.retain(|address| !resolved.contains(address));
         if known.is_empty() {
             return by_name.await;
         }
-        let from_memory = async {
+
+        let from_memory = async move {
             match connect(env, &known, true).await {
                 // The peer's process is down. Its callers must learn that without waiting for DNS.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(Err(error)),
+                Err(error) if resolved.is_empty() && error.kind() == io::ErrorKind::ConnectionRefused => Ok(Err(error)),
                 other => other.map(Ok),
             }
         };
@@ -124,7 +130,8 @@ impl PeerAddress {
         let lookup = async move {
             let result = network.resolve(&name).await.map_err(|error| format!("look up {name}: {error}"));
             state.send_modify(|state| {
-                if let Ok(resolved) = &result {
+                if let Some(resolved) = result.as_ref().ok().filter(|resolved| **resolved != state.last_resolved) {
+                    state.last_resolved.clone_from(resolved);
                     state.known.clone_from(resolved);
                 }
                 state.resolving_since = None;
@@ -153,4 +160,57 @@ async fn connect(env: &Env, addresses: &[SocketAddr], is_from_memory: bool) -> i
         }
     }
     Err(failure)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use coterie_env::{Listener, Network};
+
+    use super::*;
+
+    /// Resolves every name to 192.0.2.1, and drops what is not sent to `listening`.
+    struct FakeNetwork {
+        lookup_time: Duration,
+        listening: &'static str,
+    }
+
+    #[async_trait::async_trait]
+    impl Network for FakeNetwork {
+        async fn connect(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+            if address == self.listening { Ok(Box::new(tokio::io::empty())) } else { std::future::pending().await }
+        }
+
+        async fn resolve(&self, _: &str) -> io::Result<Vec<SocketAddr>> {
+            tokio::time::sleep(self.lookup_time).await; // plays a slow name server
+            Ok(vec![([192, 0, 2, 1], 7301).into()])
+        }
+
+        async fn listen(&self, _: &str) -> io::Result<Box<dyn Listener>> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+
+    async fn time_to_dial(address: &PeerAddress, lookup_time: Duration, listening: &'static str) -> Duration {
+        let env = Env { network: Arc::new(FakeNetwork { lookup_time, listening }), ..coterie_env::real() };
+        let start = Instant::now();
+        timeout(Duration::from_secs(60), address.dial(&env)).await.expect("it does not hang").expect("it connects");
+        start.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_first_dial_waits_for_slow_dns() {
+        let (address, slow) = (PeerAddress::new("member:7301"), Duration::from_secs(3));
+        assert_eq!(time_to_dial(&address, slow, "192.0.2.1:7301").await, slow);
+        assert!(time_to_dial(&address, slow, "192.0.2.1:7301").await < LOOKUP_HEAD_START);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_moved_peer_is_dialled_at_the_source_of_its_hello_while_dns_repeats_the_old_address() {
+        let address = PeerAddress::new("member:7301");
+        time_to_dial(&address, Duration::ZERO, "192.0.2.1:7301").await;
+        address.remember([192, 0, 2, 2].into());
+        assert_eq!(time_to_dial(&address, Duration::ZERO, "192.0.2.2:7301").await, LOOKUP_HEAD_START);
+    }
 }

@@ -105,16 +105,17 @@ impl Liveness {
         self.is_reported_down.load(Ordering::Relaxed)
     }
 
-    /// Waits for a reason to check a quiet route.
-    pub(super) async fn check_due(&self, timers: RouteTimers, last_read: impl Fn() -> Option<Instant>) {
+    /// Waits for a reason to check a quiet route. Returns whether the reason is a call.
+    pub(super) async fn check_due(&self, timers: RouteTimers, last_read: impl Fn() -> Option<Instant>) -> bool {
         while !self.is_suspect.swap(false, Ordering::Relaxed) {
             let silence_max = timers.silence_max(self.listeners.load(Ordering::Relaxed) > 0);
             match last_read().map(|read| read + silence_max) {
-                Some(due) if due <= Instant::now() => return,
+                Some(due) if due <= Instant::now() => return false,
                 Some(due) => _ = timeout_at(due, self.changed.notified()).await,
                 None => self.changed.notified().await,
             }
         }
+        true
     }
 }
 
@@ -143,7 +144,7 @@ mod tests {
     async fn checked_after(liveness: &Liveness, session_timeout_ms: u64, is_connected: bool) -> Option<u128> {
         let (start, timers) = (Instant::now(), RouteTimers::of_client(session_timeout_ms));
         let due = liveness.check_due(timers, || is_connected.then_some(start));
-        timeout(Duration::from_secs(3_600), due).await.ok().map(|()| start.elapsed().as_millis())
+        timeout(Duration::from_secs(3_600), due).await.ok().map(|_| start.elapsed().as_millis())
     }
 
     #[tokio::test(start_paused = true)]

@@ -81,7 +81,7 @@ impl Route {
     /// Picks the connection for a request that must not wait behind bulk. A spare that has fallen silent is left alone.
     pub(super) fn for_urgent_request(&self) -> &PeerConnection {
         let is_usable = |spare: &&PeerConnection| {
-            let silence_max = self.main.monitor.with_round_trips(Duration::from_millis(limits::ROUTE_IDLE_MS));
+            let silence_max = self.main.monitor.with_round_trips(Duration::from_millis(limits::ROUTE_PING_MS));
             spare.link.is_connected() && spare.monitor.note_request() < silence_max
         };
         self.spare.get().filter(|_| self.main.monitor.carries_bulk()).filter(is_usable).unwrap_or(&self.main)

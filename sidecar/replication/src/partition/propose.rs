@@ -19,7 +19,7 @@ use crate::engine::Engine;
 use crate::error::{ProposeError, shutting_down, unknown};
 use crate::flow_control::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX, Permit};
 use crate::free_space::FreeSpace;
-use crate::proposer::{Batch, BatchResult, Proposer, QueuedBatch};
+use crate::proposer::{Batch, BatchResult, Proposer, QueuedBatch, is_bulk};
 use crate::timing::remaining;
 use crate::types::Stamp;
 
@@ -114,6 +114,10 @@ impl Partition {
         if let Some(error) = self.wait_until_leading(timeout).await {
             return vec![Err(error); count];
         }
+        // A leader's own decisions, such as expiries, must not outlast a loss of the quorum.
+        if let Some(engine) = self.raft().filter(|_| term.is_none()) {
+            engine.wait_out_lapse(remaining(since, timeout) / 2).await;
+        }
         self.propose_unchecked(demand, term, bodies, remaining(since, timeout)).await
     }
 
@@ -193,7 +197,7 @@ impl Partition {
     ) -> Result<QueuedBatch, (ProposeError, Vec<Bytes>)> {
         match self.check_proposal(demand, &bodies) {
             Ok(permit) => {
-                let batch = Batch { bodies, term, permit };
+                let batch = Batch { is_bulk: demand == Demand::Growth && is_bulk(&bodies), bodies, term, permit };
                 self.inner.proposer.queue(batch).ok_or_else(|| (shutting_down(), Vec::new()))
             }
             Err(error) => Err((error, bodies)),
@@ -215,7 +219,7 @@ impl Partition {
             ProposeError::rejected(ErrorCode::Overloaded, message)
         })?;
         if demand == Demand::Growth {
-            self.inner.proposer.check_backlog(bytes)?;
+            self.inner.proposer.check_backlog(bodies)?;
             self.check_quota(bodies)?;
             self.check_capacity(bodies, bytes)?;
         }

@@ -16,6 +16,10 @@ use tokio::time::Instant;
 
 use crate::timing::with_round_trips;
 
+/// The longest round trip of a heartbeat that extends the contact. Several are in flight, so even their late responses arrive
+/// often, and one that an outage has delayed must not hide the next outage.
+const HEARTBEAT_ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
+
 /// The kind of request that a follower has accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AckKind {
@@ -65,7 +69,8 @@ impl Acks {
         follower.arrived = now;
         follower.sent = follower.sent.max((kind != AckKind::Vote).then_some(sent));
         match kind {
-            AckKind::Vote | AckKind::Heartbeat => follower.round_trip = now - sent,
+            AckKind::Vote => follower.round_trip = now - sent,
+            AckKind::Heartbeat => follower.round_trip = HEARTBEAT_ROUND_TRIP_MAX.min(now - sent),
             AckKind::Append => follower.append_time = now - sent,
         }
     }
@@ -74,9 +79,9 @@ impl Acks {
         self.followers.get(&node).filter(|_| term == self.term)
     }
 
-    /// Returns how long the slowest follower took for its last append.
-    pub(super) fn append_time(&self) -> Duration {
-        self.followers.values().map(|follower| follower.append_time).max().unwrap_or_default()
+    /// Returns how long the slowest of these followers took for its last append.
+    pub(super) fn append_time(&self, nodes: impl IntoIterator<Item = u64>) -> Duration {
+        nodes.into_iter().filter_map(|node| Some(self.followers.get(&node)?.append_time)).max().unwrap_or_default()
     }
 
     /// Returns whether the leader and the followers that meet `condition` are a quorum.

@@ -187,7 +187,7 @@ impl RaftEngine {
             }
         };
         // The successor and its voters each flush a vote.
-        let limit = with_round_trips(self.timing.failover_max(), self.lease.acks.borrow().append_time());
+        let limit = with_round_trips(self.timing.failover_max(), self.lease.acks.borrow().append_time(target));
         tokio::time::timeout(limit, transfer).await.unwrap_or(false)
     }
 

@@ -42,6 +42,20 @@ impl RaftEngine {
         self.with_acks(term, |acks, voters| acks.has_quorum(voters, |follower| follower.is_in_contact(lease, now)))
     }
 
+    /// Waits up to a lease if Raft has only just begun to reject writes. When round trips grow, the acks are still under way,
+    /// and a rejection would send the caller around all replicas.
+    pub(crate) async fn wait_out_lapse(&self, timeout: Duration) {
+        let (lease, mut metrics, since) = (self.timing.lease(), self.raft.metrics(), Instant::now());
+        loop {
+            let age = metrics.borrow_and_update().last_quorum_acked.map(|sent| sent.elapsed());
+            let Some(age) = age.filter(|age| (lease..2 * lease).contains(age) && self.measure_silence_ms() > 0) else {
+                return;
+            };
+            let wait = (2 * lease - age).min(remaining(since, timeout));
+            let Ok(Ok(())) = tokio::time::timeout(wait, metrics.changed()).await else { return };
+        }
+    }
+
     fn with_acks<T>(&self, term: u64, read: impl FnOnce(&Acks, Electorate<'_>) -> T) -> T {
         let membership = self.stored_membership();
         let voters = Electorate { term, leader: self.node.0, voter_sets: membership.membership().get_joint_config() };

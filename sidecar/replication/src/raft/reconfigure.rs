@@ -58,13 +58,13 @@ impl RaftEngine {
         self.read_index(deadline.saturating_duration_since(Instant::now())).await?;
         let own = self.node.0;
         let mut metrics_watch = self.raft.metrics();
+        let mut awaited = BTreeSet::new();
         let mut round = CatchUpRound::begin(&metrics_watch.borrow_watched());
         loop {
             let metrics = metrics_watch.borrow_watched().clone();
             self.check_still_leader(&metrics)?;
-            round.renew(&metrics, self.catch_up_time());
+            round.renew(&metrics, self.catch_up_time(std::mem::take(&mut awaited)));
             // A new leader briefly does not know whether the membership of its predecessor is committed.
-            let mut awaited = BTreeSet::new();
             if metrics.committed_membership_config == metrics.membership_config {
                 let stored = &metrics.membership_config;
                 let is_caught_up = |node| node == own || round.is_caught_up(&metrics, node, self.timing.lease());
@@ -94,9 +94,9 @@ impl RaftEngine {
         }
     }
 
-    /// Returns how far a replica that has caught up may lag. A slow one always lacks the appends that are in flight.
-    fn catch_up_time(&self) -> Duration {
-        with_round_trips(self.timing.election_min(), self.lease.acks.borrow().append_time())
+    /// Returns how far these replicas may lag once they have caught up. A slow one always lacks the appends that are in flight.
+    fn catch_up_time(&self, nodes: impl IntoIterator<Item = u64>) -> Duration {
+        with_round_trips(self.timing.election_min(), self.lease.acks.borrow().append_time(nodes))
     }
 
     /// Returns whether `node` catches up with the current commit index within [`Self::catch_up_time`].
@@ -111,7 +111,7 @@ impl RaftEngine {
             }
             true
         };
-        tokio::time::timeout(self.catch_up_time(), is_caught_up).await.unwrap_or(false)
+        tokio::time::timeout(self.catch_up_time([node]), is_caught_up).await.unwrap_or(false)
     }
 
     /// Appends a membership on top of the one at `present`, and waits until it is committed. Returns `None` if the one

@@ -15,9 +15,6 @@ use super::PeerMonitor;
 use crate::base::limits;
 use crate::transport::client::Peers;
 
-/// How long a round waits for its responses, and so a start for a dead peer. Later responses still count.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
-
 impl PeerMonitor {
     /// Sends hellos to all peers that have an address, until the process stops.
     pub async fn run(self, peers: Peers, ticker: Ticker, stop: CancellationToken) {
@@ -37,10 +34,9 @@ impl PeerMonitor {
         stop.run_until_cancelled(futures_util::future::join(self.send_hellos(&peers), repeat)).await;
     }
 
-    /// Sends one round of hellos, and waits for the responses that come soon.
+    /// Sends one round of hellos, and waits until each is checked or its peer has proved silent.
     pub(crate) async fn send_hellos(&self, peers: &Peers) {
-        let limit = ROUND_TIMEOUT + peers.spread().period() + peers.spread().patience();
-        let _ = tokio::time::timeout(limit, join_all(self.start_hellos(peers))).await;
+        join_all(self.start_hellos(peers)).await;
 
         self.0.rounds.fetch_add(1, Ordering::AcqRel);
         self.forget_silent_clients();

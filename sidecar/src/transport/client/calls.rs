@@ -7,6 +7,8 @@ use std::time::Duration;
 use coterie_core::MemberName;
 use coterie_proto::peer::frame::Body;
 use coterie_replication::Transport as _;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
@@ -21,14 +23,14 @@ impl Peers {
         self.call_until(member, request, sleep(limit)).await
     }
 
-    /// Like [`Self::call`], but gives up early on a silent peer, so that the caller can try another.
+    /// Like [`Self::call`], but gives up early on a silent peer if the caller could try another that answers.
     pub(crate) async fn call_unless_silent(
         &self,
         member: &MemberName,
         request: Body,
         limit: Duration,
     ) -> Result<Body, CallError> {
-        let silence = Box::pin(timeout(limit, self.silence(member, Duration::from_millis(limits::ATTEMPT_MS_MAX))));
+        let silence = Box::pin(timeout(limit, self.silence_beside_others(member)));
         self.call_until(member, request, silence).await
     }
 
@@ -92,6 +94,27 @@ impl Peers {
         match self.route(member) {
             Some(route) => route.main.monitor.silence(limit, || self.ping_in_background(&route)).await,
             None => sleep(limit).await,
+        }
+    }
+
+    /// Waits until a member is silent while another answers. If all are silent, this sidecar's own network has become slow
+    /// or has failed, and the response that is under way remains its best chance.
+    async fn silence_beside_others(&self, member: &MemberName) {
+        loop {
+            self.silence(member, Duration::from_millis(limits::ATTEMPT_MS_MAX)).await;
+            let (since, Some(route)) = (Instant::now(), self.route(member)) else { return };
+
+            let others = self.members_by_connection(None, 0).into_iter().filter(|other| other != member);
+            let others: Vec<_> = others.filter_map(|other| self.route(&other)).take(limits::RELAYS_ASKED_MAX).collect();
+            others.iter().for_each(|other| self.ping_in_background(other));
+            let mut answers: FuturesUnordered<_> = others.iter().map(|it| it.main.monitor.read_after(since)).collect();
+            tokio::select! {
+                biased;
+                () = route.main.monitor.read_after(since) => {}
+                Some(()) = answers.next() => return,
+                // The pings may have failed, or the routes changed.
+                () = sleep(Duration::from_millis(limits::ATTEMPT_MS_MAX)) => {}
+            }
         }
     }
 

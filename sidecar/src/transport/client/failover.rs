@@ -62,7 +62,11 @@ async fn replacement(peers: &Peers, route: &Arc<Route>, liveness: &Liveness) -> 
     let (monitor, mut since) = (&route.main.monitor, Instant::now());
     loop {
         if timers.is_quiet {
-            liveness.check_due(timers, || monitor.last_read()).await;
+            let is_call_late = liveness.check_due(timers, || monitor.last_read()).await;
+            if is_call_late && monitor.carries_bulk() && peers.spread().patience().is_zero() {
+                peers.open_spare(route);
+            }
+
             since = Instant::now();
             let patience = peers.spread().patience();
             if !patience.is_zero() {
@@ -73,12 +77,10 @@ async fn replacement(peers: &Peers, route: &Arc<Route>, liveness: &Liveness) -> 
             }
         } else {
             sleep_until(since + timers.idle()).await;
-        }
-
-        // A member's spare must be ready before the first large entry. A client has one only if bulk has made a call late.
-        let needs_spare = if peers.0.timers.is_quiet { monitor.carries_bulk() } else { route.is_alive() };
-        if needs_spare {
-            peers.open_spare(route);
+            // A member's spare must be ready before the first large entry.
+            if !peers.0.timers.is_quiet && route.is_alive() {
+                peers.open_spare(route);
+            }
         }
 
         let found = tokio::select! {
@@ -116,7 +118,9 @@ async fn search(peers: &Peers, route: &Arc<Route>, liveness: &Liveness, timers: 
             break;
         }
 
-        let candidates = candidates(peers, route, &mut first_relay);
+        let mut candidates = candidates(peers, route, &mut first_relay);
+        // A member that is only busy must not get several handshakes from each client of a fleet.
+        candidates.retain(|relay| relay.is_some() || probes.is_empty() || !spread.is_fleet());
         probes.extend(candidates.into_iter().map(|relay| probe(peers, &route.destination, relay)));
         peers.ping_in_background(route);
 

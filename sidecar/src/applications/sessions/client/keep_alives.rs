@@ -119,7 +119,7 @@ impl Sessions {
             tokio::time::sleep(Duration::from_millis(self.parts.ttl_ms / 3)).await;
         }
         let sent_ms = self.parts.env.clock.monotonic_ms();
-        let mut exchange = Box::pin(self.exchange(batch.clone()));
+        let mut exchange = Box::pin(self.exchange(batch.clone(), Instant::now() + timeout));
         if let Ok(response) = tokio::time::timeout(timeout, &mut exchange).await {
             return (response, None);
         }
@@ -130,7 +130,7 @@ impl Sessions {
         (KeepAliveResponse { batch, sent_ms, results: None }, Some(exchange))
     }
 
-    async fn exchange(&self, batch: KeepAliveBatch) -> KeepAliveResponse {
+    async fn exchange(&self, batch: KeepAliveBatch, overdue: Instant) -> KeepAliveResponse {
         // A confirmation that takes longer promises nothing.
         let timeout = Duration::from_millis(self.parts.ttl_ms);
         let is_deleted = matches!(&*batch.sessions, [(partition, _)] if self.is_deleted(partition));
@@ -140,7 +140,8 @@ impl Sessions {
         let sent_ms = self.parts.env.clock.monotonic_ms();
         let results = match &*batch.sessions {
             _ if is_deleted => Some(vec![KeepAliveResult::Lost]),
-            _ if is_silent => None,
+            // Once this exchange is overdue, another has taken its place.
+            _ if is_silent || (is_unanswered && Instant::now() > overdue) => None,
             [session] if batch.member == self.parts.own => {
                 self.keep_alive_locally(session, timeout).await.map(|it| vec![it])
             }
