@@ -153,9 +153,9 @@ async fn uncommitted_proposals_stay_bounded_however_long_they_wait() {
             ErrorCode::Unknown => proposed += 1,
             code => break (code, message),
         }
-        assert!(proposed <= 8, "more than 8 MiB in flight were accepted");
+        assert!(proposed <= 2, "more than 2 MiB have entered the log");
     };
-    assert_eq!(code.0, ErrorCode::Overloaded, "{}", code.1);
+    assert_eq!(code.0, ErrorCode::DeadlineExceeded, "the next waits in the queue, and is withdrawn: {}", code.1);
     for node in cluster.nodes() {
         cluster.set_free_bytes(node, u64::MAX).await;
     }
