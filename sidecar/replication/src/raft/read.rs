@@ -15,7 +15,7 @@ use super::acks::{Acks, Electorate};
 use super::errors::not_leader;
 use super::state_machine::Raft;
 use crate::error::{ProposeError, no_quorum, shutting_down};
-use crate::status::while_in_quorum;
+use crate::status::{Leadership, while_in_quorum};
 use crate::timing::{FOLLOWER_READ_WAIT_MAX, remaining};
 
 impl RaftEngine {
@@ -83,15 +83,30 @@ impl RaftEngine {
         self.wait_until_applied(index, remaining(since, timeout)).await
     }
 
-    /// Returns the index that a read must see, if a round confirms that this replica leads.
+    /// Returns the index that a read must see, if a majority confirms that this replica leads.
     async fn index_as_leader(&self) -> Option<u64> {
-        if !self.leadership.borrow().leading {
-            return None;
+        let Leadership { leading: true, term, .. } = *self.leadership.borrow() else { return None };
+        let by_round = async { self.next_read_round().await.filter(|it| it.leader == self.node.0).map(|it| it.index) };
+        if self.quorum_ack_age(term).is_none_or(|age| age < self.timing.lease() / 2) {
+            return by_round.await;
         }
-        self.next_read_round()
-            .await
-            .filter(|confirmed| confirmed.leader == self.node.0)
-            .map(|confirmed| confirmed.index)
+
+        // A round first waits for the one in flight. With distant followers, the acks of the next heartbeat arrive sooner.
+        let (since, vote) = (Instant::now(), self.log.stored_vote()?);
+        let index = self.leader_index(&vote)?;
+        tokio::select! {
+            biased;
+            index = by_round => index,
+            () = self.wait_for_quorum_ack(vote.leader_id.term, since) => Some(index),
+        }
+    }
+
+    /// Waits until a majority has acknowledged requests of `term` that were sent after `since`.
+    async fn wait_for_quorum_ack(&self, term: u64, since: Instant) {
+        let mut acks = self.lease.acks.subscribe();
+        while !self.with_acks(term, |acks, voters| acks.has_quorum(voters, |follower| follower.sent > Some(since))) {
+            _ = acks.changed().await;
+        }
     }
 
     /// Returns whether this follower has, within `timeout`, applied every write that was acknowledged before the call.
@@ -119,16 +134,12 @@ impl RaftEngine {
         // Raft may have counted heartbeats that are still in flight (`network/heartbeat.rs`). The log ID to read at is never
         // below the first of the leader's term.
         let read_at = *linearizer.read_log_id().log_id();
-        let term = read_at.leader_id.term;
-        let (mut acks, mut leadership) = (self.lease.acks.subscribe(), self.leadership.clone());
-        while !self.with_acks(term, |acks, voters| acks.has_quorum(voters, |follower| follower.sent > Some(since))) {
-            tokio::select! {
-                biased;
-                _ = acks.changed() => {}
-                _ = leadership.wait_for(|now| now.term > term) => return Err(ProposeError::NotLeader(None)),
-            }
+        let (term, mut leadership) = (read_at.leader_id.term, self.leadership.clone());
+        tokio::select! {
+            biased;
+            () = self.wait_for_quorum_ack(term, since) => Ok(read_at.index),
+            _ = leadership.wait_for(|now| now.term > term) => Err(ProposeError::NotLeader(None)),
         }
-        Ok(read_at.index)
     }
 
     async fn wait_until_applied(&self, index: u64, timeout: Duration) -> Result<(), ProposeError> {

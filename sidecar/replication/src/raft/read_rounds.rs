@@ -141,7 +141,7 @@ impl RaftEngine {
     }
 
     /// Returns the highest index that any replica may have shown, if this replica serves as the leader of `vote`.
-    fn leader_index(&self, vote: &Vote) -> Option<u64> {
+    pub(super) fn leader_index(&self, vote: &Vote) -> Option<u64> {
         let leadership = self.leadership.borrow().clone();
         let leads =
             leadership.leading && leadership.term == vote.leader_id.term && vote.leader_id.node_id == self.node.0;
