@@ -1,5 +1,6 @@
 //! The session client: opens this sidecar's sessions and keeps them alive.
 
+mod hedges;
 mod keep_alives;
 mod listed_claims;
 mod releases;

@@ -16,6 +16,8 @@ pub(super) const EVICTION_MS: u64 = 20_000;
 const SLACK_MS: u64 = 500;
 /// The leader's lease with default timing, and the longest election timeout.
 const LEASE_MS: u64 = 400;
+/// The period of hedged keep-alives.
+const HEDGE_MS: u64 = SESSION_MS / 15;
 /// The campaigns of one election: the vote may split twice.
 const CAMPAIGNS: u64 = 3;
 /// The time after an overload in which service must be normal again.
@@ -94,6 +96,12 @@ impl Bounds {
         // A guarantee counts from the sending of a keep-alive. The next is sent a third of the timeout later, or after
         // the answer, and must be answered in the remaining time.
         let renewal = (SESSION_MS / 3).max(confirmation) + confirmation + PACE_MS;
+        // Keep-alives whose confirmation is slow are hedged: one goes to every replica in each period. The guarantee must
+        // then last for one campaign, with the period and the confirmation before and after it.
+        let period = if round_trip_ms > HEDGE_MS { HEDGE_MS } else { SESSION_MS / 3 };
+        let failover = 2 * LEASE_MS + 3 * exchange + 4 * flush_ms + promotion;
+        let outlasts_failover = event == Some(Event::LeaderCrash)
+            && period + pod_exchange + exchange + failover + handover + HEDGE_MS + PACE_MS + SLACK_MS < SESSION_MS;
         // No session expires while there is no leader.
         let unheard = if event == Some(Event::LeaderCrash) { 0 } else { unconfirmed.min(SESSION_MS / 3 + reconnect) };
         // A new leader starts every session's timeout again.
@@ -112,7 +120,7 @@ impl Bounds {
             catch_up_ms: reconnect + transfer(BACKLOG) + write,
             terms: moves + if may_elect { CAMPAIGNS } else { 0 },
             keeps_sessions: unheard == 0 || renewal + unheard < SESSION_MS,
-            keeps_guarantees: renewal + unconfirmed + handover < SESSION_MS,
+            keeps_guarantees: outlasts_failover || renewal + unconfirmed + handover < SESSION_MS,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! alone, so a partition without a quorum delays no other.
 //!
 //! A keep-alive that is overdue counts as failed, so the next one tries another member. Its confirmation still counts when it
-//! arrives, from the time of sending.
+//! arrives, from the time of sending. So does that of a [hedged](super::hedges) one.
 //!
 //! A member that has left a keep-alive unanswered gets the next only once it has answered an empty one. A sidecar that
 //! hears no confirmations promises nothing, so its keep-alives would only keep its claims from passing on.
@@ -17,13 +17,14 @@ use coterie_core::{ErrorCode, GroupName, MemberName, PartitionId, SessionId, Ter
 use coterie_mutants::{Mutant, Point, is_on, rarely};
 use coterie_proto::peer;
 use coterie_proto::peer::frame::Body;
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::Sessions;
+use super::hedges::HedgeSchedule;
 use super::schedule::{KeepAliveBatch, KeepAliveSchedule, ScheduleRequest, next_member};
 use crate::applications::sessions::tracker::{KeepAlive, KeepAliveResult, ReleaseAck};
 use crate::base::session_state::SessionState;
@@ -40,8 +41,8 @@ struct KeepAliveResponse {
 
 /// A timer that is later than this shows that the process has not run.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// A confirmation that takes this long shows a slow network, on which a failover would take long too.
-const SLOW_CONFIRMATION: Duration = Duration::from_millis(100);
+/// No further hedges are sent while this many are in flight. Members that answer so late are busy or gone.
+const HEDGES_IN_FLIGHT_MAX: usize = 256;
 
 impl Sessions {
     /// Keeps all sessions alive until the process stops.
@@ -51,12 +52,14 @@ impl Sessions {
         // A random phase keeps sidecars that start together from sending together.
         let phase = interval.mul_f64((parts.env.random.next_u64() >> 11) as f64 / (1_u64 << 53) as f64);
         let mut schedule = KeepAliveSchedule::new(Instant::now(), phase, interval);
-        let (mut in_flight, mut overdue) = (FuturesUnordered::new(), FuturesUnordered::new());
+        let mut hedges = HedgeSchedule::new(interval);
+        // The schedule does not wait for overdue and hedged keep-alives.
+        let (mut in_flight, mut unscheduled) = (FuturesUnordered::new(), FuturesUnordered::new());
         let (mut leaders, mut terms) = (parts.cluster_view.subscribe_to_leaders(), BTreeMap::new());
         let is_open = |partition: &PartitionId, id| self.current(partition).is_some_and(|session| session.id == id);
         let (mut woke, mut answered_by) = (Instant::now(), Instant::now());
         loop {
-            let due = schedule.first_due();
+            let due = schedule.first_due().into_iter().chain(hedges.due()).min();
             let answered = (!in_flight.is_empty()).then_some(answered_by);
             let wakes_by = due.into_iter().chain(answered).min().map(|at| at.max(woke));
             let (mut response, mut late_response) = (None, None);
@@ -70,7 +73,7 @@ impl Sessions {
                 biased;
                 () = parts.stopping.cancelled() => return,
                 next = in_flight.next(), if !in_flight.is_empty() => response = next,
-                next = overdue.next(), if !overdue.is_empty() => late_response = next,
+                next = unscheduled.next(), if !unscheduled.is_empty() => late_response = next,
                 Some(request) = requests.recv() => schedule.add(request, Instant::now(), is_open),
                 Ok(()) = leaders.changed() => {
                     // Only an election counts, and not a hint.
@@ -90,8 +93,8 @@ impl Sessions {
                 self.lock().sessions.values().for_each(|slot| slot.session.report.note_pause(paused_ms));
             }
             if let Some((response, exchange)) = response {
-                self.handle_response(&mut schedule, response);
-                overdue.extend(exchange);
+                self.handle_response(&mut schedule, &mut hedges, response);
+                unscheduled.extend(exchange);
             }
             if let Some(response) = late_response {
                 self.handle_late_response(response);
@@ -104,9 +107,33 @@ impl Sessions {
             for batch in schedule.take_due(Instant::now(), &parts.own, is_open, candidate) {
                 let timeout = parts.peers.keep_alive_timeout(&batch.member, interval);
                 answered_by = answered_by.max(woke + timeout);
+                batch.sessions.iter().for_each(|(partition, _)| hedges.record_sent(partition, woke));
                 in_flight.push(self.send_batch(batch, timeout));
             }
+
+            let due_hedges = self.take_due_hedges(&mut hedges);
+            if unscheduled.len() < HEDGES_IN_FLIGHT_MAX {
+                unscheduled.extend(due_hedges.into_iter().map(|batch| self.exchange(batch, woke).boxed()));
+            }
         }
+    }
+
+    /// Returns a keep-alive for each replica of the hedged sessions. Each goes alone, because the leader may have no lease.
+    fn take_due_hedges(&self, hedges: &mut HedgeSchedule) -> Vec<KeepAliveBatch> {
+        // A member that answers a fleet slowly is busy, and more keep-alives would keep it so.
+        let may_help = |partition: &PartitionId| {
+            !self.parts.peers.spread().is_fleet() && self.current(partition).is_some_and(|it| !it.report.is_denied())
+        };
+
+        let mut batches = Vec::new();
+        for partition in hedges.take_due(Instant::now(), may_help) {
+            let Some(session) = self.current(&partition) else { continue };
+            let replicas = self.parts.cluster_view.replicas(&partition).into_iter();
+            for member in replicas.filter(|member| !self.lock().unanswered.contains(member)) {
+                batches.push(KeepAliveBatch { member, sessions: vec![(partition.clone(), session.id)] });
+            }
+        }
+        batches
     }
 
     /// Returns the response. After `timeout` it returns a failure instead, and the exchange that may still bring one.
@@ -230,14 +257,13 @@ impl Sessions {
     fn handle_response(
         &self,
         schedule: &mut KeepAliveSchedule,
+        hedges: &mut HedgeSchedule,
         KeepAliveResponse { batch: KeepAliveBatch { member, sessions }, sent_ms, results }: KeepAliveResponse,
     ) {
         let parts = &self.parts;
         let slot_after = |pause| parts.peers.spread().slot_after(pause);
         let is_answered = results.is_some();
         let took = Duration::from_millis(parts.env.clock.monotonic_ms().saturating_sub(sent_ms));
-        // A member that answers a fleet slowly is busy, and more keep-alives would keep it so.
-        let is_slow = took >= SLOW_CONFIRMATION && !parts.peers.spread().is_fleet();
         let results = results.unwrap_or_else(|| vec![KeepAliveResult::NotLeader(None); sessions.len()]);
         for ((partition, id), mut result) in sessions.into_iter().zip(results) {
             if let KeepAliveResult::NotLeader(named) = &result
@@ -262,8 +288,8 @@ impl Sessions {
             }
             if schedule.record_result(&member, &partition, id, &result, Instant::now(), slot_after) {
                 self.apply_result(&partition, id, sent_ms, &result);
-                if is_slow && matches!(result, KeepAliveResult::Alive(_)) {
-                    schedule.hasten(&partition, took, Instant::now());
+                if matches!(result, KeepAliveResult::Alive(_)) {
+                    hedges.record_confirmation(&partition, took);
                 }
             }
         }

@@ -176,15 +176,6 @@ impl KeepAliveSchedule {
         true
     }
 
-    /// Follows a confirmation that [`Self::record_result`] has recorded `now`, and that `took` long. That time is lost to the
-    /// session, so the next keep-alive goes after half an interval. It goes alone, because its leader may have no lease.
-    pub(super) fn hasten(&mut self, partition: &PartitionId, took: Duration, now: Instant) {
-        let Some(scheduled) = self.sessions.get_mut(partition) else { return };
-        scheduled.next = NextTarget::RoundRobin;
-        self.due.retain(|(due, of)| of != partition || *due <= now);
-        self.due.insert((now + (self.interval / 2).saturating_sub(took), partition.clone()));
-    }
-
     /// Returns the first tick after `now`.
     fn next_tick(&self, now: Instant) -> Instant {
         match now.checked_duration_since(self.first) {
@@ -409,21 +400,5 @@ mod tests {
         let sent = fixture.schedule.take_due(due, &"a".into(), |_, _| true, candidate);
         let counts: Vec<_> = sent.iter().map(|batch| (batch.member.as_str(), batch.sessions.len())).collect();
         assert_eq!(counts, [("a", 1), ("a", 1), ("b", 1)]);
-    }
-
-    #[test]
-    fn keep_alives_go_alone_and_twice_as_often_while_confirmations_are_slow() {
-        let mut fixture = Fixture::with(3);
-        fixture.next();
-        for index in [1, 3] {
-            fixture.record_result("a", index, &alive(), 400);
-            let (took, now) = (Duration::from_millis(300), fixture.started + Duration::from_millis(400));
-            fixture.schedule.hasten(&partition(index), took, now);
-        }
-        assert_eq!(fixture.next(), (550, batches([("a", &[1]), ("a", &[3])])));
-
-        fixture.record_result("a", 1, &alive(), 560);
-        fixture.record_result("a", 3, &alive(), 560);
-        assert_eq!(fixture.next(), (1_000, batches([("a", &[1, 3])])));
     }
 }
