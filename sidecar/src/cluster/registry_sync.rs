@@ -259,7 +259,7 @@ pub(super) async fn apply_views(context: ClusterContext) {
             }
             learn_addresses(&context, &view.registry);
             if let Some(store) = context.store() {
-                if let Err(error) = voters::store_voters(store, &view.registry, view.cluster_id) {
+                if let Err(error) = voters::store_voters(context.env(), store, &view.registry, view.cluster_id).await {
                     context.fail(format!("record the management group's voters: {error}"));
                     return;
                 }

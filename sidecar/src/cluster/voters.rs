@@ -9,11 +9,14 @@
 //! Every voter stores the list durably, so that the voters find each other when all of them start at once.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use coterie_core::registry::{ClusterRegistry, Protocol, is_newer_data_dir};
 use coterie_core::{MemberName, NodeId, PartitionId};
+use coterie_env::Env;
+use coterie_env::thread::run_on_thread;
 use coterie_replication::Target;
-use coterie_store::data_dir::{self, Formation, Identity, Voter};
+use coterie_store::data_dir::{Formation, Identity, Voter};
 
 use crate::base::identity::IdentityStore as _;
 use crate::base::limits;
@@ -92,7 +95,7 @@ pub(super) async fn refresh(context: &ClusterContext, heard: &ClusterRegistry) -
         Err(_) if heard.management.is_some() && !is_elsewhere(context, heard) => heard.clone(),
         Err(rejection) => return Err(rejection.message),
     };
-    store_voters(store, &registry, cluster_id).map_err(|error| error.to_string())?;
+    store_voters(context.env(), store, &registry, cluster_id).await.map_err(|error| error.to_string())?;
     context.peer_monitor().notify_changed();
     Ok(())
 }
@@ -113,11 +116,12 @@ pub(super) fn is_elsewhere(context: &ClusterContext, registry: &ClusterRegistry)
 
 /// Stores the voters in the data directory. During a move the former voters keep their old list, because the move needs
 /// their majority.
-pub(super) fn store_voters(
+pub(super) async fn store_voters(
+    env: &Env,
     store: &Storage,
     registry: &ClusterRegistry,
     cluster_id: u128,
-) -> Result<(), data_dir::Error> {
+) -> io::Result<()> {
     let identity = store.data_dir.identity();
     if registry.management.is_none() {
         return Ok(());
@@ -126,10 +130,16 @@ pub(super) fn store_voters(
     if identity.formation == formation {
         return Ok(());
     }
-    store.data_dir.update(|identity| {
-        identity.formed |= formation.is_some();
-        identity.formation = formation;
-    })
+
+    // The member serves meanwhile, and its heartbeats must not wait for the flush.
+    let data_dir = store.data_dir.clone();
+    let update = async move {
+        data_dir.update(|identity| {
+            identity.formed |= formation.is_some();
+            identity.formation = formation;
+        })
+    };
+    run_on_thread(env, "store-voters", update).await?.map_err(io::Error::other)
 }
 
 /// Returns the formation that includes this member, if there is one.
