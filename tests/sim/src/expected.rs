@@ -4,7 +4,7 @@ use coterie_mutants::Mutant;
 
 /// The seeded bugs that only the slow scenario detects, each with the name of its condition.
 const SLOW_CONDITIONS: &[(Mutant, &str)] = &[
-    (Mutant::DropLateAppend, "links"),
+    (Mutant::DropLateAppend, "last-follower-disk"),
     (Mutant::DropLateVote, "election-disks"),
     (Mutant::PauseClockWithoutLease, "expiry-links"),
 ];

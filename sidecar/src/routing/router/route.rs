@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_core::command::{self, Outcome, Query, QueryResult, SequenceFields as _};
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection, Revision};
+use coterie_mutants::{Mutant, is_on};
 use coterie_proto::peer;
 use coterie_proto::peer::frame::Body;
 use coterie_replication::{Partition, ProposeError, Read, ReadKind};
@@ -122,7 +123,10 @@ impl Router {
             let mut known = self.0.cluster_view.leader(partition);
             let member = hint.take().unwrap_or_else(|| self.0.cluster_view.candidate(partition, &self.0.own, round));
             round += 1;
-            let budget = remaining + deadline.grace();
+            let budget = match is_on(Mutant::DropLateAppend) {
+                true => Duration::from_millis(limits::ATTEMPT_MS_MAX),
+                false => remaining + deadline.grace(),
+            };
             let results = try_at(member, budget, pending.iter().map(|(index, _)| *index).collect()).await;
             let mut again = Vec::new();
             for ((index, mut history), result) in pending.into_iter().zip(results) {
