@@ -17,7 +17,8 @@
 //! An entry in the log cannot be taken back, so a backlog stays in the queue. If more than an entry's worth is queued and
 //! its head has waited for [`QUEUE_DELAY_MAX`], the partition is *overloaded*. It rejects the large batches beyond that
 //! entry, and for a while rejects further ones at once. As in CoDel (RFC 8289), the delay decides and not the length, so
-//! no setting has to know the speed of links and disks.
+//! no setting has to know the speed of links and disks. An entry that takes that long to commit, with a backlog behind it,
+//! starts an overload too: the window of an application's stream keeps most of its backlog out of this queue.
 //!
 //! The partitions of a process share its log and its links, where each entry delays those behind it. A *paced* partition
 //! keeps its backlog in its own queue instead, and has one entry in flight. A large entry also leaves work behind: the
@@ -118,6 +119,8 @@ pub(crate) struct InFlightBatch {
     /// The number of commands of each batch, and the channel to its caller.
     waiting: Vec<(usize, oneshot::Sender<BatchResult>)>,
     bytes: usize,
+    /// When its oldest batch was queued.
+    queued: Instant,
     proposed: Instant,
     _permits: Vec<Permit>,
 }
@@ -125,10 +128,12 @@ pub(crate) struct InFlightBatch {
 impl InFlightBatch {
     fn new(proposer: Arc<Proposer>, merged: Vec<PendingBatch>) -> Self {
         let bytes = merged.iter().map(|pending| pending.batch.bytes()).sum();
+        let proposed = Instant::now();
+        let queued = merged.first().map_or(proposed, |oldest| oldest.queued);
         let taken =
             merged.into_iter().map(|PendingBatch { batch, result, .. }| ((batch.bodies.len(), result), batch.permit));
         let (waiting, permits) = taken.unzip();
-        Self { proposer, waiting, bytes, proposed: Instant::now(), _permits: permits }
+        Self { proposer, waiting, bytes, queued, proposed, _permits: permits }
     }
 
     /// Sends each caller its part of the result. A caller whose deadline has passed has already returned `unknown`.
@@ -149,7 +154,7 @@ impl InFlightBatch {
 
 impl Drop for InFlightBatch {
     fn drop(&mut self) {
-        self.proposer.lock().finish_entry(self.bytes, self.proposed);
+        self.proposer.lock().finish_entry(self.bytes, self.queued, self.proposed);
         self.proposer.wake.notify_one();
     }
 }
@@ -216,12 +221,16 @@ impl Queue {
         }
     }
 
-    fn finish_entry(&mut self, bytes: usize, proposed: Instant) {
-        self.bytes_in_flight -= bytes;
+    fn finish_entry(&mut self, bytes: usize, queued: Instant, proposed: Instant) {
+        if self.bytes_in_flight + self.bytes >= BYTES_IN_FLIGHT_MAX && queued.elapsed() >= QUEUE_DELAY_MAX {
+            self.overloaded_until = Some(Instant::now() + QUEUE_DELAY_MAX);
+        }
         // The cause has passed, although a load that fills the queue would keep the overload going.
         if bytes >= ENTRY_BYTES_TARGET && proposed.elapsed() < QUICK_ENTRY {
             self.overloaded_until = None;
         }
+
+        self.bytes_in_flight -= bytes;
         self.in_flight -= 1;
         self.waiting_since = self.waiting_since.filter(|_| self.in_flight > 0);
         if let factor @ 1.. = std::mem::take(&mut self.pause_factor) {
@@ -293,6 +302,11 @@ impl Queue {
 /// Returns whether an overload may reject these commands of an application.
 pub(crate) fn is_bulk(bodies: &[Bytes]) -> bool {
     bodies.iter().any(|body| body.len() >= SHED_BYTES_MIN)
+}
+
+/// Returns whether an overload may reject only some of these commands. A stream batches those of unrelated callers.
+pub(crate) fn is_partly_bulk(bodies: &[Bytes]) -> bool {
+    is_bulk(bodies) && bodies.iter().any(|body| body.len() < SHED_BYTES_MIN)
 }
 
 fn overloaded() -> ProposeError {
@@ -591,5 +605,19 @@ mod tests {
         assert_eq!(fixture.take().0, 1);
         fixture.queue(1, ENTRY_BYTES_TARGET);
         assert!(fixture.proposer.check_backlog(&commands(2, SHED_BYTES_MIN)).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_commit_starts_an_overload_only_with_a_backlog_behind_it() {
+        for (backlog_bytes, is_overload) in [(ENTRY_BYTES_TARGET, false), (BYTES_IN_FLIGHT_MAX, true)] {
+            let mut fixture = Fixture::new();
+            fixture.queue(1, ENTRY_BYTES_TARGET);
+            let slow = fixture.take();
+            tokio::time::advance(QUEUE_DELAY_MAX).await;
+
+            fixture.queue(1, backlog_bytes);
+            drop(slow);
+            assert_eq!(fixture.proposer.check_backlog(&commands(1, SHED_BYTES_MIN)).is_err(), is_overload);
+        }
     }
 }

@@ -19,7 +19,7 @@ use crate::engine::Engine;
 use crate::error::{ProposeError, shutting_down, unknown};
 use crate::flow_control::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX, Permit};
 use crate::free_space::FreeSpace;
-use crate::proposer::{Batch, BatchResult, Proposer, QueuedBatch, is_bulk};
+use crate::proposer::{Batch, BatchResult, Proposer, QueuedBatch, is_bulk, is_partly_bulk};
 use crate::timing::remaining;
 use crate::types::Stamp;
 
@@ -132,7 +132,9 @@ impl Partition {
         let (count, started) = (bodies.len(), Instant::now());
         let queued = match self.queue(demand, term, bodies) {
             Ok(queued) => vec![(count, Ok(queued))],
-            Err((error, bodies)) if bodies.len() <= 1 || is_overloaded(&error) => return vec![Err(error); count],
+            Err((error, bodies)) if bodies.len() <= 1 || (is_overloaded(&error) && !is_partly_bulk(&bodies)) => {
+                return vec![Err(error); count];
+            }
             // Some of the commands may be accepted one by one.
             Err((_, bodies)) => {
                 let alone = |body| (1, self.queue(demand, term, vec![body]).map_err(|(error, _)| error));

@@ -329,6 +329,21 @@ async fn proposals_beyond_the_in_flight_limit_are_rejected_and_the_rest_is_appli
     cluster.commit(create("a")).await;
 }
 
+// On one thread, the first command cannot commit before the others are proposed.
+#[tokio::test]
+async fn an_overload_spares_the_small_commands_of_a_batch() {
+    let cluster = Cluster::formed(1).await;
+    let replica = cluster.replica(cluster.leader().await);
+    let large = Bytes::from(vec![1; 5 * 1024 * 1024]);
+
+    let mixed = replica.propose_all(vec![large.clone(), body(None, create("a"))], WAIT_TIMEOUT);
+    let (first, mut mixed) = futures_util::future::join(replica.propose(large, WAIT_TIMEOUT), mixed).await;
+
+    assert!(first.is_ok());
+    assert_eq!(code(mixed.remove(0)), ErrorCode::Overloaded);
+    assert!(mixed[0].is_ok(), "{mixed:?}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_replica_rejects_requests_and_reports_no_failure() {
     let mut cluster = Cluster::formed(1).await;
