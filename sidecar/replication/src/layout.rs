@@ -212,7 +212,7 @@ impl HasLayout for VoteResponse {
     }
 }
 
-/// Why a follower rejects an append on a stream. Without openraft's hint, the leader finds a conflict by binary search.
+/// Why a follower rejects an append on a stream. It lacks openraft's hint, which a new leader takes from the vote instead.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum AppendErrorLayout {
     Conflict(LogIdLayout),

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use coterie_core::PartitionId;
+use coterie_core::limits::SESSION_TTL_MS_DEFAULT;
 use coterie_workloads::rng::SeededRng;
 
 use self::bounds::{Bounds, EVICTION_MS};
@@ -83,6 +84,10 @@ impl Driver<'_> {
         }
 
         let begin_ms = self.history.now_ms();
+        if event == Some(Event::LeaderCrash) {
+            // A sidecar hedges only once a keep-alive has met the delays.
+            self.advance(SESSION_TTL_MS_DEFAULT / 3)?;
+        }
         self.advance(SETTLE_MS + SeededRng::new(seed, "event").below(SETTLE_MS))?;
         let event_ms = self.history.now_ms();
         let leading_pod = self.history.observations().progress.leading_pod().context("no pod leads")?;

@@ -12,9 +12,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use openraft::raft::{AppendError, ConflictHint};
 use tokio::time::Instant;
 
 use crate::timing::with_round_trips;
+use crate::types::{AppendResult, LogId};
 
 /// The longest round trip of a heartbeat that extends the contact. Several are in flight, so even their late responses arrive
 /// often, and one that an outage has delayed must not hide the next outage.
@@ -24,7 +26,9 @@ const HEARTBEAT_ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AckKind {
     /// A vote grants no lease. It includes a flush, like the first response of a term, and so shows how long that may take.
-    Vote,
+    Vote {
+        last_log_id: Option<LogId>,
+    },
     Heartbeat,
     Append,
 }
@@ -46,6 +50,8 @@ pub(super) struct FollowerAcks {
     pub(super) round_trip: Duration,
     /// The duration of its last append, which includes the transfer and the flush.
     append_time: Duration,
+    /// The end of its log when it voted, until it has answered an append.
+    last_log_id: Option<LogId>,
 }
 
 impl FollowerAcks {
@@ -64,19 +70,33 @@ impl Acks {
             *self = Self { term, followers: BTreeMap::new() };
         }
 
-        let first = FollowerAcks { sent: None, arrived: now, round_trip: now - sent, append_time: Duration::ZERO };
+        let first = FollowerAcks {
+            sent: None,
+            arrived: now,
+            round_trip: now - sent,
+            append_time: Duration::ZERO,
+            last_log_id: None,
+        };
         let follower = self.followers.entry(node).or_insert(first);
         follower.arrived = now;
-        follower.sent = follower.sent.max((kind != AckKind::Vote).then_some(sent));
+        follower.sent = follower.sent.max((!matches!(kind, AckKind::Vote { .. })).then_some(sent));
         match kind {
-            AckKind::Vote => follower.round_trip = now - sent,
+            AckKind::Vote { last_log_id } => (follower.round_trip, follower.last_log_id) = (now - sent, last_log_id),
             AckKind::Heartbeat => follower.round_trip = HEARTBEAT_ROUND_TRIP_MAX.min(now - sent),
-            AckKind::Append => follower.append_time = now - sent,
+            AckKind::Append => (follower.append_time, follower.last_log_id) = (now - sent, None),
         }
     }
 
     pub(super) fn of(&self, term: u64, node: u64) -> Option<&FollowerAcks> {
         self.followers.get(&node).filter(|_| term == self.term)
+    }
+
+    /// Adds the end of a voter's log to its first conflict. The wire carries no such hint, and without one a new leader
+    /// commits only after a binary search of a lagging follower's log, with a round trip for each step.
+    pub(super) fn add_conflict_hint(&self, term: u64, node: u64, result: &mut AppendResult) {
+        if let Err(AppendError::Conflict { hint, .. }) = result {
+            *hint = self.of(term, node).and_then(|it| it.last_log_id).map(|last| ConflictHint::new(vec![last]));
+        }
     }
 
     /// Returns how long the slowest of these followers took for its last append.
@@ -135,7 +155,7 @@ mod tests {
         let five = Electorate { term: 7, leader: 1, voter_sets: &[BTreeSet::from([1, 2, 3, 4, 5])] };
 
         acks.record(7, 2, AckKind::Heartbeat, start + 100 * MS, arrival);
-        acks.record(7, 3, AckKind::Vote, start, arrival);
+        acks.record(7, 3, AckKind::Vote { last_log_id: None }, start, arrival);
         acks.record(6, 4, AckKind::Heartbeat, start, arrival);
         assert_eq!(acks.quorum_sent(five, arrival), None, "neither a vote nor an earlier term grants a lease");
         assert!(acks.has_quorum(five, |follower| follower.is_in_contact(lease, arrival + lease)));
@@ -144,5 +164,20 @@ mod tests {
         acks.record(7, 3, AckKind::Append, start, arrival);
         assert_eq!(acks.quorum_sent(five, arrival), Some(start));
         assert_eq!(acks.quorum_sent(Electorate { term: 8, ..five }, arrival), None);
+    }
+
+    #[test]
+    fn only_the_first_conflict_of_a_voter_names_the_end_of_its_log() {
+        let (mut acks, now, (term, voter)) = (Acks::default(), Instant::now(), (2, 3));
+        let at = |index| LogId::new(crate::types::LeaderId { term: 1, node_id: 1 }, index);
+        acks.record(term, voter, AckKind::Vote { last_log_id: Some(at(90)) }, now, now);
+        acks.record(term, voter, AckKind::Heartbeat, now, now);
+
+        for hint in [Some(ConflictHint::new(vec![at(90)])), None] {
+            let mut result = Err(AppendError::Conflict { log_id: at(100), hint: None });
+            acks.add_conflict_hint(term, voter, &mut result);
+            assert_eq!(result, Err(AppendError::Conflict { log_id: at(100), hint }));
+            acks.record(term, voter, AckKind::Append, now, now);
+        }
     }
 }

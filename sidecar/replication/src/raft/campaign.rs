@@ -2,7 +2,8 @@
 //!
 //! openraft starts the next campaign after a fixed timeout, which a slow flush of the vote uses up. Every campaign begins
 //! with a pre-vote. So a replica neither requests nor grants one while it flushes a vote, and for a pause afterwards. The
-//! pause doubles with each term that elects no leader.
+//! pause doubles with each term that elects no leader. A voter waits a round trip longer before it requests one, because
+//! only then can the winner's first append arrive.
 
 use std::time::Duration;
 
@@ -32,8 +33,8 @@ impl CampaignBackoff {
     }
 
     /// Returns whether that election may still succeed.
-    pub(super) fn is_active(&self, first_pause: Duration, now: Instant) -> bool {
-        let pause = first_pause * (1 << self.failed_terms);
+    pub(super) fn is_active(&self, first_pause: Duration, round_trip: Duration, now: Instant) -> bool {
+        let pause = first_pause * (1 << self.failed_terms) + round_trip;
         self.is_flushing || self.undecided.is_some_and(|(_, voted)| now < voted + pause)
     }
 }
@@ -47,9 +48,9 @@ mod tests {
         let (now, first, mut backoff) = (Instant::now(), Duration::from_millis(250), CampaignBackoff::default());
         let mut pauses_after = |term, has_leader| {
             backoff.begin_flush();
-            assert!(backoff.is_active(first, now + 100 * first), "a flush takes as long as it takes");
+            assert!(backoff.is_active(first, Duration::ZERO, now + 100 * first), "a flush takes as long as it takes");
             backoff.record_vote(term, has_leader, now);
-            (0..100).filter(|pauses| backoff.is_active(first, now + first * *pauses)).count()
+            (0..100).filter(|pauses| backoff.is_active(first, Duration::ZERO, now + first * *pauses)).count()
         };
         assert_eq!([1, 1, 2, 3, 4, 5].map(|term| pauses_after(term, false)), [1, 1, 2, 4, 8, 8]);
         assert_eq!([pauses_after(5, true), pauses_after(6, false)], [0, 1]);

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_mutants::{Mutant, is_on};
@@ -105,8 +106,8 @@ impl LogStorage {
     }
 
     /// Returns whether the election in which this replica has last voted may still succeed.
-    pub(crate) fn is_electing(&self, timing: &Timing) -> bool {
-        self.backoff().is_active(timing.election_min(), Instant::now())
+    pub(crate) fn is_electing(&self, timing: &Timing, round_trip: Duration) -> bool {
+        self.backoff().is_active(timing.election_min(), round_trip, Instant::now())
     }
 
     /// Returns the vote on disk. It changes before Raft acts on a new vote.

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_core::NodeId;
@@ -43,6 +44,8 @@ pub(super) enum Error {
     VoteHoldoff,
     #[error("this replica has just voted, and that election may still succeed")]
     Electing,
+    #[error("this replica leads, and is in contact with a quorum")]
+    Leading,
     #[error("the candidate's log is shorter than the log that this replica dropped, so it may lack committed entries")]
     CandidateLogTooShort,
     #[error("raft: {0}")]
@@ -83,7 +86,13 @@ impl RaftEngine {
                 Ok(codec::encode_message(generation, &Encoded(response)))
             }
             Kind::PreVote if self.holdoff.is_active() => Err(Error::VoteHoldoff),
-            Kind::PreVote if self.log.is_electing(&self.timing) => Err(Error::Electing),
+            Kind::PreVote if self.log.is_electing(&self.timing, Duration::ZERO) => Err(Error::Electing),
+            // openraft's leader refuses only within its lease, which it does not have until a round trip after the election.
+            Kind::PreVote
+                if raft.is_leader() && self.measure_silence_ms() > 0 && self.leadership.borrow().has_quorum =>
+            {
+                Err(Error::Leading)
+            }
             Kind::PreVote => {
                 let Encoded(request) = codec::decode_message(generation, &payload)?;
                 self.check_candidate_log(&request)?;

@@ -178,13 +178,13 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let (term, sent) = (request.vote.leader_id.term, Instant::now());
         let response = self.request_vote(Kind::Vote, request, &option).await?;
         if response.vote_granted {
-            self.observer.record_ack(term, AckKind::Vote, sent);
+            self.observer.record_ack(term, AckKind::Vote { last_log_id: response.last_log_id }, sent);
         }
         Ok(response)
     }
 
     async fn pre_vote(&mut self, request: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
-        if self.network.log.is_electing(&self.network.timing) {
+        if self.network.log.is_electing(&self.network.timing, self.network.transport.round_trip()) {
             return Err(unreachable("the last election may still succeed"));
         }
         self.request_vote(Kind::PreVote, request, &option).await

@@ -149,7 +149,8 @@ where
         self.last_response = Instant::now();
 
         let response = codec::decode_message(self.generation, &response.map_err(unreachable)?).map_err(unreachable)?;
-        let Encoded(result) = self.observer.record_free_space(response);
+        let Encoded(mut result) = self.observer.record_free_space(response);
+        self.observer.lease.acks.borrow().add_conflict_hint(term, self.observer.from.node.0, &mut result);
         self.observer.record_result(term, AckKind::Append, sent, &result);
         Ok(result)
     }
