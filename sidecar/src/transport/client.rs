@@ -266,6 +266,11 @@ impl Peers {
         self.known().get(member).is_some_and(|known| known.has_failed)
     }
 
+    /// Returns whether a member has sent anything recently.
+    pub(crate) fn is_alive(&self, member: &MemberName) -> bool {
+        self.route(member).is_some_and(|route| route.is_alive())
+    }
+
     /// Forgets a member's last seen address because another member answers there. The next call resolves its name.
     pub(crate) fn forget_seen_address(&self, member: &MemberName) {
         let mut known = self.known();

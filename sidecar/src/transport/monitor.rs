@@ -121,12 +121,12 @@ impl Monitor {
         }
     }
 
-    /// Waits until nothing has arrived for `limit` and two round trips. Calls `ping` in time for a peer that is only busy
-    /// to answer.
+    /// Waits until nothing has arrived for `limit` and two round trips. Calls `ping` in time for a peer that is only busy,
+    /// or has just become distant, to answer.
     pub(super) async fn silence(&self, limit: Duration, ping: impl Fn()) {
         let mut since = Instant::now();
         loop {
-            sleep_until(since + limit * 3 / 5).await;
+            sleep_until(since + limit * 2 / 5).await;
             if self.last_read() <= Some(since) {
                 ping();
                 // A new connection learns its round trip meanwhile.

@@ -44,12 +44,17 @@ const NAMED: &[(&str, &str)] = &[
     ("leader-killed-rtt-500ms", "zones:500+wait:3+kill:leader"),
     ("leader-killed-flush-200ms", "flush:members:200+wait:3+kill:leader"),
     ("leader-killed-flush-1s", "flush:members:1000+wait:3+kill:leader"),
+    (
+        "leader-killed-follower-lags",
+        "write:2000:1+wait:9+zones:300+wait:3+loss:follower:members:100+wait:0.5+kill:leader+loss:follower:members:0",
+    ),
     ("pod-dies-leader-rtt-250ms", "rtt:leader:all:250+wait:2+freeze+kill:pod"),
     ("pod-dies-rtt-500ms", "zones:500+wait:2+freeze+kill:pod"),
     ("pod-dies-flush-1s", "flush:members:1000+wait:2+freeze+kill:pod"),
     // Connections and DNS
     ("reset-dns-1200ms", "dns:1200+reset:pods"),
     ("reset-dns-dead", "dns:dead+reset:pods"),
+    ("reset-pods-rtt-1s", "rtt:pods:members:1000+wait:3+reset:pods"),
     ("pod-connections-dropped", "forget:pod"),
     // Bulk
     ("1mb-value-10mbit", "rtt:members:members:2+mbit:10+wait:2+write:1:1000"),

@@ -7,7 +7,8 @@
 //! arrives, from the time of sending. So does that of a [hedged](super::hedges) one.
 //!
 //! A member that has left a keep-alive unanswered gets the next only once it has answered an empty one. A sidecar that
-//! hears no confirmations promises nothing, so its keep-alives would only keep its claims from passing on.
+//! hears no confirmations promises nothing, so its keep-alives would only keep its claims from passing on. While the
+//! sessions are guaranteed, that applies only to a silent member: on slow links, the empty one would use up their time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -151,7 +152,7 @@ impl Sessions {
             return (response, None);
         }
 
-        if batch.member != self.parts.own {
+        if batch.member != self.parts.own && (!self.parts.peers.is_alive(&batch.member) || self.has_lapsed_session()) {
             self.lock().unanswered.insert(batch.member.clone());
         }
         (KeepAliveResponse { batch, sent_ms, results: None }, Some(exchange))
@@ -175,6 +176,11 @@ impl Sessions {
             _ => self.keep_alive_remotely(&batch, timeout).await,
         };
         KeepAliveResponse { batch, sent_ms, results }
+    }
+
+    fn has_lapsed_session(&self) -> bool {
+        let now_ms = self.parts.env.clock.monotonic_ms();
+        self.lock().sessions.values().any(|slot| slot.status.borrow().valid_until_ms <= now_ms)
     }
 
     /// Returns the acks for the releases that this sidecar knows of.
@@ -247,7 +253,9 @@ impl Sessions {
                 Some(response.sessions)
             }
             Ok(_) | Err(CallError::Unanswered(_)) => {
-                self.lock().unanswered.insert(member.clone());
+                if self.has_lapsed_session() {
+                    self.lock().unanswered.insert(member.clone());
+                }
                 None
             }
             Err(CallError::NeverSent(_)) => None,
@@ -298,6 +306,9 @@ impl Sessions {
     /// Applies what a leader has decided. The schedule has moved on without this response.
     fn handle_late_response(&self, KeepAliveResponse { batch, sent_ms, results }: KeepAliveResponse) {
         for ((partition, id), result) in batch.sessions.iter().zip(results.unwrap_or_default()) {
+            if matches!(result, KeepAliveResult::Alive(_)) && !self.parts.partitions.knows_leader(partition) {
+                self.parts.cluster_view.record_leader_hint(partition, &batch.member);
+            }
             if !matches!(result, KeepAliveResult::NotLeader(_)) {
                 self.apply_result(partition, *id, sent_ms, &result);
             }
