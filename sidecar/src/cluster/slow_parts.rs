@@ -15,18 +15,23 @@ use tokio::time::{Instant, sleep_until};
 use crate::cluster::context::ClusterContext;
 use crate::transport::client::to_wire;
 
-/// No multiple of the 100 ms in which Linux enforces a CPU limit, or the timer would fire whenever the quota is fresh.
-const MEASURE_INTERVAL: Duration = Duration::from_millis(530);
+/// The timers of one measurement. A single one would fall into step with some period of throttling, and fire whenever the
+/// process runs. The first is no multiple of the 100 ms in which Linux enforces a CPU limit.
+const MEASURE_TIMERS: [Duration; 2] = [Duration::from_millis(130), Duration::from_millis(400)];
 /// A partition is stalled when writes have waited this long without a commit. Flushes of a second commit sooner.
 const STALL: Duration = Duration::from_secs(4);
 
 /// Keeps the diagnosis of a member current, and logs its changes.
 pub(super) async fn watch(context: ClusterContext) {
     loop {
-        let due = Instant::now() + MEASURE_INTERVAL;
-        sleep_until(due).await;
+        let mut timer_lag = Duration::ZERO;
+        for timer in MEASURE_TIMERS {
+            let due = Instant::now() + timer;
+            sleep_until(due).await;
+            timer_lag = timer_lag.max(due.elapsed());
+        }
 
-        let own = measure(&context, due.elapsed());
+        let own = measure(&context, timer_lag);
         let mut reports = context.peer_monitor().exchange_delays(own.clone());
         reports.insert(context.name().clone(), own);
 
