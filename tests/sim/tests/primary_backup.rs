@@ -7,13 +7,13 @@
 //!
 //! The first steps are explored exhaustively. Deeper states are reached by random walks with fixed seeds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use bytes::Bytes;
 use coterie_core::Run;
 use coterie_core::primary_backup::{
-    Append, AppendResponse, ChangeRequest, Configuration, OutgoingMessage, Replica, Timing,
+    Append, AppendResponse, ChangeRequest, Configuration, LogPosition, OutgoingMessage, Replica, Timing,
 };
 use coterie_env::Random as _;
 use coterie_env::mem::SeededRandom;
@@ -45,6 +45,8 @@ struct Bounds {
     moves: u8,
     /// [`Timing::ahead_ms`].
     ahead_ms: u64,
+    /// Whether heartbeats overtake appends, and the management group's confirmations arrive at any later time.
+    has_slow_links: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -68,12 +70,23 @@ struct Process {
     seen: Option<(Configuration, BTreeSet<Run>)>,
     /// Whether the registry has replaced it with another process.
     is_replaced: bool,
+    /// A confirmation in flight from the management group: the time of its request, and the last entry before it.
+    confirmation: Option<(u64, LogPosition)>,
 }
 
 impl Process {
     fn new(run: Run, ahead_ms: u64) -> Self {
         let replica = Some(Replica::new(run, Timing { ahead_ms, ..TIMING }, 1));
-        Self { run, generation: 0, replica, applied: Vec::new(), has_ended: false, seen: None, is_replaced: false }
+        Self {
+            run,
+            generation: 0,
+            replica,
+            applied: Vec::new(),
+            has_ended: false,
+            seen: None,
+            is_replaced: false,
+            confirmation: None,
+        }
     }
 
     /// Applies ready entries, as a sidecar does after each step.
@@ -106,8 +119,8 @@ struct World {
     sent: Vec<(usize, usize, u64, Message)>,
     /// Unacknowledged writes: process, log index, value.
     written: Vec<(usize, u64, u8)>,
-    /// Acknowledged writes: generation, value.
-    acknowledged: BTreeSet<(u64, u8)>,
+    /// Acknowledged writes: generation and value, and the time.
+    acknowledged: BTreeMap<(u64, u8), u64>,
     writes: u8,
     crashes: u8,
     moves: u8,
@@ -118,6 +131,9 @@ struct World {
 enum Action {
     Write(usize),
     Send(usize, usize),
+    Heartbeat(usize, usize),
+    /// The management group confirms the process, or that confirmation arrives.
+    Confirm(usize),
     Deliver(usize),
     Lose(usize),
     Ask(usize),
@@ -150,7 +166,7 @@ impl World {
             asked: Vec::new(),
             sent: Vec::new(),
             written: Vec::new(),
-            acknowledged: BTreeSet::new(),
+            acknowledged: BTreeMap::new(),
             writes: 0,
             crashes: 0,
             moves: 0,
@@ -224,7 +240,7 @@ impl World {
             let process = &self.processes[index];
             match process.committed_entries().get(position as usize - 1) {
                 Some(found) if *found == Some(value) => {
-                    self.acknowledged.insert((process.generation, value));
+                    self.acknowledged.insert((process.generation, value), self.now_ms);
                 }
                 Some(_) => {}
                 None if process.replica.is_none() => {}
@@ -265,7 +281,13 @@ impl Model for Bounds {
             if world.sent.len() < self.messages {
                 let others = 0..world.processes.len();
                 let others = others.filter(|to| *to != index && world.processes[*to].replica.is_some());
-                actions.extend(others.map(|to| Action::Send(index, to)));
+                actions.extend(others.clone().map(|to| Action::Send(index, to)));
+                if self.has_slow_links && replica.is_established_primary() {
+                    actions.extend(others.map(|to| Action::Heartbeat(index, to)));
+                }
+            }
+            if self.has_slow_links && replica.is_alone() {
+                actions.push(Action::Confirm(index));
             }
         }
         if self.moves > 0 {
@@ -301,7 +323,7 @@ impl Model for Bounds {
                 world.now_ms += 1;
                 for process in &mut world.processes {
                     let Some(replica) = &mut process.replica else { continue };
-                    if !process.is_replaced {
+                    if !process.is_replaced && !self.has_slow_links {
                         replica.renew_registry_lease(now_ms + 1);
                     }
                     replica.tick(now_ms + 1);
@@ -319,6 +341,22 @@ impl Model for Bounds {
                 let next = world.processes[from].replica.as_mut()?.next_message(run, usize::MAX, now_ms)?;
                 let OutgoingMessage::Append(append) = next else { panic!("the model never compacts its log") };
                 world.sent.push((from, to, world.processes[from].generation, Message::Append(append)));
+            }
+            Action::Heartbeat(from, to) => {
+                let heartbeat = world.processes[from].replica.as_ref()?.unordered_heartbeat(now_ms)?;
+                world.sent.push((from, to, world.processes[from].generation, Message::Append(heartbeat)));
+            }
+            Action::Confirm(index) => {
+                let process = &mut world.processes[index];
+                let replica = process.replica.as_mut()?;
+                match process.confirmation.take() {
+                    Some((requested_ms, last)) => {
+                        replica.renew_registry_lease(requested_ms);
+                        replica.confirm_entries(last);
+                        replica.tick(now_ms);
+                    }
+                    None => process.confirmation = (!process.is_replaced).then(|| (now_ms, replica.last())),
+                }
             }
             Action::Deliver(at) => {
                 let (from, to, generation, message) = world.sent.remove(at);
@@ -419,8 +457,15 @@ impl Model for Bounds {
             Property::always("a replica that serves reads has every acknowledged write", |_, world: &World| {
                 world.reading().all(|process| {
                     let mut acknowledged =
-                        world.acknowledged.iter().filter(|(generation, _)| *generation == process.generation);
+                        world.acknowledged.keys().filter(|(generation, _)| *generation == process.generation);
                     acknowledged.all(|(_, value)| process.applied.contains(&Some(*value)))
+                })
+            }),
+            Property::always("a confirmed replica has every write from before its confirmation", |_, world: &World| {
+                world.live().all(|(index, replica)| {
+                    let Process { generation: own, applied, .. } = &world.processes[index];
+                    let mut earlier = world.acknowledged.iter().filter(|(_, ms)| Some(**ms) < replica.confirmed_ms());
+                    earlier.all(|((generation, value), _)| generation < own || applied.contains(&Some(*value)))
                 })
             }),
             Property::always("at most one replica serves reads", |_, world: &World| world.reading().count() <= 1),
@@ -442,11 +487,29 @@ impl Model for Bounds {
 /// A state that the model must reach, or it proves nothing.
 const REACHED: &str = "a write is acknowledged after another replica took over";
 
-const BOUNDS: Bounds = Bounds { writes: 2, crashes: 2, version: 4, until_ms: 3, messages: 2, moves: 0, ahead_ms: 0 };
-const BOUNDS_OF_WALKS: Bounds =
-    Bounds { writes: 5, crashes: 3, version: 9, until_ms: 6, messages: 3, moves: 0, ahead_ms: 0 };
+const BOUNDS: Bounds = Bounds {
+    writes: 2,
+    crashes: 2,
+    version: 4,
+    until_ms: 3,
+    messages: 2,
+    moves: 0,
+    ahead_ms: 0,
+    has_slow_links: false,
+};
+const BOUNDS_OF_WALKS: Bounds = Bounds {
+    writes: 5,
+    crashes: 3,
+    version: 9,
+    until_ms: 6,
+    messages: 3,
+    moves: 0,
+    ahead_ms: 0,
+    has_slow_links: false,
+};
 /// The bounds while the partition moves.
 const BOUNDS_OF_MOVES: Bounds = Bounds { version: 16, crashes: 1, moves: 4, ..BOUNDS_OF_WALKS };
+const BOUNDS_OF_SLOW_LINKS: Bounds = Bounds { has_slow_links: true, until_ms: 12, ..BOUNDS_OF_WALKS };
 /// The bounds for asynchronous replication.
 const BOUNDS_AHEAD: Bounds = Bounds { ahead_ms: 2, ..BOUNDS_OF_WALKS };
 const BOUNDS_AHEAD_OF_MOVES: Bounds = Bounds { ahead_ms: 2, ..BOUNDS_OF_MOVES };
@@ -535,7 +598,7 @@ fn acknowledged_writes_survive_and_every_rule_is_needed() {
     let wrong = checker.discoveries().into_iter().map(|(name, path)| (name, path.into_actions()));
     assert_eq!(wrong.filter(|(name, _)| *name != REACHED).collect::<Vec<_>>(), []);
 
-    for bounds in [BOUNDS_OF_WALKS, BOUNDS_OF_MOVES, BOUNDS_AHEAD, BOUNDS_AHEAD_OF_MOVES] {
+    for bounds in [BOUNDS_OF_WALKS, BOUNDS_OF_SLOW_LINKS, BOUNDS_OF_MOVES, BOUNDS_AHEAD, BOUNDS_AHEAD_OF_MOVES] {
         let started = std::time::Instant::now();
         let reached =
             random_walks(&bounds, &[]).unwrap_or_else(|(property, steps)| panic!("violated `{property}`: {steps:?}"));
