@@ -116,7 +116,8 @@ impl Bounds {
             election_ms: election,
             expiry_ms: timeouts * (SESSION_MS + SLACK_MS) + outage + handover + confirmation + write,
             formation_ms: 2 * (lookup + reconnect + election) + FORMATION_COMMITS * (pod_exchange + commit),
-            large_value_ms: transfer(LARGE_VALUE) + commit + write + handover + SLACK_MS,
+            // The value is the first of its map, which the pod looks up and then records in the management group.
+            large_value_ms: confirmation + write + transfer(LARGE_VALUE) + commit + write + handover + SLACK_MS,
             catch_up_ms: reconnect + transfer(BACKLOG) + write,
             terms: moves + if may_elect { CAMPAIGNS } else { 0 },
             keeps_sessions: unheard == 0 || renewal + unheard < SESSION_MS,
