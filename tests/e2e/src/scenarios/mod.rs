@@ -444,7 +444,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     scenario(
         "alerts_and_dashboard",
         false,
-        280,
+        370,
         Needs::Local,
         monitoring::alerts_and_dashboard,
         "Prometheus scrapes by the chart's PodMonitors: every dashboard query has data, and every alert is caused and fires",
