@@ -397,7 +397,6 @@ impl Proposer {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 mod tests {
     use coterie_core::command::Reply;
 
