@@ -49,6 +49,9 @@ struct Options {
     /// The pods of `churn`.
     #[arg(long, default_value_t = 100_000)]
     churn: usize,
+    /// The faults of `processes` and `large`. A lost session fails the command.
+    #[arg(long, value_delimiter = ',', default_value = "crash,silence,rollout")]
+    faults: Vec<Fault>,
     /// The duration of each measurement at rest.
     #[arg(long, default_value_t = 20)]
     seconds: u64,
@@ -67,6 +70,16 @@ enum Part {
     UnusedNames,
     /// The voters' memory after many pods have come and gone. Half of them crash.
     Churn,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Fault {
+    /// Kills the Raft leader.
+    Crash,
+    /// Freezes the Raft leader, as a failed node would.
+    Silence,
+    /// Restarts each voter in turn.
+    Rollout,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -115,7 +128,9 @@ async fn processes(options: &Options) -> Result<()> {
         let cost = started.usage_since(&fleet)?.beyond(&idle, options.replaced);
         println!("| {pods} | replacing one pod | {cost} |");
     }
-    failover(&fleet).await?;
+    for fault in &options.faults {
+        inject(&fleet, *fault).await?;
+    }
 
     fleet.create_maps(options.names.saturating_sub(1), false).await?;
     let idle = at_rest(&fleet, options).await?.of_a_client();
@@ -134,15 +149,16 @@ async fn large(options: &Options) -> Result<()> {
     println!("| {pods} | an idle client | {:.3} kB/s |", idle.clients_kb_per_second() / pods as f64);
     println!("| {pods} | the busiest voter, for each idle client | {} |", idle.of_the_busiest_voter(&alone, pods));
     let peak_mib = usage::voters_peak_mib(&fleet)?;
-    failover(&fleet).await?;
+    for fault in &options.faults {
+        inject(&fleet, *fault).await?;
+    }
     let peak_mib = usage::voters_peak_mib(&fleet)?.max(peak_mib);
     println!("| {pods} | a voter's highest memory | {peak_mib:.0} MiB |");
     ensure!(peak_mib < options.memory_limit_mib, "a voter has exceeded {} MiB", options.memory_limit_mib);
     Ok(())
 }
 
-/// Kills the Raft leader, then freezes the next one as a failed node would, and then restarts each voter as a rollout does.
-async fn failover(fleet: &Fleet) -> Result<()> {
+async fn inject(fleet: &Fleet, fault: Fault) -> Result<()> {
     let session_timeout = Duration::from_millis(fleet.session_timeout_ms);
     let crash = async {
         let (leader, _) = fleet.raft_leader().await?;
@@ -150,8 +166,6 @@ async fn failover(fleet: &Fleet) -> Result<()> {
         pass(2 * session_timeout).await;
         fleet.restart_voter(leader).await
     };
-    report_losses(fleet, "kill -9 of the Raft leader, and its return", crash).await?;
-
     let silence = async {
         let (leader, _) = fleet.raft_leader().await?;
         fleet.cluster.pause(leader)?;
@@ -159,8 +173,6 @@ async fn failover(fleet: &Fleet) -> Result<()> {
         fleet.cluster.kill(leader)?;
         fleet.restart_voter(leader).await
     };
-    report_losses(fleet, "the Raft leader goes silent, and returns", silence).await?;
-
     let rollout = async {
         for voter in 0..pods::VOTERS {
             fleet.cluster.stop(voter).await?;
@@ -168,7 +180,12 @@ async fn failover(fleet: &Fleet) -> Result<()> {
         }
         Ok(())
     };
-    report_losses(fleet, "a rolling restart of the voters", rollout).await
+
+    match fault {
+        Fault::Crash => report_losses(fleet, "kill -9 of the Raft leader, and its return", crash).await,
+        Fault::Silence => report_losses(fleet, "the Raft leader goes silent, and returns", silence).await,
+        Fault::Rollout => report_losses(fleet, "a rolling restart of the voters", rollout).await,
+    }
 }
 
 async fn report_losses(fleet: &Fleet, what: &str, fault: impl Future<Output = Result<()>>) -> Result<()> {
@@ -184,6 +201,7 @@ async fn report_losses(fleet: &Fleet, what: &str, fault: impl Future<Output = Re
         "| {} | {what} | {lost} sessions lost, {suspended} suspended, {terms} changes of the group's leader, {raft_terms} Raft terms |",
         fleet.len(),
     );
+    ensure!(lost == 0, "healthy pods have lost {lost} sessions");
     Ok(())
 }
 
