@@ -91,8 +91,8 @@ impl Probes {
 /// sooner would leave a whole fleet to connect at once. Registered clients may be gone, so the wait is bounded.
 fn awaits_fleet(connected: usize, clients: usize, waited_ms: u64) -> bool {
     let period_ms = (clients as u64 * limits::SPREAD_MS_PER_CLIENT).min(limits::SPREAD_MS_MAX);
-    // A client needs a period to learn of the member, and another to reach its slot.
-    let wait_ms = period_ms * u64::from(limits::IDLE_RECONNECT_PERIODS + 2);
+    // A client needs a period each to learn of the member, to reach its slot and to let a failover pass.
+    let wait_ms = period_ms * u64::from(limits::IDLE_RECONNECT_PERIODS + 3);
     clients >= limits::FLEET_CLIENTS_MIN && connected < clients - clients / 10 && waited_ms < wait_ms
 }
 
@@ -103,9 +103,9 @@ mod tests {
     #[test]
     fn a_member_waits_for_most_of_a_fleet_but_not_for_clients_that_are_gone() {
         let clients = 10_000;
-        assert!(awaits_fleet(8_999, clients, 47_999));
+        assert!(awaits_fleet(8_999, clients, 55_999));
         assert!(!awaits_fleet(9_000, clients, 0));
-        assert!(!awaits_fleet(0, clients, 48_000));
+        assert!(!awaits_fleet(0, clients, 56_000));
         assert!(!awaits_fleet(0, limits::FLEET_CLIENTS_MIN - 1, 0));
     }
 }

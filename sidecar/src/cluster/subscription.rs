@@ -42,12 +42,15 @@ pub(super) async fn run(context: ClusterContext) {
         informed: Instant::now(),
         roles: None,
     };
-    // Sidecars start with different members, which spreads the load.
-    let mut turn = context.run() as u16 as usize;
+    // Sidecars start with different members, which spreads the load. Half of them go backwards, or a rollout would gather all on one.
+    let (mut turn, is_backwards) = (context.run() as u16 as usize, context.run() & (1 << 16) != 0);
     while !context.is_refused() {
         let mut members = context.peers().members();
         if members.iter().any(|member| context.is_up(member)) && subscription.is_polling {
             members.retain(|member| context.is_up(member));
+        }
+        if is_backwards {
+            members.reverse();
         }
         turn += 1;
         if let Some(member) = members.get(turn % members.len().max(1))

@@ -76,6 +76,8 @@ pub struct ClusterView {
     leaders: Arc<watch::Sender<BTreeMap<PartitionId, PartitionLeader>>>,
     successions: Arc<Mutex<BTreeMap<PartitionId, Succession>>>,
     reported_down: Arc<Mutex<BTreeSet<MemberName>>>,
+    /// For each member, the partitions in which it was named as leader after its connection ended.
+    disconnected: Arc<Mutex<BTreeMap<MemberName, BTreeSet<PartitionId>>>>,
 }
 
 impl ClusterView {
@@ -139,6 +141,7 @@ impl ClusterView {
 
     /// Records a partition's leader, unless a later term is known.
     pub fn record_leader(&self, partition: &PartitionId, leading: PartitionLeader) {
+        self.record_named(partition, &leading.member);
         self.leaders.send_if_modified(|leaders| {
             let present = leaders.get(partition);
             let is_changed = present.is_none_or(|present| leading.term >= present.term && leading != *present);
@@ -181,6 +184,7 @@ impl ClusterView {
         if self.is_just_deposed(partition, member) {
             return;
         }
+        self.record_named(partition, member);
         self.leaders.send_if_modified(|leaders| {
             let term = leaders.get(partition).map_or(0, |present| present.term);
             let leading = PartitionLeader { member: member.clone(), term };
@@ -264,18 +268,52 @@ impl ClusterView {
         self.reported_down.lock().expect("no panic while the lock is held")
     }
 
+    /// Notes that a client sidecar of a fleet has lost its connection to a member. The member may have restarted, and a call
+    /// would then wait behind the handshakes of the whole fleet. So it is called only once another member names it as leader.
+    pub(crate) fn record_disconnected(&self, member: &MemberName) {
+        self.disconnected().insert(member.clone(), BTreeSet::new());
+    }
+
+    fn record_named(&self, partition: &PartitionId, leader: &MemberName) {
+        if let Some(named) = self.disconnected().get_mut(leader) {
+            named.insert(partition.clone());
+        }
+    }
+
+    pub(crate) fn record_connected(&self, member: &MemberName) {
+        self.disconnected().remove(member);
+    }
+
+    fn disconnected(&self) -> MutexGuard<'_, BTreeMap<MemberName, BTreeSet<PartitionId>>> {
+        self.disconnected.lock().expect("no panic while the lock is held")
+    }
+
     /// Returns the members that host a replica of a partition and are worth a try, or none if it is unknown.
     pub fn replicas(&self, partition: &PartitionId) -> Vec<MemberName> {
         self.replicas_and_avoided(partition).0
     }
 
-    /// Sets apart the replicas that are reported as down. A reporter that misses half of them may be cut off itself.
-    fn replicas_and_avoided(&self, partition: &PartitionId) -> (Vec<MemberName>, Vec<MemberName>) {
+    /// Sets apart the replicas that are reported as down or are disconnected, as far as a majority remains. Only a majority
+    /// is sure to know the leader, and a reporter that misses half of the replicas may be cut off itself.
+    fn replicas_and_avoided(&self, id: &PartitionId) -> (Vec<MemberName>, Vec<MemberName>) {
         let Some(view) = self.view.borrow().clone() else { return Default::default() };
-        let Some((_, partition)) = view.registry.partition(partition) else { return Default::default() };
+        let Some((_, partition)) = view.registry.partition(id) else { return Default::default() };
         let all = partition.replicas.iter().map(|(member, _)| member.clone());
-        let (up, down): (Vec<_>, Vec<_>) = all.clone().partition(|member| !self.reported_down().contains(member));
-        if up.len() > down.len() { (up, down) } else { (all.collect(), Vec::new()) }
+        let majority = |is_tried: &dyn Fn(&MemberName) -> bool| {
+            let (tried, avoided): (Vec<_>, Vec<_>) = all.clone().partition(is_tried);
+            (tried.len() > avoided.len()).then_some((tried, avoided))
+        };
+
+        let is_up = |member: &MemberName| !self.reported_down().contains(member);
+        let may_dial = |member: &MemberName| self.disconnected().get(member).is_none_or(|named| named.contains(id));
+        majority(&|member| is_up(member) && may_dial(member))
+            .or_else(|| majority(&is_up))
+            .unwrap_or_else(|| (all.collect(), Vec::new()))
+    }
+
+    fn avoids(&self, partition: &PartitionId, member: &MemberName) -> bool {
+        let is_suspect = self.reported_down().contains(member) || self.disconnected().contains_key(member);
+        is_suspect && self.replicas_and_avoided(partition).1.contains(member)
     }
 
     /// Picks the member for this attempt: the known leader on even rounds, otherwise the replicas in turn. Without
@@ -283,7 +321,7 @@ impl ClusterView {
     pub fn candidate(&self, partition: &PartitionId, own: &MemberName, round: usize) -> MemberName {
         if round.is_multiple_of(2)
             && let Some(leading) = self.leader(partition)
-            && (self.reported_down().is_empty() || !self.replicas_and_avoided(partition).1.contains(&leading.member))
+            && !self.avoids(partition, &leading.member)
         {
             return leading.member;
         }
@@ -313,13 +351,37 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_member_that_is_reported_as_down_is_avoided_unless_the_reporter_is_in_the_minority() {
+    /// Returns a view with one partition on `a`, `b` and `c` whose leader is `b`, and that partition.
+    fn three_replicas() -> (ClusterView, PartitionId) {
         let (cluster_view, partition, _) = in_memory();
         let mut view = RegistryView { revision: Revision(6), ..(*cluster_view.view().expect("it is set")).clone() };
         let group = view.registry.partition_groups.get_mut(&partition.group).expect("it is set");
         group.partitions[0].replicas.push(("c".into(), NodeId(3)));
         cluster_view.update(view);
+        (cluster_view, partition)
+    }
+
+    #[test]
+    fn a_disconnected_member_is_avoided_unless_it_is_named_as_leader_or_needed_for_a_majority() {
+        let (cluster_view, partition) = three_replicas();
+        let tried = || [0, 1, 3, 5].map(|round| cluster_view.candidate(&partition, &"own".into(), round).0);
+        cluster_view.record_disconnected(&"b".into());
+        assert_eq!(tried(), ["a", "a", "c", "a"]);
+        assert!(cluster_view.leader(&partition).is_some(), "the status reports no lost quorum");
+
+        cluster_view.record_disconnected(&"c".into());
+        assert_eq!(tried(), ["b", "a", "b", "c"]);
+
+        cluster_view.record_leader_hint(&partition, &"b".into());
+        assert_eq!(tried(), ["b", "a", "b", "a"]);
+
+        cluster_view.record_connected(&"c".into());
+        assert_eq!(tried(), ["b", "a", "b", "c"]);
+    }
+
+    #[test]
+    fn a_member_that_is_reported_as_down_is_avoided_unless_the_reporter_is_in_the_minority() {
+        let (cluster_view, partition) = three_replicas();
 
         let tried = |down: &[&str]| {
             cluster_view.set_reported_down(down.iter().map(|member| (*member).into()).collect());

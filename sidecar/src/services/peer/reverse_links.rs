@@ -24,6 +24,7 @@ use crate::services::peer::Service;
 use crate::transport::connection::Caller;
 use crate::transport::link::server::LinkServer;
 use crate::transport::reverse_links::ReverseLinks;
+use crate::transport::spread::Spread;
 
 /// Keeps a reverse link open to every reachable member.
 pub(crate) async fn run(service: Service, open_links: ReverseLinks) {
@@ -50,10 +51,7 @@ async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberN
     let (context, mut pause_ms) = (&service.context, limits::BACKOFF_MS_MAX);
     let spread = context.peers().spread();
     if !is_first {
-        // All client sidecars learn together that a member is back. Those with a receiver go first.
-        let idle = spread.slot_within(spread.period() * limits::IDLE_RECONNECT_PERIODS, Duration::ZERO);
-        tokio::time::sleep(spread.slot_after(Duration::ZERO)).await;
-        let _ = tokio::time::timeout(idle, open_links.receivers().wait_for(|receivers| *receivers > 0)).await;
+        wait_to_reconnect(spread, open_links, spread.slot_after(Duration::ZERO)).await;
     }
 
     while context.peers().client(&member).is_ok() && context.is_up(&member) {
@@ -65,9 +63,20 @@ async fn keep_open(service: &Service, open_links: &ReverseLinks, member: MemberN
                 (pause_ms * 2).min(limits::RECONNECT_BACKOFF_MS_MAX)
             }
         };
-        tokio::time::sleep(spread.slot_after_election(Duration::from_millis(pause_ms))).await;
+        // A member that restarts quickly is never reported as down.
+        wait_to_reconnect(spread, open_links, spread.slot_after_election(Duration::from_millis(pause_ms))).await;
     }
     member
+}
+
+/// Spreads the handshakes of a fleet. A sidecar with a receiver waits only for its `slot`, and the others for some periods more.
+async fn wait_to_reconnect(spread: &Spread, open_links: &ReverseLinks, slot: Duration) {
+    // A fleet first moves its sessions and watches to the other members.
+    let failover = if spread.is_fleet() { spread.period() } else { Duration::ZERO };
+    let idle = spread.slot_within(spread.period() * limits::IDLE_RECONNECT_PERIODS, failover);
+
+    tokio::time::sleep(slot).await;
+    let _ = tokio::time::timeout(idle, open_links.receivers().wait_for(|receivers| *receivers > 0)).await;
 }
 
 async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName) -> Result<(), String> {
@@ -94,14 +103,20 @@ async fn serve(service: &Service, open_links: &ReverseLinks, member: &MemberName
         }
         Err(status) => return Err(status.message().to_owned()),
     };
+    context.cluster_view().record_connected(member);
 
     let (mut serving, mut receivers) = (std::pin::pin!(link.run(calls)), open_links.receivers());
     loop {
         let has_receivers = *receivers.borrow_and_update() > 0;
         let _listening = has_receivers.then(|| context.peers().listen_to(member));
         tokio::select! {
-            () = &mut serving => return Ok(()),
+            () = &mut serving => break,
             _ = receivers.changed() => {}
         }
     }
+
+    if context.peers().spread().is_fleet() {
+        context.cluster_view().record_disconnected(member);
+    }
+    Ok(())
 }

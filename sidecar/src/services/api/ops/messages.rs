@@ -114,16 +114,18 @@ impl Ops {
             }
             let address = ReceiverAddress { partition, group, member: MemberId(member), connection };
             let receiving = self.backend().messages.receive(address)?;
+
+            // Counting the receiver makes a closed reverse link reopen sooner.
+            let counted = self.backend().reverse_links.as_ref().map(|links| links.count_receiver());
             if let Some(reverse_links) = &self.backend().reverse_links {
                 // Wait only briefly: senders on this sidecar need no reverse link.
                 let left = caller.deadline.remaining(&self.backend().env);
                 reverse_links.wait_until_open((left / 2).min(Duration::from_millis(PEER_CONNECT_MS_MAX))).await;
             }
-            Ok((receiving, permit))
+            Ok((receiving, counted, permit))
         });
-        let (receiving, permit) = receiving.await?;
+        let (receiving, counted, permit) = receiving.await?;
         let wrap = |kind| v1::ReceiveResponse { kind: Some(kind) };
-        let counted = self.backend().reverse_links.as_ref().map(|links| links.count_receiver());
         let messages = futures_util::stream::unfold(
             (receiving, counted),
             move |(mut receiving, counted): (MessageStream, _)| async move {
