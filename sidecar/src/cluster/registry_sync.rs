@@ -177,10 +177,10 @@ pub(super) async fn apply(
     if is_awaiting_voters {
         return voters::refresh(context, &registry).await;
     }
-    if has_replica && !voters::is_elsewhere(context, &registry) {
+    let cluster_id = identity_check::cluster_id(&answer.cluster_id).ok_or("no cluster id")?;
+    if has_replica && !voters::is_elsewhere(context, &registry) && !tenancy::needs_rules_of_peer(context, cluster_id) {
         return Ok(());
     }
-    let cluster_id = identity_check::cluster_id(&answer.cluster_id).ok_or("no cluster id")?;
     // A volume stores nothing about an in-memory cluster.
     if answer.reign.is_none() {
         if !replacement::confirm_or_adopt_identity(context, Some(cluster_id)).await? {

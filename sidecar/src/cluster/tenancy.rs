@@ -75,6 +75,13 @@ pub(super) fn extend(context: &ClusterContext, until_ms: u64) {
     }
 }
 
+/// Returns whether a voter takes the registry from a peer of the cluster `cluster_id`, as other members do. If only its replica
+/// of the management group is stuck, it keeps leading other partitions, and would soon refuse all their clients.
+pub(super) fn needs_rules_of_peer(context: &ClusterContext, cluster_id: u128) -> bool {
+    context.management_replica().is_some_and(|replica| replica.silent_ms() > RULES_AGE_MS_MAX / 2)
+        && context.cluster_view().view().is_ok_and(|view| view.cluster_id == cluster_id && view.registry.has_rules())
+}
+
 /// Returns how much longer this member may follow its rules without news.
 pub(super) fn remaining_ms(context: &ClusterContext) -> u64 {
     let now_ms = context.env().clock.monotonic_ms();

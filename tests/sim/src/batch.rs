@@ -53,7 +53,7 @@ const CLIENT_REGRESSION_SEEDS_IN_MEMORY: &[u64] = &[1, 2, 4];
 const TENANTS: &str = "--tenants";
 const TENANTS_ONE_OF: u64 = 3;
 /// The seeds for `--tenants` that every batch runs.
-const TENANT_REGRESSION_SEEDS: [u64; 1] = [2];
+const TENANT_REGRESSION_SEEDS: [u64; 2] = [2, 63072];
 /// The flag that selects the slow scenario.
 const SLOW: &str = "--slow";
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
