@@ -24,7 +24,8 @@ fn the_same_seed_gives_the_same_chaos() {
 
 #[test]
 fn rights_that_change_under_faults_break_no_guarantee_and_the_run_repeats() {
-    let trace = repeated(&["1", "--tenants"]);
+    // This seed withdraws the rights of the lock's holder for longer than a session timeout.
+    let trace = repeated(&["2", "--tenants"]);
     let has = |trace: &str, host, what| trace.lines().any(|line| line.contains(host) && line.contains(what));
     let (under_faults, healed) = trace.split_once("HEALED").expect("the faults end");
     for host in ["client-1", "client-2"] {
