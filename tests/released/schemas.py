@@ -12,7 +12,9 @@ LOWER_BOUNDS = ("minimum", "minLength", "minItems", "minProperties")
 
 def differences(released: Schema, present: Schema, path: str, direction: Direction) -> Iterator[str]:
     """Yields each change that can break a user who writes (`input`) or reads (`output`) such values."""
-    if "type" in released and present.get("type") != released["type"]:
+    types = present.get("type")
+    is_widened = direction == "input" and isinstance(types, list) and released.get("type") in types
+    if "type" in released and types != released["type"] and not is_widened:
         yield f"{path}: type changed"
     if "enum" in present:
         yield from (f"{path}: value {v} is gone" for v in released.get("enum", []) if v not in present["enum"])

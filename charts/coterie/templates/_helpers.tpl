@@ -18,28 +18,43 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/component: operator
 {{- end -}}
 
+{{/* A version as the value of a label. Flux appends `+DIGEST` to the version of a chart. */}}
+{{- define "coterie.labelValue" -}}
+{{- replace "+" "_" . | trunc 63 | trimAll "-_." | quote -}}
+{{- end -}}
+
 {{- define "coterie.labels" -}}
 {{ include "coterie.selector" . }}
 app.kubernetes.io/part-of: coterie
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "coterie.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+helm.sh/chart: {{ include "coterie.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
 {{- end -}}
 
 {{- define "coterie.serviceAccount" -}}
 {{- default (include "coterie.fullname" .) .Values.serviceAccount.name -}}
 {{- end -}}
 
+{{/* An image tag as text. `--set` reads digits as an exact integer. A number from YAML has lost its spelling: 0123456 is 42798. */}}
+{{- define "coterie.tag" -}}
+{{- if kindIs "float64" . -}}
+{{- fail "image.tag or sidecar.image.tag is a number, which may have lost digits: quote it in the values file, or give it with --set-string" -}}
+{{- else if not (kindIs "invalid" .) -}}
+{{- . -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "coterie.operatorTag" -}}
+{{- include "coterie.tag" .Values.image.tag | default .Chart.AppVersion -}}
+{{- end -}}
+
 {{- define "coterie.image" -}}
-{{- printf "%s:%s" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) -}}
+{{- printf "%s:%s" .Values.image.repository (include "coterie.operatorTag" .) -}}
 {{- end -}}
 
 {{- define "coterie.sidecarImage" -}}
-{{- if .Values.sidecar.image.repository -}}
-{{- printf "%s:%s" .Values.sidecar.image.repository (default (default .Chart.AppVersion .Values.image.tag) .Values.sidecar.image.tag) -}}
-{{- else -}}
-{{- printf "%s:%s" .Values.image.repository (default (default .Chart.AppVersion .Values.image.tag) .Values.sidecar.image.tag) -}}
-{{- end -}}
+{{- $tag := include "coterie.tag" .Values.sidecar.image.tag | default (include "coterie.operatorTag" .) -}}
+{{- printf "%s:%s" (default .Values.image.repository .Values.sidecar.image.repository) $tag -}}
 {{- end -}}
 
 {{/* Cluster-wide, or in the one namespace that is watched. */}}

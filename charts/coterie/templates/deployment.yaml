@@ -42,7 +42,7 @@ spec:
           env:
             - name: COTERIE_SIDECAR_IMAGE
               value: {{ include "coterie.sidecarImage" . | quote }}
-            {{- if .Values.sidecar.image.tag }}
+            {{- if include "coterie.tag" .Values.sidecar.image.tag }}
             - name: COTERIE_SIDECAR_PINNED
               value: "true"
             {{- end }}

@@ -33,6 +33,9 @@ fn type_name(schema: &Value) -> String {
         let values: Vec<String> = values.iter().filter_map(Value::as_str).map(|value| format!("`{value}`")).collect();
         return values.join(", ");
     }
+    if let Some(names) = schema["type"].as_array() {
+        return names.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" or ");
+    }
     match schema["type"].as_str() {
         Some("array") => format!("list of {}", type_name(&schema["items"])),
         Some("object") if schema["additionalProperties"].is_object() => "map".to_owned(),
