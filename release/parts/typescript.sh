@@ -5,4 +5,5 @@
 command -v npm >/dev/null || fail 'Node.js 20 or newer is missing: https://nodejs.org'
 
 cd client/typescript || exit
-log=$(npm pack --pack-destination "$dist" 2>&1) || fail "$log"
+# Unlike the package's own script, build.sh does not disturb tests that are running.
+log=$({ ./build.sh && npm pack --ignore-scripts --pack-destination "$dist"; } 2>&1) || fail "$log"

@@ -18,6 +18,19 @@ cd "$home" || exit
 skip() { echo "SKIPPED: $*"; exit 77; }
 enter() { mkdir "$home/$1"; cd "$home/$1" || exit; }
 
+copy_checkout() { # copy_checkout PATH…: sets CHECKOUT to a copy of those sources, in which nothing is built
+  CHECKOUT=$home/checkout
+  mkdir "$CHECKOUT"
+  (cd "$root" && git ls-files -z -- "$@" | xargs -0 cp --parents --no-dereference --target-directory "$CHECKOUT")
+}
+
+path_of() { # path_of TOOL…: prints a PATH that has only those tools
+  local directory tool
+  directory=$(mktemp -d "$home/path.XXXXXX")
+  for tool in "$@"; do ln --symbolic "$(command -v "$tool")" "$directory"; done
+  echo "$directory"
+}
+
 # Runs the commands of the block of docs/install.md that is marked `tested-by: tests/install/cases/CASE.sh WORDS`.
 documented() { # documented WORDS [CASE]
   local marker="<!-- tested-by: tests/install/cases/${2:-$case_name}.sh $1 -->" commands command began

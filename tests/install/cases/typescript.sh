@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The TypeScript SDK from its package, in an ES module and in CommonJS.
+# The TypeScript SDK from its package and from a checkout, in an ES module and in CommonJS.
 # shellcheck source=tests/install/case.sh
 . "$(dirname "$0")/../case.sh"
 
@@ -17,3 +17,11 @@ cp "$apps/lead.ts" lead.cts
 node_modules/.bin/tsc --strict --target es2022 --module node16 lead.mts lead.cts
 elects node lead.mjs
 elects node lead.cjs
+
+echo '# From a checkout, with no other tool than npm.'
+copy_checkout LICENSE client/typescript proto
+enter from-checkout
+npm init --yes
+PATH=$(path_of awk node npm sh) documented 'from a checkout'
+cp ../app/lead.mjs .
+elects node lead.mjs
