@@ -17,6 +17,7 @@ name=coterie-quickstart
 image=localhost/coterie:dev
 state=$PWD/target/kind
 kind_minor_min=30
+rust_min=$(.github/rust-version.sh)
 
 say() { printf 'kind: %s\n' "$*" >&2; }
 fail() { say "$@"; exit 1; }
@@ -27,7 +28,10 @@ lack() { say "$@"; lacking=yes; }
 choose_provider() {
   if [ -e "$state/provider" ]; then provider=$(cat "$state/provider"); return; fi
   for provider in ${KIND_EXPERIMENTAL_PROVIDER:-docker podman}; do
-    if "$provider" info >/dev/null 2>&1; then return; fi
+    "$provider" info >/dev/null 2>&1 || continue
+    # The package podman-docker installs Podman as `docker`. kind's provider for Docker cannot use that.
+    if has podman && "$provider" info 2>/dev/null | grep -q buildahVersion; then provider=podman; fi
+    return
   done
   provider=tests/kube
 }
@@ -61,16 +65,22 @@ check_tests_kube() {
   if [ "$(uname -s)" = Linux ]; then
     say 'trying tests/kube, which runs Kubernetes without them'
     tests/kube/kube.sh check || lacking=yes
-    can_compile_here || lack 'tests/kube also needs cargo (https://rustup.rs), a C compiler and strip'
+    can_compile_here || lack "tests/kube also needs Rust $rust_min or newer (https://rustup.rs), a C compiler and strip"
   else
     lacking=yes
   fi
   [ -z "$lacking" ] || say 'to use kind, install or start Docker or Podman, and install kind, kubectl and Helm'
 }
 
+# rustup's `cargo` and `rustc` also exist without a toolchain.
+has_recent_rust() {
+  minor=$("${RUSTC:-rustc}" --version 2>/dev/null | sed -n 's/^rustc 1\.\([0-9]*\).*/\1/p')
+  [ "${minor:-0}" -ge "${rust_min#1.}" ] && cargo --version >/dev/null 2>&1
+}
+
 # Programs that are compiled here run in a container only if this is Linux.
 can_compile_here() {
-  [ -n "${COTERIE_PROGRAMS:-}" ] || { [ "$(uname -s)" = Linux ] && has cargo && has cc && has strip && has ldd; }
+  [ -n "${COTERIE_PROGRAMS:-}" ] || { [ "$(uname -s)" = Linux ] && has_recent_rust && has cc && has strip && has ldd; }
 }
 
 # Writes the image to $state/image.tar.

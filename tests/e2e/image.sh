@@ -9,6 +9,8 @@
 # COTERIE_PROGRAMS a directory of binaries to take instead of building them
 # AHEAD            seconds by which the clocks of the binaries are ahead (default: none; needs libfaketime)
 set -euo pipefail
+# The image's user owns none of its files.
+umask 022
 
 image=${1:-localhost/coterie:dev}
 profile=${COTERIE_PROFILE:-debug}
@@ -46,17 +48,19 @@ if [ -z "$changed" ] && [ "$archive" -nt "$root/Dockerfile" ] && [ "$archive" -n
   say "$archive is up to date"; echo "$archive"; exit
 fi
 
-# The base: the libraries that the binaries name, at the paths where they name them, and the CA certificates.
+# The base: the libraries that the binaries name, at the paths where they name them, and the CA certificates. A container
+# lacks this shell's library path, so the search ignores it.
 context=$dir/context
 rm -rf "$context"; mkdir -p "$context/base"
 trap 'rm -rf "$context"' EXIT
 named=("${binaries[@]/#/$dir/bin/}" ${AHEAD:+"$faketime"})
-libraries=$(for binary in "${named[@]}"; do ldd "$binary" || true; done 2>/dev/null | grep -oE '/[^ ]+' | sort -u)
+libraries=$(for binary in "${named[@]}"; do LD_LIBRARY_PATH='' LD_PRELOAD='' ldd "$binary" || true; done 2>/dev/null | grep -oE '/[^ ]+' | sort -u)
 for file in $libraries ${AHEAD:+"$faketime"} /etc/ssl/certs/ca-certificates.crt; do
   [ ! -e "$file" ] || install -D "$file" "$context/base$file"
 done
 install -d -m 1777 "$context/base/tmp"
 cp -al "$dir/bin" "$context/binaries"
+chmod -R 755 "$context/binaries"
 
 # These stages replace the compiler's and the base. Named build contexts would need BuildKit, which not every Docker has.
 { printf 'FROM scratch AS binaries\nCOPY binaries/ /\nFROM scratch AS base\nCOPY base/ /\n'

@@ -8,7 +8,7 @@
 # shellcheck source=release/common.sh
 . "$(dirname "$0")/../../release/common.sh"
 
-short=(files installer macos archive python go java typescript crates image chart)
+short=(files installer macos archive python go java typescript crates image chart kind)
 all=("${short[@]}" rust cargo-install krew arm64 kubernetes)
 case ${1:-} in
   '') set -- "${all[@]}" ;;

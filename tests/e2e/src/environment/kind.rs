@@ -38,8 +38,11 @@ impl Kind {
     pub(super) fn find() -> Option<Self> {
         let chosen = std::env::var("KIND_EXPERIMENTAL_PROVIDER").unwrap_or_default();
         let engines = ["docker", "podman"].into_iter().filter(|engine| chosen.is_empty() || chosen == *engine);
-        let responds = |engine: &&str| process::run(Command::new(engine).arg("info"), None).is_ok();
-        engines.filter(|_| process::is_installed("kind")).find(responds).map(|engine| Self { engine })
+        engines.filter(|_| process::is_installed("kind")).find_map(|engine| {
+            let info = process::run(Command::new(engine).arg("info"), None).ok()?;
+            // The package podman-docker installs Podman as `docker`.
+            Some(Self { engine: if info.contains("buildahVersion") { "podman" } else { engine } })
+        })
     }
 
     fn kind(self, args: &[&str]) -> Command {
