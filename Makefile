@@ -54,8 +54,18 @@ DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHE
 .PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short
 
+# The targets that `make help` lists first, in the order in which a contributor meets them.
+MAIN_TARGETS := demo test fmt lint generate test-clients sim e2e kind docs
+
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' -v main='$(MAIN_TARGETS)' ' \
+		/^[a-z0-9-]+:.*## / { names[++count] = $$1; lines[$$1] = sprintf("  make %-18s %s\n", $$1, $$2) } \
+		END { \
+			print "Start with these:"; \
+			for (i = 1; i <= split(main, first, " "); i++) { printf "%s", lines[first[i]]; delete lines[first[i]] } \
+			print "\nThe others, of which tests/README.md maps the tests:"; \
+			for (i = 1; i <= count; i++) printf "%s", lines[names[i]] \
+		}' $(MAKEFILE_LIST)
 
 demo: needs-cargo ## build and run `coterie demo`: three members, three applications, and leaders that are killed
 	$(CARGO) build --bin coterie-sidecar --bin coterie

@@ -1,5 +1,7 @@
 //! Rules for every file of the repository.
 
+use std::collections::BTreeSet;
+
 use crate::{Source, sources};
 
 /// The maximum length of a Rust file without its tests. A longer file has more than one subject.
@@ -133,4 +135,15 @@ fn the_checks_detect_their_patterns() {
     assert_eq!(product_lines(&source), 1);
     assert!(!source.is_test());
     assert!(Source { path: "tests/a.rs".to_owned(), text: String::new() }.is_test());
+}
+
+#[test]
+fn the_map_of_the_tests_lists_each_of_their_folders() {
+    let sources = sources();
+    let map = sources.iter().find(|source| source.path == "tests/README.md").expect("the tests have a map");
+    let listed = map.text.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once('`')?.0));
+
+    let folders = sources.iter().filter_map(|source| Some(source.path.strip_prefix("tests/")?.split_once('/')?.0));
+    let folders = folders.filter(|folder| !folder.starts_with(['.', '_']));
+    assert_eq!(BTreeSet::from_iter(listed), BTreeSet::from_iter(folders));
 }
