@@ -161,17 +161,11 @@ impl RaftEngine {
                 return false;
             }
         }
-        let own = self.node.0;
-        let mut server = raft.server_metrics();
+
+        // Callers go on with the published leadership, which follows Raft's metrics.
+        let mut leadership = self.leadership.clone();
         let mut other_leads = async || {
-            loop {
-                if server.borrow_watched().current_leader.is_some_and(|leader| leader != own) {
-                    return true;
-                }
-                if server.changed().await.is_err() {
-                    return false;
-                }
-            }
+            leadership.wait_for(|now| now.leader.as_ref().is_some_and(|leader| *leader != self.member)).await.is_ok()
         };
         let transfer = async {
             loop {
