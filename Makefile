@@ -266,6 +266,7 @@ advisories: needs-cargo ## known vulnerabilities of the dependencies; downloads 
 	$(CARGO) deny check advisories
 
 generate: needs-cargo ## regenerate the CRDs, the OpenAPI document, the reference pages and the SDKs' wire code
+	UPDATE=1 $(TEST) --quiet --test generated
 	$(BUILD)
 	target/debug/coterie-operator crds --write
 	UPDATE=1 $(TEST) --quiet --test reference

@@ -4,22 +4,22 @@
 
 /// The API that applications call on localhost.
 pub mod v1 {
-    tonic::include_proto!("coterie.v1");
+    include!("generated/coterie.v1.rs");
 }
 
 /// The protocol between sidecars, over mTLS.
 pub mod peer {
-    tonic::include_proto!("coterie.peer.v1");
+    include!("generated/coterie.peer.v1.rs");
 }
 
 /// The API that the operator and the CLI call on a sidecar.
 pub mod admin {
-    tonic::include_proto!("coterie.admin.v1");
+    include!("generated/coterie.admin.v1.rs");
 }
 
 /// The operator's certificate service, which sidecars call.
 pub mod issuer {
-    tonic::include_proto!("coterie.issuer.v1");
+    include!("generated/coterie.issuer.v1.rs");
 }
 
 mod codec;
@@ -28,4 +28,4 @@ pub mod reflect;
 pub mod shared;
 
 /// The encoded `FileDescriptorSet` of all four packages, for gRPC reflection and the OpenAPI document.
-pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/coterie.bin"));
+pub const DESCRIPTORS: &[u8] = include_bytes!("generated/coterie.bin");

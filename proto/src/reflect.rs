@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::v1;
 
-include!(concat!(env!("OUT_DIR"), "/reflect.rs"));
+include!("generated/reflect.rs");
 
 /// The fields of a message. A field's index is its position in the `.proto`, not its number.
 #[derive(Debug)]

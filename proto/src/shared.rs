@@ -8,7 +8,7 @@ use prost::{DecodeError, Message};
 
 use crate::v1;
 
-tonic::include_proto!("shared/coterie.v1");
+include!("generated/shared/coterie.v1.rs");
 
 // Field numbers in `v1::ResultBatch` and `v1::Result`.
 const RESULTS: u32 = 1;

@@ -10,6 +10,7 @@ use serde_json::Value;
 /// it holds the only typed builder of configurations (D21).
 const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-proto", &[]),
+    ("coterie-proto-generator", &[]),
     ("coterie-crds", &[]),
     ("coterie-operator-core", &["coterie-crds", "coterie-core"]),
     ("coterie-operator", &["coterie-operator-core", "coterie-crds", "coterie-proto"]),

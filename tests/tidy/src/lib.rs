@@ -20,8 +20,8 @@ mod storage;
 
 use std::path::{Path, PathBuf};
 
-/// Directories of build output and downloads.
-const IGNORED: &[&str] = &["target", "node_modules", ".git"];
+/// Directories of build output, generated code and downloads.
+const IGNORED: &[&str] = &["target", "generated", "node_modules", ".git"];
 
 /// Returns the root of the repository.
 pub fn root() -> PathBuf {

@@ -1,4 +1,4 @@
-//! Generates the `Reflect` implementations of `src/reflect.rs` from the descriptors.
+//! Generates the `Reflect` implementations of `proto/src/reflect.rs` from the descriptors.
 
 use std::collections::BTreeSet;
 

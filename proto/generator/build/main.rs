@@ -1,4 +1,4 @@
-//! Compiles the `.proto` files without protoc.
+//! Compiles the `.proto` files without protoc. `tests/generated.rs` copies the result to `proto/src/generated`.
 
 use prost::Message as _;
 
@@ -15,9 +15,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "coterie/issuer/v1/issuer.proto",
     ];
     for file in files {
-        println!("cargo:rerun-if-changed={file}");
+        println!("cargo:rerun-if-changed=../{file}");
     }
-    let mut descriptors = protox::compile(files, ["."])?;
+    let mut descriptors = protox::compile(files, [".."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("coterie.bin"), trim_source_info(descriptors.clone()).encode_to_vec())?;
     let api = descriptors.file.iter().find(|file| file.package() == APPLICATION_PACKAGE).ok_or("no application API")?;
@@ -47,11 +47,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let messages =
         large.iter().fold(messages, |builder, field| builder.boxed(format!(".coterie.v1.Result.response.{field}")));
     messages.compile_fds(descriptors.clone())?;
-    // The peer service again, with small buffers (`src/codec.rs`).
+    // The peer service again, with small buffers (`proto/src/codec.rs`).
     let file = descriptors.file.iter().filter(|file| file.package() == "coterie.peer.v1").cloned().collect();
     let peer = tonic_prost_build::configure().bytes(".").codec_path("crate::codec::SmallBufferCodec");
     peer.compile_fds(prost_types::FileDescriptorSet { file })?;
-    // A second server for `Operations`, whose results share encoded events (`src/shared.rs`).
+    // A second server for `Operations`, whose results share encoded events (`proto/src/shared.rs`).
     for file in &mut descriptors.file {
         file.service.retain(|service| service.name() == "Operations");
     }
