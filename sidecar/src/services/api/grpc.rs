@@ -4,19 +4,12 @@ use coterie_core::limits::{REQUEST_BYTES_MAX, VALUE_BYTES_MAX};
 use coterie_proto::shared::operations_server::{Operations, OperationsServer};
 use coterie_proto::v1;
 use coterie_proto::v1::cluster_info_server::{ClusterInfo, ClusterInfoServer};
-use coterie_proto::v1::groups_server::{Groups, GroupsServer};
-use coterie_proto::v1::locks_server::{Locks, LocksServer};
-use coterie_proto::v1::maps_server::{Maps, MapsServer};
-use coterie_proto::v1::messages_server::{Messages, MessagesServer};
-use coterie_proto::v1::tasks_server::{Tasks, TasksServer};
-use futures_util::future::BoxFuture;
-use futures_util::stream::{BoxStream, StreamExt as _};
 use tonic::service::Routes;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Streaming};
 use tonic_health::server::HealthReporter;
 
-use super::call::{ParsedMetadata, RequestMetadata};
-use super::error::{RpcResult, to_status};
+use self::service::{Call, Method, Service, respond_once, respond_with_stream};
+use super::error::RpcResult;
 use super::ops::Ops;
 use super::stream::OperationStream;
 use crate::base::limits::BATCH_BYTES_MAX;
@@ -24,6 +17,7 @@ use crate::base::state::SidecarState;
 
 pub(super) mod first_frame;
 mod reflection;
+mod service;
 
 /// The services that health checks and reflection list.
 const SERVICES: [&str; 7] = [
@@ -44,21 +38,12 @@ pub fn add(router: axum::Router, ops: &Ops) -> axum::Router {
     let (reporter, health) = tonic_health::server::health_reporter();
     report_health(ops, reporter);
     let services = Services { ops: ops.clone() };
-    let groups = GroupsServer::new(services.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
-    let maps = MapsServer::new(services.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let locks = LocksServer::new(services.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
-    let tasks = TasksServer::new(services.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let messages = MessagesServer::new(services.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let operations = OperationsServer::new(services.clone())
         .max_decoding_message_size(BATCH_BYTES_MAX)
         .max_encoding_message_size(BATCH_BYTES_MAX);
     let cluster = ClusterInfoServer::new(services).max_decoding_message_size(REQUEST_BYTES_MAX);
+    let router = PRIMITIVE_SERVICES.iter().fold(router, |router, service| service.add_to(router, ops.clone()));
     Routes::from(reflection::add(router))
-        .add_service(groups)
-        .add_service(maps)
-        .add_service(locks)
-        .add_service(tasks)
-        .add_service(messages)
         .add_service(operations)
         .add_service(cluster)
         .add_service(health)
@@ -91,123 +76,120 @@ struct Services {
     ops: Ops,
 }
 
-/// Implements a unary or a streaming method by an operation of [`Ops`].
-///
-/// The future is built in a function of its own. Under the lifetime bounds of `async_trait`, rustc proves anew for each
-/// method that the whole sidecar is `Send`, which takes longer than checking the rest of the crate.
+/// A unary or a streaming [`Method`], served by an operation of [`Ops`].
 macro_rules! method {
     ($name:ident($request:ident) -> $response:ident = $operation:ident) => {
-        method!(@ $name, $request, v1::$response, $operation, Response::new);
+        method!(@ $name, $request, $response, false, $operation, respond_once::<v1::$response>)
     };
-    ($name:ident($request:ident) -> $stream:ident<$item:ident> = $operation:ident, $respond:expr) => {
-        type $stream = BoxStream<'static, Result<v1::$item, Status>>;
-        method!(@ $name, $request, BoxStream<'static, Result<v1::$item, Status>>, $operation, $respond);
+    ($name:ident($request:ident) -> stream $item:ident = $operation:ident, $($respond:ident)::+) => {
+        method!(@ $name, $request, $item, true, $operation, $($respond)::+::<v1::$item>)
     };
-    (@ $name:ident, $request:ident, $response:ty, $operation:ident, $respond:expr) => {
-        fn $name<'s: 'f, 'f>(&'s self, request: Request<v1::$request>) -> BoxFuture<'f, RpcResult<$response>> {
-            fn run(ops: Ops, request: Request<v1::$request>) -> BoxFuture<'static, RpcResult<$response>> {
-                let (call, message) = split(request);
-                Box::pin(async move { ops.$operation(call, message).await.map($respond).map_err(to_status) })
-            }
-            run(self.ops.clone(), request)
+    (@ $name:ident, $request:ident, $response:ident, $is_stream:literal, $operation:ident, $respond:expr) => {
+        Method {
+            name: stringify!($name),
+            #[cfg(test)]
+            signature: (stringify!($request), stringify!($response), $is_stream),
+            decode: |buffer| {
+                let request: v1::$request = prost::Message::decode(buffer)?;
+                Ok(Call(Box::new(move |ops, call| {
+                    Box::pin(async move { ops.$operation(call, request).await.map($respond) })
+                })))
+            },
         }
     };
 }
 
-fn split<T>(request: Request<T>) -> (ParsedMetadata, T) {
-    let (metadata, _, message) = request.into_parts();
-    (RequestMetadata::from_headers(&metadata.into_headers()), message)
-}
+static PRIMITIVE_SERVICES: [Service; 5] = [
+    Service { name: v1::groups_server::SERVICE_NAME, request_bytes_max: REQUEST_BYTES_MAX, methods: GROUPS },
+    Service { name: v1::maps_server::SERVICE_NAME, request_bytes_max: MESSAGE_BYTES_MAX, methods: MAPS },
+    Service { name: v1::locks_server::SERVICE_NAME, request_bytes_max: REQUEST_BYTES_MAX, methods: LOCKS },
+    Service { name: v1::tasks_server::SERVICE_NAME, request_bytes_max: MESSAGE_BYTES_MAX, methods: TASKS },
+    Service { name: v1::messages_server::SERVICE_NAME, request_bytes_max: MESSAGE_BYTES_MAX, methods: MESSAGES },
+];
 
-fn respond_with_stream<T: Send + 'static>(
-    messages: BoxStream<'static, T>,
-) -> Response<BoxStream<'static, Result<T, Status>>> {
-    Response::new(messages.map(Ok).boxed())
-}
+static GROUPS: &[Method] = &[
+    method!(Create(CreateGroupRequest) -> Group = create),
+    method!(Get(GetGroupRequest) -> Group = get),
+    method!(List(ListGroupsRequest) -> ListGroupsResponse = list),
+    method!(Configure(ConfigureGroupRequest) -> Group = configure),
+    method!(Delete(DeleteGroupRequest) -> DeleteGroupResponse = delete),
+    method!(Join(JoinRequest) -> JoinResponse = join),
+    method!(JoinStream(JoinRequest) -> stream JoinStreamResponse = join_stream, first_frame::respond),
+    method!(Renew(RenewRequest) -> RenewResponse = renew),
+    method!(Leave(LeaveRequest) -> LeaveResponse = leave),
+    method!(SetMetadata(SetMetadataRequest) -> Member = set_metadata),
+    method!(StepDown(StepDownRequest) -> Group = step_down),
+    method!(Release(ReleaseRequest) -> Group = release),
+    method!(Promote(PromoteRequest) -> Group = promote),
+    method!(Evict(EvictRequest) -> Group = evict),
+    method!(SetCandidate(SetCandidateRequest) -> Member = set_candidate),
+    method!(Watch(WatchRequest) -> stream GroupEvent = watch, first_frame::respond),
+    method!(Self(SelfRequest) -> SelfResponse = self_state),
+    method!(WaitForMembers(WaitForMembersRequest) -> WaitForMembersResponse = wait_for_members),
+    method!(ListTerms(ListTermsRequest) -> ListTermsResponse = list_terms),
+    method!(TakeShards(TakeShardsRequest) -> TakeShardsResponse = take_shards),
+    method!(SelfShards(SelfShardsRequest) -> OwnedShards = self_shards),
+    method!(ReleaseShards(ReleaseShardsRequest) -> ReleaseShardsResponse = release_shards),
+    method!(GetShards(GetShardsRequest) -> Shards = get_shards),
+    method!(WatchShards(WatchShardsRequest) -> stream ShardsEvent = watch_shards, respond_with_stream),
+];
 
-impl Groups for Services {
-    method!(create(CreateGroupRequest) -> Group = create);
-    method!(get(GetGroupRequest) -> Group = get);
-    method!(list(ListGroupsRequest) -> ListGroupsResponse = list);
-    method!(configure(ConfigureGroupRequest) -> Group = configure);
-    method!(delete(DeleteGroupRequest) -> DeleteGroupResponse = delete);
-    method!(join(JoinRequest) -> JoinResponse = join);
-    method!(join_stream(JoinRequest) -> JoinStreamStream<JoinStreamResponse> = join_stream, first_frame::respond);
-    method!(renew(RenewRequest) -> RenewResponse = renew);
-    method!(leave(LeaveRequest) -> LeaveResponse = leave);
-    method!(set_metadata(SetMetadataRequest) -> Member = set_metadata);
-    method!(step_down(StepDownRequest) -> Group = step_down);
-    method!(release(ReleaseRequest) -> Group = release);
-    method!(promote(PromoteRequest) -> Group = promote);
-    method!(evict(EvictRequest) -> Group = evict);
-    method!(set_candidate(SetCandidateRequest) -> Member = set_candidate);
-    method!(watch(WatchRequest) -> WatchStream<GroupEvent> = watch, first_frame::respond);
-    method!(self_(SelfRequest) -> SelfResponse = self_state);
-    method!(wait_for_members(WaitForMembersRequest) -> WaitForMembersResponse = wait_for_members);
-    method!(list_terms(ListTermsRequest) -> ListTermsResponse = list_terms);
-    method!(take_shards(TakeShardsRequest) -> TakeShardsResponse = take_shards);
-    method!(self_shards(SelfShardsRequest) -> OwnedShards = self_shards);
-    method!(release_shards(ReleaseShardsRequest) -> ReleaseShardsResponse = release_shards);
-    method!(get_shards(GetShardsRequest) -> Shards = get_shards);
-    method!(watch_shards(WatchShardsRequest) -> WatchShardsStream<ShardsEvent> = watch_shards, respond_with_stream);
-}
+static MAPS: &[Method] = &[
+    method!(Create(CreateMapRequest) -> CreateMapResponse = create_map),
+    method!(Put(PutRequest) -> PutResponse = put_entry),
+    method!(Get(GetEntryRequest) -> GetEntryResponse = get_entry),
+    method!(Delete(DeleteEntryRequest) -> DeleteEntryResponse = write_entry),
+    method!(List(ListEntriesRequest) -> ListEntriesResponse = list_entries),
+    method!(Watch(WatchMapRequest) -> stream MapEvent = watch_map, respond_with_stream),
+    method!(Drop(DropMapRequest) -> DropMapResponse = drop_map),
+    method!(ListMaps(ListMapsRequest) -> ListMapsResponse = list_maps),
+    method!(Touch(TouchRequest) -> TouchResponse = touch),
+    method!(Add(AddRequest) -> AddResponse = add),
+    method!(Transact(TransactRequest) -> TransactResponse = transact),
+    method!(TakePermits(TakePermitsRequest) -> TakePermitsResponse = take_permits),
+    method!(WaitForNumber(WaitForNumberRequest) -> WaitForNumberResponse = wait_for_number),
+];
 
-impl Maps for Services {
-    method!(create(CreateMapRequest) -> CreateMapResponse = create_map);
-    method!(put(PutRequest) -> PutResponse = put_entry);
-    method!(get(GetEntryRequest) -> GetEntryResponse = get_entry);
-    method!(delete(DeleteEntryRequest) -> DeleteEntryResponse = write_entry);
-    method!(list(ListEntriesRequest) -> ListEntriesResponse = list_entries);
-    method!(watch(WatchMapRequest) -> WatchStream<MapEvent> = watch_map, respond_with_stream);
-    method!(drop(DropMapRequest) -> DropMapResponse = drop_map);
-    method!(list_maps(ListMapsRequest) -> ListMapsResponse = list_maps);
-    method!(touch(TouchRequest) -> TouchResponse = touch);
-    method!(add(AddRequest) -> AddResponse = add);
-    method!(transact(TransactRequest) -> TransactResponse = transact);
-    method!(take_permits(TakePermitsRequest) -> TakePermitsResponse = take_permits);
-    method!(wait_for_number(WaitForNumberRequest) -> WaitForNumberResponse = wait_for_number);
-}
+static LOCKS: &[Method] = &[
+    method!(Create(CreateLockRequest) -> CreateLockResponse = create_lock),
+    method!(Acquire(AcquireRequest) -> AcquireResponse = acquire),
+    method!(Renew(RenewLockRequest) -> RenewLockResponse = renew_lock),
+    method!(Release(ReleaseLockRequest) -> ReleaseLockResponse = release_lock),
+    method!(Get(GetLockRequest) -> Lock = get_lock),
+    method!(ListLocks(ListLocksRequest) -> ListLocksResponse = list_locks),
+];
 
-impl Locks for Services {
-    method!(create(CreateLockRequest) -> CreateLockResponse = create_lock);
-    method!(acquire(AcquireRequest) -> AcquireResponse = acquire);
-    method!(renew(RenewLockRequest) -> RenewLockResponse = renew_lock);
-    method!(release(ReleaseLockRequest) -> ReleaseLockResponse = release_lock);
-    method!(get(GetLockRequest) -> Lock = get_lock);
-    method!(list_locks(ListLocksRequest) -> ListLocksResponse = list_locks);
-}
+static TASKS: &[Method] = &[
+    method!(Submit(SubmitRequest) -> TaskState = submit),
+    method!(SubmitInSequence(SubmitRequest) -> TaskState = submit),
+    method!(Wait(WaitTaskRequest) -> TaskState = wait_task),
+    method!(Consume(ConsumeRequest) -> stream ConsumeResponse = consume, respond_with_stream),
+    method!(Start(StartRequest) -> StartResponse = start_task),
+    method!(Heartbeat(HeartbeatRequest) -> HeartbeatResponse = heartbeat),
+    method!(Ack(AckRequest) -> SettleResponse = ack),
+    method!(Fail(FailRequest) -> SettleResponse = fail),
+    method!(Requeue(RequeueRequest) -> SettleResponse = requeue),
+    method!(Extend(ExtendRequest) -> SettleResponse = extend),
+    method!(Get(GetQueueRequest) -> Queue = get_queue),
+    method!(ListQueues(ListQueuesRequest) -> ListQueuesResponse = list_queues),
+    method!(ListDead(ListDeadRequest) -> ListDeadResponse = list_dead),
+    method!(Redrive(DeadRequest) -> DeadResponse = redrive),
+    method!(Purge(DeadRequest) -> DeadResponse = purge),
+    method!(ListWaiting(ListWaitingRequest) -> ListWaitingResponse = list_waiting),
+    method!(CancelTask(CancelTaskRequest) -> CancelTasksResponse = cancel_task),
+    method!(PurgeWaiting(PurgeWaitingRequest) -> CancelTasksResponse = purge_waiting),
+    method!(Drain(DrainRequest) -> DrainResponse = drain_consumers),
+    method!(SetSchedule(SetScheduleRequest) -> Schedule = set_schedule),
+    method!(DeleteSchedule(DeleteScheduleRequest) -> DeleteScheduleResponse = delete_schedule),
+    method!(ListSchedules(ListSchedulesRequest) -> ListSchedulesResponse = list_schedules),
+];
 
-impl Tasks for Services {
-    method!(submit(SubmitRequest) -> TaskState = submit);
-    method!(submit_in_sequence(SubmitRequest) -> TaskState = submit);
-    method!(wait(WaitTaskRequest) -> TaskState = wait_task);
-    method!(consume(ConsumeRequest) -> ConsumeStream<ConsumeResponse> = consume, respond_with_stream);
-    method!(start(StartRequest) -> StartResponse = start_task);
-    method!(heartbeat(HeartbeatRequest) -> HeartbeatResponse = heartbeat);
-    method!(ack(AckRequest) -> SettleResponse = ack);
-    method!(fail(FailRequest) -> SettleResponse = fail);
-    method!(requeue(RequeueRequest) -> SettleResponse = requeue);
-    method!(extend(ExtendRequest) -> SettleResponse = extend);
-    method!(get(GetQueueRequest) -> Queue = get_queue);
-    method!(list_queues(ListQueuesRequest) -> ListQueuesResponse = list_queues);
-    method!(list_dead(ListDeadRequest) -> ListDeadResponse = list_dead);
-    method!(redrive(DeadRequest) -> DeadResponse = redrive);
-    method!(purge(DeadRequest) -> DeadResponse = purge);
-    method!(list_waiting(ListWaitingRequest) -> ListWaitingResponse = list_waiting);
-    method!(cancel_task(CancelTaskRequest) -> CancelTasksResponse = cancel_task);
-    method!(purge_waiting(PurgeWaitingRequest) -> CancelTasksResponse = purge_waiting);
-    method!(drain(DrainRequest) -> DrainResponse = drain_consumers);
-    method!(set_schedule(SetScheduleRequest) -> Schedule = set_schedule);
-    method!(delete_schedule(DeleteScheduleRequest) -> DeleteScheduleResponse = delete_schedule);
-    method!(list_schedules(ListSchedulesRequest) -> ListSchedulesResponse = list_schedules);
-}
-
-impl Messages for Services {
-    method!(send(SendRequest) -> SendResponse = send);
-    method!(send_to_owner(SendToOwnerRequest) -> SendResponse = send_to_owner);
-    method!(receive(ReceiveRequest) -> ReceiveStream<ReceiveResponse> = receive, respond_with_stream);
-    method!(reply(ReplyRequest) -> ReplyResponse = reply);
-}
+static MESSAGES: &[Method] = &[
+    method!(Send(SendRequest) -> SendResponse = send),
+    method!(SendToOwner(SendToOwnerRequest) -> SendResponse = send_to_owner),
+    method!(Receive(ReceiveRequest) -> stream ReceiveResponse = receive, respond_with_stream),
+    method!(Reply(ReplyRequest) -> ReplyResponse = reply),
+];
 
 #[tonic::async_trait]
 impl Operations for Services {
@@ -222,5 +204,31 @@ impl Operations for Services {
 impl ClusterInfo for Services {
     async fn status(&self, _: Request<v1::StatusRequest>) -> RpcResult<v1::StatusResponse> {
         Ok(Response::new(self.ops.status().await))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn the_tables_have_the_methods_of_the_proto_file() {
+        let files = prost_types::FileDescriptorSet::decode(coterie_proto::DESCRIPTORS).unwrap().file;
+        let api = files.iter().find(|file| file.package() == "coterie.v1").unwrap();
+        let short = |name| str::trim_start_matches(name, ".coterie.v1.");
+
+        for service in &PRIMITIVE_SERVICES {
+            let declared = api.service.iter().find(|it| format!("coterie.v1.{}", it.name()) == service.name).unwrap();
+            assert!(declared.method.iter().all(|it| !it.client_streaming()), "{}", service.name);
+            let declared = declared.method.iter();
+            let declared = declared
+                .map(|it| (it.name(), (short(it.input_type()), short(it.output_type()), it.server_streaming())));
+            let served = service.methods.iter().map(|method| (method.name, method.signature));
+            assert_eq!(BTreeMap::from_iter(served), BTreeMap::from_iter(declared), "{}", service.name);
+        }
     }
 }

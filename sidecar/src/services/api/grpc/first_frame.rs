@@ -11,7 +11,8 @@ use bytes::{BufMut as _, Bytes};
 use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, StreamExt as _};
 use http_body::Frame;
-use tonic::{Response, Status};
+
+use super::service::{AnyResponse, respond_with_stream};
 
 /// A gRPC message starts with a compression flag and a length of four bytes.
 const PREFIX_BYTES: usize = 5;
@@ -21,12 +22,10 @@ const PREFIX_BYTES: usize = 5;
 struct FirstFrame(Bytes);
 
 /// Responds with a stream. If the first message is ready, encodes it for [`prepend`] to send.
-pub(super) fn respond<T: prost::Message + 'static>(
-    messages: BoxStream<'static, T>,
-) -> Response<BoxStream<'static, Result<T, Status>>> {
+pub(super) fn respond<T: prost::Message + 'static>(messages: BoxStream<'static, T>) -> AnyResponse {
     let mut messages = messages.fuse();
     let first = messages.next().now_or_never().flatten();
-    let mut response = Response::new(messages.map(Ok).boxed());
+    let mut response = respond_with_stream(messages.boxed());
     if let Some(first) = first {
         let length = first.encoded_len();
         let mut frame = Vec::with_capacity(PREFIX_BYTES + length);
