@@ -94,7 +94,7 @@ impl Sessions {
                 self.lock().sessions.values().for_each(|slot| slot.session.report.note_pause(paused_ms));
             }
             if let Some((response, exchange)) = response {
-                self.handle_response(&mut schedule, &mut hedges, response);
+                self.handle_response(&mut schedule, &mut hedges, response, Option::is_some(&exchange));
                 unscheduled.extend(exchange);
             }
             if let Some(response) = late_response {
@@ -267,9 +267,11 @@ impl Sessions {
         schedule: &mut KeepAliveSchedule,
         hedges: &mut HedgeSchedule,
         KeepAliveResponse { batch: KeepAliveBatch { member, sessions }, sent_ms, results }: KeepAliveResponse,
+        is_overdue: bool,
     ) {
         let parts = &self.parts;
-        let slot_after = |pause| parts.peers.spread().slot_after(pause);
+        // A fleet's timeouts are as spread out as its keep-alives, so a wait for the slot would only use up the session.
+        let slot_after = |pause| if is_overdue { pause } else { parts.peers.spread().slot_after(pause) };
         let is_answered = results.is_some();
         let took = Duration::from_millis(parts.env.clock.monotonic_ms().saturating_sub(sent_ms));
         let results = results.unwrap_or_else(|| vec![KeepAliveResult::NotLeader(None); sessions.len()]);
