@@ -13,6 +13,7 @@ pub mod latency;
 pub mod mem;
 pub mod memory;
 pub mod network;
+mod opaque;
 #[cfg(feature = "sim")]
 pub mod pause;
 pub mod random;
@@ -26,6 +27,7 @@ pub use disk::{Disk, File, Lock};
 pub use latency::{Latencies, LatencyHistogram};
 pub use memory::{FixedMemory, Memory};
 pub use network::{Listener, Network, Stream};
+pub use opaque::OpaqueArc;
 pub use random::Random;
 pub use real::real;
 pub use spawn::Spawn;

@@ -23,7 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_core::command::QueryResult;
 use coterie_core::{ErrorCode, GroupName, MemberId, MemberName, PartitionId, Rejection};
-use coterie_env::Env;
+use coterie_env::{Env, OpaqueArc};
 use coterie_mutants::{Mutant, is_on};
 use coterie_proto::peer;
 use coterie_proto::peer::frame::Body;
@@ -60,7 +60,7 @@ pub use receivers::{Message, MessageStream};
 
 /// Sends and delivers this sidecar's messages. Cheap to clone.
 #[derive(Clone)]
-pub struct Messages(Arc<Inner>);
+pub struct Messages(OpaqueArc<Inner>);
 
 struct Inner {
     parts: MessagesParts,
@@ -124,7 +124,7 @@ impl Messages {
         let [sent, sent_bytes] = [MESSAGES_SENT_MAX, MESSAGES_SENT_BYTES_MAX].map(Semaphore::new);
         let [incoming, unread_bytes] = [MESSAGES_RECEIVED_MAX, MESSAGES_BYTES_MAX].map(Semaphore::new).map(Arc::new);
         let (state, turns, relays) = (Mutex::new(state), Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { parts, sent, sent_bytes, incoming, unread_bytes, state, turns, relays }))
+        Self(OpaqueArc::new(Inner { parts, sent, sent_bytes, incoming, unread_bytes, state, turns, relays }))
     }
 
     /// Waits for a message's turn, in request order.

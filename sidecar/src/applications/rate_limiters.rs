@@ -16,7 +16,7 @@ use coterie_core::command::{
 };
 use coterie_core::limits::{DEADLINE_MS_DEFAULT, ENTRY_TTL_MS_MAX, ENTRY_TTL_MS_MIN};
 use coterie_core::{ErrorCode, MapName, MemberName, PartitionId, Rejection, validate};
-use coterie_env::Env;
+use coterie_env::{Env, OpaqueArc};
 use coterie_proto::peer;
 use coterie_proto::peer::take_permits_response::Result as PeerResult;
 use coterie_replication::{Partition, ProposeError};
@@ -34,7 +34,7 @@ use queue::{AdditionOptions, Grant, Ticket, WaiterQueue};
 
 /// The rate limiters that this sidecar's applications wait for, and those whose partitions it leads. Cheap to clone.
 #[derive(Clone)]
-pub struct RateLimiters(Arc<Inner>);
+pub struct RateLimiters(OpaqueArc<Inner>);
 
 struct Inner {
     env: Env,
@@ -157,7 +157,7 @@ impl RateLimiters {
     /// Creates an instance without waiters.
     pub fn new(env: &Env, router: Router, peers: Peers, partitions: Partitions) -> Self {
         let (queues, arrivals, capacity) = (Mutex::default(), AtomicU64::default(), Semaphore::new(PERMIT_WAITERS_MAX));
-        Self(Arc::new(Inner { env: env.clone(), router, peers, partitions, queues, arrivals, capacity }))
+        Self(OpaqueArc::new(Inner { env: env.clone(), router, peers, partitions, queues, arrivals, capacity }))
     }
 
     /// Takes permits. Returns `false` if the wait ends first. Cancelling the call leaves the queue.

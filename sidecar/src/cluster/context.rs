@@ -9,7 +9,7 @@ use coterie_core::registry::MemberKind;
 use coterie_core::slowness::SlownessDetector;
 use coterie_core::timeline::Timeline;
 use coterie_core::{ErrorCode, MemberName, NodeId, PartitionGroupName, PartitionId, Rejection};
-use coterie_env::Env;
+use coterie_env::{Env, OpaqueArc};
 use coterie_proto::peer;
 use coterie_replication::{Capacity, Partition, Ticker};
 use coterie_store::data_dir::Identity;
@@ -48,7 +48,7 @@ pub(crate) enum ExitReason {
 
 /// This sidecar as a member of its cluster. Cheap to clone.
 #[derive(Clone)]
-pub struct ClusterContext(pub(crate) Arc<Parts>);
+pub struct ClusterContext(pub(crate) OpaqueArc<Parts>);
 
 /// What a [`ClusterContext`] is built with.
 pub(crate) struct Parts {

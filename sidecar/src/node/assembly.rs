@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use coterie_core::config::{Config, Security};
 use coterie_core::registry::MemberKind;
 use coterie_core::{Rejection, Run};
-use coterie_env::Env;
+use coterie_env::{Env, OpaqueArc};
 use coterie_replication::{Capacity, Ticker, Timing};
 use coterie_store::data_dir::Volume;
 use tokio::sync::watch;
@@ -132,7 +132,7 @@ pub(super) async fn assemble(
     });
     let tasks = Tasks::new(&env, router.clone(), sessions.clone(), &stopping);
     let rate_limiters = RateLimiters::new(&env, router.clone(), peers.clone(), partitions.clone());
-    let context = ClusterContext(Arc::new(context::Parts {
+    let context = ClusterContext(OpaqueArc::new(context::Parts {
         env,
         config,
         run,

@@ -5,7 +5,7 @@
 //! until the deadline. So a request takes at most one hop, and is applied once however often it is sent.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use coterie_core::placement::zone;
 use coterie_core::{
     ErrorCode, EventId, GroupName, MemberName, PartitionGroupName, PartitionId, Rejection, RequestId, Revision, version,
 };
-use coterie_env::Env;
+use coterie_env::{Env, OpaqueArc};
 use coterie_mutants::{Point, rarely};
 use coterie_replication::{Partition, Read, ReadKind};
 use tokio_util::sync::CancellationToken;
@@ -50,7 +50,7 @@ const LATE: Duration = Duration::from_millis(500);
 
 /// Routes requests. Cheap to clone.
 #[derive(Clone)]
-pub struct Router(pub(super) Arc<Inner>);
+pub struct Router(pub(super) OpaqueArc<Inner>);
 
 pub(super) struct Inner {
     pub(super) env: Env,
@@ -95,7 +95,7 @@ impl Router {
         let remote_watches = RemoteWatches::new(env, own.clone(), peers.clone(), cluster_view.clone());
         let audit_log = AuditLog::new(env);
         let env = env.clone();
-        Self(Arc::new(Inner {
+        Self(OpaqueArc::new(Inner {
             env,
             own,
             ids,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use coterie_core::command::WatchScope;
 use coterie_core::machine::Machine;
 use coterie_core::{EventId, MemberName, PartitionId, Primitive};
+use coterie_env::OpaqueArc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use tokio::sync::{mpsc, watch};
@@ -51,7 +52,7 @@ pub use read::{Read, ReadKind};
 /// One replica of a partition. Clones are handles to the same replica.
 #[derive(Clone)]
 pub struct Partition {
-    inner: Arc<Inner>,
+    inner: OpaqueArc<Inner>,
 }
 
 struct Inner {
@@ -132,7 +133,7 @@ impl Partition {
             leadership,
             closing,
         };
-        Self { inner: Arc::new(inner) }
+        Self { inner: OpaqueArc::new(inner) }
     }
 
     /// Returns the ID of the partition.
@@ -180,7 +181,7 @@ impl Partition {
 
     /// Returns whether both are handles to one replica.
     pub fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.inner, &other.inner)
+        std::ptr::eq(&*self.inner, &*other.inner)
     }
 
     /// Returns a channel with the last applied index and revision.

@@ -28,7 +28,7 @@ use coterie_core::command::{Absence, Command, GroupOp, GroupView, Presence};
 use coterie_core::machine::ClaimRef;
 use coterie_core::rights::Action;
 use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, version};
-use coterie_env::Env;
+use coterie_env::{Env, OpaqueArc};
 use futures_util::stream::{self, Stream};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -62,7 +62,7 @@ pub use state::SelfState;
 
 /// The memberships of this sidecar. Cheap to clone.
 #[derive(Clone)]
-pub struct Presences(Arc<Inner>);
+pub struct Presences(OpaqueArc<Inner>);
 
 struct Inner {
     env: Env,
@@ -177,7 +177,7 @@ impl Presences {
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
         let (env, stopping, probing) = (env.clone(), stopping.clone(), stopping.child_token());
         let (table, timed_out_releases) = Default::default();
-        Self(Arc::new(Inner { env, router, sessions, stopping, probing, table, timed_out_releases }))
+        Self(OpaqueArc::new(Inner { env, router, sessions, stopping, probing, table, timed_out_releases }))
     }
 
     /// Creates the membership for a member that a join returned at `reply_revision`, or returns the existing one.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use coterie_core::limits::{PAGE_ENTRIES_DEFAULT, SHARDS_MAX, WATCHES_MAX};
 use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, RequestId, validate};
+use coterie_env::OpaqueArc;
 use coterie_proto::v1;
 use coterie_replication::ReadKind;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
@@ -50,7 +51,7 @@ type Result<T, E = Rejection> = std::result::Result<T, E>;
 /// The operations. Cheap to clone.
 #[derive(Clone)]
 pub struct Ops {
-    inner: Arc<Inner>,
+    inner: OpaqueArc<Inner>,
     /// Set if the request is already admitted.
     permit: Option<Arc<RequestPermit>>,
     /// Whether the requests come over a stream of operations, where a wait may outlast its deadline.
@@ -161,7 +162,7 @@ impl Ops {
             operations: Arc::default(),
             timelines: fences::PartitionTimelines::default(),
         };
-        Self { inner: Arc::new(inner), permit: None, is_stream: false }
+        Self { inner: OpaqueArc::new(inner), permit: None, is_stream: false }
     }
 
     /// Admits a request before its body is read, and starts its timeout.
@@ -192,7 +193,7 @@ impl Ops {
     /// Returns the operations for a request that is already admitted. With `None`, each operation is admitted
     /// separately.
     pub fn with_permit(&self, permit: Option<Arc<RequestPermit>>) -> Self {
-        Self { inner: Arc::clone(&self.inner), permit, is_stream: self.is_stream }
+        Self { inner: self.inner.clone(), permit, is_stream: self.is_stream }
     }
 
     /// Returns the operations for a stream of operations.
