@@ -225,7 +225,11 @@ fn check(source: &ConfigSource) -> anyhow::Result<()> {
 fn log_filter(level: &str) -> anyhow::Result<EnvFilter> {
     // These two modules log each call that meets a replica which has stopped. A failure is logged where it happens.
     let openraft = "openraft=error,openraft::raft::stream_append=off,openraft::raft::raft_inner=off";
-    Ok(EnvFilter::try_new(format!("{openraft},{}", log_level::normalize(level)?))?)
+
+    // A target such as `coterie_sidecar::routing` selects that module in either of the sidecar's crates.
+    let filter = log_level::normalize(level)?;
+    let backend = filter.replace("coterie_sidecar::", "coterie_sidecar_backend::");
+    Ok(EnvFilter::try_new(format!("{openraft},{filter},{backend}"))?)
 }
 
 /// Starts logging. An invalid level must not keep a member from starting.
@@ -414,4 +418,22 @@ async fn drain(socket: &Path, token: Option<&str>) -> anyhow::Result<()> {
         return Ok(());
     }
     bail!("the drain failed: the sidecar answered {status}")
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::{Level, enabled};
+    use tracing_subscriber::layer::SubscriberExt as _;
+
+    use super::*;
+
+    #[test]
+    fn the_log_targets_of_the_sidecar_cover_its_backend() {
+        let filter = log_filter("error,coterie_sidecar=info,coterie_sidecar::routing=debug").unwrap();
+        let _default = tracing::subscriber::set_default(tracing_subscriber::registry().with(filter));
+
+        assert!(enabled!(target: "coterie_sidecar_backend::routing::router", Level::DEBUG));
+        assert!(enabled!(target: "coterie_sidecar_backend::transport", Level::INFO));
+        assert!(!enabled!(target: "coterie_sidecar_backend::transport", Level::DEBUG));
+    }
 }

@@ -20,7 +20,7 @@ const GRPC_NAMES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDE
     DATA_LOSS UNAUTHENTICATED";
 
 /// The limits of the sidecar crate that applications can reach. Its other limits are internal.
-const SIDECAR_LIMITS_FILE: &str = "sidecar/src/base/limits.rs";
+const SIDECAR_LIMITS_FILE: &str = "sidecar/backend/src/base/limits.rs";
 
 /// For each of those: the constant, what it bounds, and what happens beyond it.
 const SIDECAR_LIMITS: &[(&str, &str, &str)] = &[

@@ -1,8 +1,4 @@
-//! What this sidecar serves: applications, peers, the operator, probes and metrics.
+//! What this sidecar serves to its pod: the application API, probes and metrics.
 
-pub mod admin;
 pub mod api;
-mod backups;
 pub(crate) mod health;
-pub(crate) mod peer;
-mod rights;

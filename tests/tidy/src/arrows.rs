@@ -20,8 +20,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("coterie-store", &["coterie-env", "coterie-mutants"]),
     ("coterie-replication", &["coterie-core", "coterie-env", "coterie-mutants", "coterie-store"]),
     (
-        "coterie-sidecar",
+        "coterie-sidecar-backend",
         &["coterie-core", "coterie-env", "coterie-mutants", "coterie-store", "coterie-replication", "coterie-proto"],
+    ),
+    (
+        "coterie-sidecar",
+        &[
+            "coterie-sidecar-backend",
+            "coterie-core",
+            "coterie-env",
+            "coterie-mutants",
+            "coterie-store",
+            "coterie-replication",
+            "coterie-proto",
+        ],
     ),
     ("coterie-client", &["coterie-proto"]),
     ("coterie-backup", &["coterie-core", "coterie-proto"]),

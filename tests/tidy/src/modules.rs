@@ -8,9 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::imports::{ModulePath, imports};
 use crate::{Source, sources};
 
-/// The layers of `sidecar/src`, from the top. Each may use only those after it.
-const SIDECAR_LAYERS: &[&str] =
-    &["node", "services", "cluster", "applications", "routing", "membership", "transport", "storage", "base"];
+/// The layers of `sidecar/backend/src`, from the top. Each may use only those after it.
+const SIDECAR_LAYERS: &[&str] = &[
+    "node",
+    "api_backend",
+    "services",
+    "cluster",
+    "applications",
+    "routing",
+    "membership",
+    "transport",
+    "storage",
+    "base",
+];
 
 /// For each import between two subtrees: the two siblings at their roots, and one such import as an example.
 type SiblingImports = BTreeMap<(String, String), String>;
@@ -56,9 +66,10 @@ fn no_crate_of_the_product_has_an_import_circle() {
 fn a_layer_of_the_sidecar_uses_only_the_layers_below_it() {
     let depth = |layer: &String| {
         let depth = SIDECAR_LAYERS.iter().position(|known| known == layer);
-        depth.unwrap_or_else(|| panic!("add `{layer}` to SIDECAR_LAYERS and to the table in sidecar/src/lib.rs"))
+        depth
+            .unwrap_or_else(|| panic!("add `{layer}` to SIDECAR_LAYERS and to the table in sidecar/backend/src/lib.rs"))
     };
-    let imports = sibling_imports(imports(&sources(), "sidecar/src"));
+    let imports = sibling_imports(imports(&sources(), "sidecar/backend/src"));
     assert!(imports.contains_key(&("services".to_owned(), "routing".to_owned())), "the imports were not found");
     let between_layers = imports.iter().filter(|((from, _), _)| !from.contains("::"));
     let upwards: Vec<&String> =

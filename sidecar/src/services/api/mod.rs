@@ -33,7 +33,6 @@ use coterie_env::Listener;
 
 use crate::base::shutdown::Shutdown;
 
-pub mod backend;
 pub mod call;
 pub mod convert;
 pub mod counters;
@@ -58,6 +57,7 @@ pub mod stream;
 mod token;
 
 use backend::Backend;
+pub use coterie_sidecar_backend::api_backend as backend;
 use counters::RequestCounters;
 use gate::Gate;
 use ops::Ops;

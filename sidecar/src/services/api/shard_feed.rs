@@ -73,7 +73,7 @@ impl ShardFeed {
     /// Asks the partition's leader about a group that the watched replica does not know, because that may just lag.
     async fn verify_absence(&mut self) -> Result<Option<Kind>, Rejection> {
         let Backend { env, router, stopping, .. } = &*self.backend;
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::default();
         loop {
             let deadline = Deadline::for_request(env);
             match read(router, &self.address, ShardSelection::All, ReadKind::Linearizable, deadline).await {

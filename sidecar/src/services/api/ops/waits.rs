@@ -244,7 +244,7 @@ impl Ops {
             let ends_at_deadline = wait_ms == 0 || (!self.is_stream && wanted > left);
 
             let has_begun = CancellationToken::new();
-            let wait = Wait { deadline, backoff: Backoff::new(), has_begun: has_begun.clone() };
+            let wait = Wait { deadline, backoff: Backoff::default(), has_begun: has_begun.clone() };
             let time_is_over = async {
                 tokio::time::sleep(if ends_at_deadline { left } else { wanted }).await;
                 has_begun.cancelled().await;

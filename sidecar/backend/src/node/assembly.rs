@@ -1,0 +1,181 @@
+//! Builds the parts of a sidecar, from the lowest layer up.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use coterie_core::config::{Config, Security};
+use coterie_core::registry::MemberKind;
+use coterie_core::{Rejection, Run};
+use coterie_env::{Env, OpaqueArc};
+use coterie_replication::{Capacity, Ticker, Timing};
+use coterie_store::data_dir::Volume;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::Inner;
+use crate::applications::locks::Locks;
+use crate::applications::messages::{self, Messages};
+use crate::applications::presence::Presences;
+use crate::applications::rate_limiters::RateLimiters;
+use crate::applications::sessions::client;
+use crate::applications::sessions::tracker::SessionTrackers;
+use crate::applications::tasks::Tasks;
+use crate::base::error::Error;
+use crate::base::identity::{EphemeralIdentity, IdentityStore};
+use crate::base::partitions::Partitions;
+use crate::base::shutdown::Shutdown;
+use crate::base::state::SidecarState;
+use crate::base::traces::Tracer;
+use crate::base::versions::Versions;
+use crate::cluster::context::{self, ClusterContext};
+use crate::cluster::readiness::Probes;
+use crate::cluster::topology::TopologyPublisher;
+use crate::membership::peer_monitor::{LocalMember, PeerMonitor};
+use crate::routing::cluster_view::ClusterView;
+use crate::routing::management_client::ManagementClient;
+use crate::routing::router::{DeclaredPartitionGroups, Router};
+use crate::storage::{self, Sizes};
+use crate::transport::client::{Peers, Sender};
+use crate::transport::issued::IssuedCertificate;
+use crate::transport::liveness::RouteTimers;
+use crate::transport::reverse_links::ReverseLinks;
+use crate::transport::tls::Tls;
+
+/// Opens the data directory, gets the certificates and builds the parts. Only the timers of the ticker and of the
+/// capacity monitor start. Also returns why the data directory is unusable, if it is.
+pub(super) async fn assemble(
+    env: Env,
+    config: Config,
+    data_directory: &Path,
+    sizes: Sizes,
+    versions: Versions,
+) -> Result<(Inner, Option<Rejection>), Error> {
+    let run = env.random.next_u64();
+    let (store, refusal) = storage::open(&env, &config, data_directory, sizes).await?;
+    let identity_store: Arc<dyn IdentityStore> = match &store {
+        Some(store) => store.clone(),
+        None => Arc::new(EphemeralIdentity::new(&config.cluster, &config.local.name)),
+    };
+    let issued = IssuedCertificate::from_config(&env, &config, data_directory);
+    if let Some(issued) = &issued {
+        let is_empty = store.is_some() && identity_store.identity().cluster_id.is_none();
+        issued.wait_for_first(is_empty).await.map_err(Error::NoCertificate)?;
+    }
+    if let Some(store) = &store {
+        store.origin.check(match &issued {
+            Some(issued) => {
+                issued.identify_volume(&store.origin.recorded.volume).await.map_err(Error::UnknownVolume)?
+            }
+            None => Volume { id: config.volume_id.clone(), min_timeline: config.min_timeline, ..Volume::default() },
+        });
+    }
+    let tls = Tls::from_config(&env, &config.security, issued.as_deref().map(IssuedCertificate::files))
+        .map_err(Error::ReadCertificates)?;
+    let sender = Sender { node: identity_store.identity().node_id, run, wire: versions.wire };
+    let partitions = Partitions::default();
+    let (is_client, timing) = (config.local.kind == MemberKind::Ephemeral, Timing::from(config.timing));
+    let ticker = if is_client { Ticker::without_ticks(timing) } else { Ticker::start(&env, timing) };
+    let capacity = match is_client {
+        true => Capacity::unmonitored(),
+        false => Capacity::start(&env, ticker.clone(), store.as_ref().map(|store| store.log.clone())),
+    };
+    let own = LocalMember {
+        run,
+        versions,
+        address: config.local.address.as_ref().map(ToString::to_string).unwrap_or_default(),
+        zone: config.local.zone.clone(),
+        voter: config.local.kind == MemberKind::Persistent,
+        timing: config.timing,
+        voters: config.management.as_ref().map(|group| group.members.clone()).unwrap_or_default(),
+        marks: store.as_ref().map(|store| store.marks.clone()).unwrap_or_default(),
+        partitions: partitions.clone(),
+    };
+    let plaintext = config.security == Security::PlaintextAnywhere;
+    let stopping = CancellationToken::new();
+    let timers = if is_client { RouteTimers::of_client(config.session_timeout_ms) } else { RouteTimers::MEMBER };
+    let peers = Peers::new(&env, tls.clone(), plaintext, sender, timers, &stopping);
+    let peer_monitor = PeerMonitor::new(&env, own, identity_store.clone());
+    let (cluster_view, session_trackers) = (ClusterView::default(), SessionTrackers::default());
+    let name = &config.local.name;
+    let declared = DeclaredPartitionGroups {
+        default: crate::cluster::default_group::from_config(&config),
+        names: config.partition_groups.keys().cloned().collect(),
+        awaits_restore: config.awaits_restore,
+    };
+    let tracer = if config.collector.is_some() { Tracer::recording(&env) } else { Tracer::default() };
+    let router =
+        Router::new(&env, name.clone(), declared, partitions.clone(), peers.clone(), cluster_view.clone(), tracer);
+    let management_client = Arc::new(ManagementClient::new(Run(run), router.clone()));
+    let sessions = client::Sessions::new(client::SessionsParts {
+        env: env.clone(),
+        own: name.clone(),
+        incarnation: run,
+        ttl_ms: config.session_timeout_ms,
+        router: router.clone(),
+        cluster_view: cluster_view.clone(),
+        partitions: partitions.clone(),
+        trackers: session_trackers.clone(),
+        peers: peers.clone(),
+        stopping: stopping.clone(),
+    });
+    let presences = Presences::new(&env, router.clone(), sessions.clone(), &stopping);
+    let locks = Locks::new(&env, router.clone(), sessions.clone(), &stopping);
+    let messages = Messages::new(messages::MessagesParts {
+        env: env.clone(),
+        own: name.clone(),
+        run,
+        router: router.clone(),
+        presences: presences.clone(),
+        peers: peers.clone(),
+        stopping: stopping.clone(),
+    });
+    let tasks = Tasks::new(&env, router.clone(), sessions.clone(), &stopping);
+    let rate_limiters = RateLimiters::new(&env, router.clone(), peers.clone(), partitions.clone());
+    let context = ClusterContext(OpaqueArc::new(context::Parts {
+        env,
+        config,
+        run,
+        versions,
+        store,
+        identity_store,
+        state: watch::Sender::new(SidecarState::Starting),
+        issued,
+        peers,
+        peer_monitor,
+        cluster_view,
+        partitions,
+        ticker,
+        capacity,
+        session_trackers,
+        router,
+        management_client,
+        stopping: stopping.clone(),
+        failed: watch::Sender::new(None),
+        seen_groups: std::sync::Mutex::default(),
+        sent_views: Default::default(),
+        recorded_rules: Default::default(),
+        rules_valid_until_ms: Default::default(),
+        awaited_copies: std::sync::Mutex::default(),
+        staged_replicas: std::sync::Mutex::default(),
+        slowness: Default::default(),
+        diagnosis: Default::default(),
+    }));
+    let inner = Inner {
+        probes: Probes::new(context.clone()),
+        reverse_links: is_client.then(ReverseLinks::default),
+        topology: TopologyPublisher::default(),
+        context,
+        sessions,
+        presences,
+        locks,
+        tasks,
+        messages,
+        rate_limiters,
+        tls,
+        shutdown: Shutdown { stopping, ..Shutdown::default() },
+        draining: tokio::sync::Mutex::new(false),
+        stopped: AtomicBool::new(false),
+    };
+    Ok((inner, refusal))
+}
