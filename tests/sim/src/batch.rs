@@ -5,7 +5,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -60,12 +60,8 @@ const SLOW: &str = "--slow";
 const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The interval between checks whether a child process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Makes glibc keep a run's memory until exit. Returning and requesting it again costs a fifteenth of the run time.
-const KEEP_MEMORY: [(&str, &str); 3] = [
-    ("MALLOC_TRIM_THRESHOLD_", "4294967296"),
-    ("MALLOC_MMAP_THRESHOLD_", "4294967296"),
-    ("MALLOC_TOP_PAD_", "67108864"),
-];
+/// Makes the allocator keep a run's memory until exit. Its timer follows simulated time, so it would return pages far too often.
+const KEEP_MEMORY: [(&str, &str); 1] = [("MIMALLOC_PURGE_DELAY", "-1")];
 /// How many lines of a failing seed's stderr are shown. The first lines name the violation.
 const STDERR_LINES_MAX: usize = 12;
 /// How many characters of a failure are shown in the table of seeded bugs.
@@ -188,9 +184,10 @@ pub fn histories(batch: Batch, folder: &Path) -> Result<()> {
 /// no seed detects a bug, or a seed also fails without the bug.
 pub fn mutants(batch: Batch, mutants: &[Mutant]) -> Result<()> {
     println!("{:<24}{:>5}  {:>6}  failure", "seeded bug", "seed", "tries");
+    let controls = ControlRuns::default();
     let found = in_parallel(batch.jobs, mutants, |mutant| {
         let found = (batch.from..batch.from + batch.seeds)
-            .find_map(|seed| try_detect(*mutant, seed).map(|stderr| (seed, stderr)));
+            .find_map(|seed| try_detect(*mutant, seed, &controls).map(|stderr| (seed, stderr)));
         let name = format!("{mutant:?}");
         match &found {
             Some((seed, Ok(stderr))) => println!("{name:<24}{seed:>5}  {:>6}  {stderr}", seed - batch.from + 1),
@@ -206,22 +203,30 @@ pub fn mutants(batch: Batch, mutants: &[Mutant]) -> Result<()> {
     if undetected.is_empty() { Ok(()) } else { bail!("not found: {}", undetected.join(", ")) }
 }
 
+/// The runs without a seeded bug, by their arguments, each with its failure. Most bugs are found by the same few seeds.
+type ControlRuns = Mutex<BTreeMap<Vec<String>, Arc<OnceLock<Option<String>>>>>;
+
 /// Runs one seed with a seeded bug and returns the expected check's message, or `None` if that check does not fail. A bug
 /// may end the run in another check first, which proves nothing. Returns an error if the seed also fails without the bug.
-fn try_detect(mutant: Mutant, seed: u64) -> Option<Result<String, String>> {
+fn try_detect(mutant: Mutant, seed: u64, controls: &ControlRuns) -> Option<Result<String, String>> {
     let clients = Mutant::CLIENTS.contains(&mutant).then_some(CLIENTS);
     let sidecars = clients.or(Mutant::TENANTS.contains(&mutant).then_some(TENANTS));
     let condition = expected::slow_condition(mutant).map_or(Vec::new(), |name| vec![SLOW, name]);
+    let flags = sidecars.into_iter().chain(condition).map(str::to_owned);
+    let arguments: Vec<String> = std::iter::once(seed.to_string()).chain(flags).collect();
+
     let run = |extra_args: &[&str]| {
         let binary = std::env::current_exe().context("find the simulator binary")?;
-        run_for_last_line(Command::new(binary).arg(seed.to_string()).args(sidecars).args(&condition).args(extra_args))
+        run_for_last_line(Command::new(binary).args(&arguments).args(extra_args))
     };
     let first_line =
         |stderr: &str| stderr.lines().next().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect::<String>();
     let stderr = run(&["--mutant", &format!("{mutant:?}")]).err()?.to_string();
-    match run(&[]) {
-        Ok(_) => expected::is_found_by(mutant, &stderr).then(|| Ok(first_line(&stderr))),
-        Err(error) => Some(Err(format!("also without the bug: {}", first_line(&error.to_string())))),
+
+    let control = controls.lock().unwrap_or_else(PoisonError::into_inner).entry(arguments.clone()).or_default().clone();
+    match control.get_or_init(|| run(&[]).err().map(|error| error.to_string())) {
+        None => expected::is_found_by(mutant, &stderr).then(|| Ok(first_line(&stderr))),
+        Some(failure) => Some(Err(format!("also without the bug: {}", first_line(failure)))),
     }
 }
 
