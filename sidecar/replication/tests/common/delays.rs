@@ -60,7 +60,7 @@ impl DiskStall {
 
 impl Spawn for DiskStall {
     fn spawn(&self, name: &'static str, task: BoxFuture) {
-        coterie_env::real().spawn.spawn(name, task);
+        super::time::env().spawn.spawn(name, task);
     }
 
     fn dedicated(&self, name: &'static str, mut task: BoxFuture) {
@@ -76,6 +76,6 @@ impl Spawn for DiskStall {
                 }
             }
         };
-        coterie_env::real().spawn.dedicated(name, Box::pin(stalling));
+        super::time::env().spawn.dedicated(name, Box::pin(stalling));
     }
 }

@@ -85,7 +85,7 @@ impl MemoryCluster {
         let runs: BTreeMap<u64, Run> = (1..=replicas).map(|node| (node, Run(node))).collect();
         let configuration = Configuration::initial(0, Run(1), runs.values().copied());
         let management = Management {
-            env: coterie_env::real::real(),
+            env: super::time::env(),
             recorded: watch::Sender::new(Recorded { configuration, runs }),
             cut: watch::Sender::default(),
         };

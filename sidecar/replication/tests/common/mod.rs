@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 pub mod delays;
 pub mod memory;
+mod time;
 
 /// Longer than any wait in these tests, even on a busy machine.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -336,7 +337,7 @@ pub struct Client {
 
 impl Client {
     pub fn new() -> Self {
-        let env = coterie_env::real::real();
+        let env = time::env();
         let id = uuid_v7(&*env.random, env.clock.wall_ms());
         Self { env, id }
     }
@@ -439,7 +440,7 @@ impl Cluster {
             disk: Arc::new(machine.disk.clone()),
             spawn: Arc::new(machine.stall.clone()),
             memory: Arc::new(machine.memory),
-            ..coterie_env::real::real()
+            ..time::env()
         };
         let dir = Path::new("/data");
         env.disk.create_dir_all(dir).unwrap();
@@ -469,7 +470,7 @@ impl Cluster {
 
     /// Modifies the metadata and the first chunk of a stopped machine's snapshot.
     pub fn change_snapshot(&self, node: u64, change: impl FnOnce(&mut Vec<u8>, &mut Vec<u8>)) {
-        let env = Env { disk: Arc::new(self.machines[&node].disk.clone()), ..coterie_env::real::real() };
+        let env = Env { disk: Arc::new(self.machines[&node].disk.clone()), ..time::env() };
         let snapshots = Snapshots::new(&env, Path::new("/data")).unwrap();
         let key = storage_key(&self.id, self.generation);
         let stored = snapshots.open(&key).unwrap().expect("there is a snapshot");

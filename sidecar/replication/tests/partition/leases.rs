@@ -20,7 +20,7 @@ fn shows(read: &Read, group: &str) -> bool {
     groups.iter().any(|view| view.name.as_str() == group)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d12_a_leased_read_needs_no_follower_and_fails_after_the_lease() {
     // The lease lasts at least this long even if the last heartbeat was lost.
     let soon = Duration::from_millis(100);
@@ -52,7 +52,7 @@ async fn d12_a_leased_read_needs_no_follower_and_fails_after_the_lease() {
     panic!("no leased read while the lease held; or this machine pauses too often");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d12_the_only_replica_holds_its_lease_without_acknowledgements() {
     let cluster = Cluster::formed(1).await;
     let replica = cluster.replica(cluster.leader().await);
@@ -108,7 +108,7 @@ async fn d12_no_leased_read_is_behind_another_leader() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d12_a_restarted_voter_honors_the_lease_that_it_has_forgotten() {
     let mut cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -129,7 +129,7 @@ async fn d12_a_restarted_voter_honors_the_lease_that_it_has_forgotten() {
     assert!(BTreeSet::from([restarted, waiting]).contains(&new));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_late_response_extends_the_lease_only_from_when_its_request_was_sent() {
     let cluster = Cluster::formed_with(3, Timing::SLOW).await;
     let leader = cluster.leader().await;
@@ -154,7 +154,7 @@ async fn a_late_response_extends_the_lease_only_from_when_its_request_was_sent()
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_idle_leader_keeps_its_lease_though_round_trips_outlast_the_heartbeat_interval() {
     let cluster = Cluster::formed_with(3, Timing::SLOW).await;
     cluster.set_round_trip(Duration::from_millis(Timing::SLOW.heartbeat_ms + 50));
@@ -163,7 +163,7 @@ async fn an_idle_leader_keeps_its_lease_though_round_trips_outlast_the_heartbeat
     until_true_for(Timing::SLOW.lease() * 2, leads).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_serves_without_a_lease_while_round_trips_outlast_it() {
     let cluster = Cluster::formed(3).await;
     let round_trip = Timing::NORMAL.lease() * 3 / 2;
@@ -195,7 +195,7 @@ async fn until_true_for(duration: Duration, condition: impl Fn() -> bool) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_serves_reads_while_the_disks_of_its_followers_stall() {
     let cluster = Cluster::formed_with(3, Timing::SLOW).await;
     let (revision, _) = cluster.commit(create("a")).await;

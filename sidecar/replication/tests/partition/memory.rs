@@ -1,6 +1,8 @@
 //! A primary-backup partition keeps every acknowledged write while one in-sync replica survives.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::common::memory::{MemoryCluster, get};
 use crate::common::within;
@@ -16,7 +18,7 @@ async fn has_all(cluster: &MemoryCluster, keys: usize) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn s115_s116_acknowledged_writes_survive_the_death_of_the_primary_and_writes_continue() {
     let mut cluster = MemoryCluster::new(2).await;
     for key in 0..50 {
@@ -102,7 +104,7 @@ async fn a_new_backup_gets_a_state_transfer_while_writes_continue() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn s110_a_disconnected_primary_serves_nothing_once_another_one_serves() {
     let cluster = MemoryCluster::new(3).await;
     cluster.put("0", "v").await;
@@ -132,7 +134,7 @@ async fn s110_a_disconnected_primary_serves_nothing_once_another_one_serves() {
     assert_eq!(get(&primary, "lost", ReadKind::Linearizable).await.unwrap(), None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_primary_transfers_leadership_without_a_long_pause() {
     let cluster = MemoryCluster::new(2).await;
     cluster.put("0", "v").await;
@@ -146,7 +148,7 @@ async fn a_primary_transfers_leadership_without_a_long_pause() {
     assert_eq!(rejected, ProposeError::NotLeader(Some(crate::common::member(2))));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn without_the_management_group_the_primary_keeps_leadership_and_accepts_writes() {
     let cluster = MemoryCluster::new(2).await;
     cluster.put("0", "v").await;
@@ -157,7 +159,7 @@ async fn without_the_management_group_the_primary_keeps_leadership_and_accepts_w
     assert!(cluster.replica(1).transfer_leadership().await);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn s118_an_asynchronous_primary_briefly_acknowledges_alone_and_its_lost_writes_vanish_everywhere() {
     let cluster = MemoryCluster::replicating(3, true).await;
     cluster.put("kept", "v").await;

@@ -45,7 +45,7 @@ async fn a_follower_reads_a_write_that_was_just_acknowledged() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_and_one_follower_of_five_serve_no_read() {
     let (cluster, leader, followers) = at_version(5, version::FOLLOWER_READS).await;
     followers[1..].iter().for_each(|node| cluster.cut(*node));
@@ -53,7 +53,7 @@ async fn a_leader_and_one_follower_of_five_serve_no_read() {
     cluster.replica(leader).read(&Query::Revision, ReadKind::Linearizable, TIMEOUT).await.unwrap_err();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_follower_that_is_cut_off_serves_no_read() {
     let (cluster, _, followers) = at_version(3, version::FOLLOWER_READS).await;
     cluster.cut(followers[0]);
@@ -61,7 +61,7 @@ async fn a_follower_that_is_cut_off_serves_no_read() {
     assert_eq!(read_as_follower(&cluster, followers[0]).await, None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_the_leader_serves_reads_while_older_releases_may_be_members() {
     let (cluster, leader, followers) = at_version(3, version::FOLLOWER_READS - 1).await;
     assert_eq!(read_as_follower(&cluster, followers[0]).await, None);

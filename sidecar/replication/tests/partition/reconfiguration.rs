@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::common::*;
 use coterie_core::{ErrorCode, MemberName, NodeId, Revision};
@@ -118,7 +120,7 @@ fn entries_of_swap(now: &Membership, added: u64) -> usize {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_that_was_never_formed_learns_the_log_and_then_votes() {
     let mut cluster = Cluster::formed(1).await;
     let written = fill(&cluster, "g", 50).await;
@@ -153,7 +155,7 @@ async fn a_replica_that_was_never_formed_learns_the_log_and_then_votes() {
     assert_eq!(groups(&cluster.replica(cluster.leader().await)).len(), 51);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_that_was_never_formed_gets_a_snapshot_where_the_log_is_gone() {
     let mut cluster = Cluster::with_snapshots_every(1, 250).await.form().await;
     let mut written = 0;
@@ -215,7 +217,7 @@ async fn a_voter_is_swapped_while_writes_continue_and_none_is_lost() {
     assert!(cluster.nodes().into_iter().all(|node| cluster.failure(node).is_none()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d14_a_lost_volume_is_replaced_by_swapping_identities_and_never_by_a_fourth_voter() {
     let mut cluster = Cluster::formed(3).await;
     fill(&cluster, "g", 20).await;
@@ -248,7 +250,7 @@ async fn d14_a_lost_volume_is_replaced_by_swapping_identities_and_never_by_a_fou
 
 /// One of three voters is disconnected. Another is removed and drops its log. These two are a majority of the voters
 /// that the first one knows.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_that_dropped_its_log_votes_for_no_candidate_with_a_shorter_one() {
     let mut cluster = Cluster::formed(3).await;
     cluster.commit(create("before")).await;
@@ -328,13 +330,13 @@ async fn swap_with_a_crash(removes_leader: bool, end: End) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_next_leader_finishes_a_swap_after_a_crash_at_any_step() {
     let ends = (0..3).flat_map(|entries| [End::After(entries), End::WithUncommitted(entries)]).chain([End::After(3)]);
     join_all(ends.map(|end| swap_with_a_crash(false, end))).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_next_leader_finishes_a_swap_that_removes_the_crashed_leader() {
     // A departing leader transfers leadership after the joint entry.
     let ends = (0..2)
@@ -343,7 +345,7 @@ async fn the_next_leader_finishes_a_swap_that_removes_the_crashed_leader() {
     join_all(ends.map(|end| swap_with_a_crash(true, end))).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn one_becomes_three_five_three_and_one_again() {
     let mut cluster = Cluster::formed(1).await;
     for node in 2..=5 {
@@ -363,7 +365,7 @@ async fn one_becomes_three_five_three_and_one_again() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_departing_leader_transfers_leadership_inside_the_joint_configuration() {
     let mut cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -391,7 +393,7 @@ async fn a_departing_leader_transfers_leadership_inside_the_joint_configuration(
     cluster.commit(create("b")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_only_voter_is_replaced_by_another_one() {
     let mut cluster = Cluster::formed(1).await;
     fill(&cluster, "g", 10).await;
@@ -403,7 +405,7 @@ async fn the_only_voter_is_replaced_by_another_one() {
     assert_eq!(groups(&cluster.replica(2)).len(), 11);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn other_voters_may_be_declared_at_any_step() {
     let join = join_all((0..=3).map(|entries| async move {
         let mut cluster = Cluster::formed(3).await;
@@ -423,7 +425,7 @@ async fn other_voters_may_be_declared_at_any_step() {
     join.await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_reconfiguration_is_rejected_and_changes_nothing() {
     let mut cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -456,7 +458,7 @@ async fn an_invalid_reconfiguration_is_rejected_and_changes_nothing() {
     assert_eq!(code, ErrorCode::NoQuorum, "{message}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_silent_learner_is_named_blocks_no_write_and_is_removed_when_another_is_declared() {
     let mut cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -472,7 +474,7 @@ async fn a_silent_learner_is_named_blocks_no_write_and_is_removed_when_another_i
     assert_reached(&reconfigure(&cluster, &cluster.targets(&[1, 2, 5])).await, &[1, 2, 5]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn no_joint_configuration_starts_until_a_majority_of_the_new_voters_responds() {
     let cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -497,7 +499,7 @@ async fn no_joint_configuration_starts_until_a_majority_of_the_new_voters_respon
     assert_reached(&reconfigure(&cluster, &cluster.targets(&voters)).await, &voters);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn one_call_at_a_time_changes_the_membership() {
     let mut cluster = Cluster::formed(1).await;
     cluster.leader().await;

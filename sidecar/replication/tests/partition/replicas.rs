@@ -1,6 +1,8 @@
 //! Three replicas: leaders, writes, reads, crashes.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::common::*;
 use bytes::Bytes;
@@ -20,7 +22,7 @@ fn group(name: &str) -> Query {
     Query::Group(GroupName::from(name))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn three_replicas_elect_a_leader_and_all_apply_its_writes() {
     let cluster = Cluster::pristine(3).await;
     assert!(cluster.nodes().iter().all(|node| !cluster.replica(*node).is_formed()));
@@ -35,7 +37,7 @@ async fn three_replicas_elect_a_leader_and_all_apply_its_writes() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn forming_again_and_forming_everywhere_change_nothing() {
     let cluster = Cluster::formed(3).await.form().await;
     cluster.commit(create("a")).await;
@@ -46,7 +48,7 @@ async fn forming_again_and_forming_everywhere_change_nothing() {
     assert!(stranger.unwrap_err().to_string().contains("not among the voters"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d12_a_follower_names_the_leader_and_proposes_nothing() {
     let cluster = Cluster::formed(3).await;
     let leader = cluster.leader().await;
@@ -61,7 +63,7 @@ async fn d12_a_follower_names_the_leader_and_proposes_nothing() {
     assert!(groups(&cluster.replica(leader)).is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn s12_a_command_bound_to_a_term_enters_the_log_only_in_that_term() {
     let cluster = Cluster::formed(3).await;
     loop {
@@ -87,7 +89,7 @@ async fn s12_a_command_bound_to_a_term_enters_the_log_only_in_that_term() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_single_replica_leads_itself_and_keeps_everything_over_a_crash() {
     let mut cluster = Cluster::formed(1).await;
     for index in 0..20 {
@@ -104,7 +106,7 @@ async fn a_single_replica_leads_itself_and_keeps_everything_over_a_crash() {
     assert!(cluster.replica(1).leadership().borrow().term > term);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn all_replicas_crash_at_once_and_nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::formed(3).await;
     for index in 0..20 {
@@ -120,7 +122,7 @@ async fn all_replicas_crash_at_once_and_nothing_acknowledged_is_lost() {
     assert_eq!(groups(&cluster.replica(leader)).len(), 20);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_leader_crashes_and_the_next_one_has_everything_that_was_acknowledged() {
     let mut cluster = Cluster::formed(3).await;
     for round in 0..2 {
@@ -141,7 +143,7 @@ async fn the_leader_crashes_and_the_next_one_has_everything_that_was_acknowledge
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d11_a_retry_on_the_next_leader_gives_the_first_outcome_and_changes_nothing() {
     let mut cluster = Cluster::formed(3).await;
     let client = Client::new();
@@ -169,7 +171,7 @@ async fn d11_a_retry_on_the_next_leader_gives_the_first_outcome_and_changes_noth
     assert_eq!(view(&cluster.replica(next), "g").unwrap().members.len(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn s26_a_linearizable_read_sees_acknowledged_writes_and_a_stale_read_reports_its_age() {
     let cluster = Cluster::formed(3).await;
     let (revision, _) = cluster.commit(create("a")).await;
@@ -186,7 +188,7 @@ async fn s26_a_linearizable_read_sees_acknowledged_writes_and_a_stale_read_repor
     assert_eq!(code(unknown), ErrorCode::GroupUnknown);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_without_an_address_is_retried_with_a_backoff() {
     let mut cluster = Cluster::formed(3).await;
     let leader = cluster.leader().await;
@@ -202,7 +204,7 @@ async fn a_replica_without_an_address_is_retried_with_a_backoff() {
     assert!((1..=waits + 5).contains(&u128::from(wanted)), "{wanted} times within {waits} heartbeats");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d12_a_disconnected_leader_rejects_linearizable_reads_and_writes() {
     let cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -235,7 +237,7 @@ async fn d12_a_disconnected_leader_rejects_linearizable_reads_and_writes() {
     assert_eq!(groups(&replica), ["a", "b", "d"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d11_a_write_that_was_proposed_and_not_committed_is_unknown_and_a_retry_settles_it() {
     let cluster = Cluster::formed(3).await;
     let old = cluster.leader().await;
@@ -249,7 +251,7 @@ async fn d11_a_write_that_was_proposed_and_not_committed_is_unknown_and_a_retry_
     assert!(matches!(outcome, Ok(Reply::Group(_))), "{outcome:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leadership_transfer_takes_well_under_a_second() {
     let cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -266,7 +268,7 @@ async fn a_leadership_transfer_takes_well_under_a_second() {
     cluster.commit(create("b")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_followers_cannot_transfer_leadership() {
     let cluster = Cluster::formed(3).await;
     let leader = cluster.leader().await;
@@ -278,7 +280,7 @@ async fn a_leader_without_followers_cannot_transfer_leadership() {
     cluster.commit(create("a")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_undecodable_command_is_rejected_on_every_replica_and_harms_nothing() {
     let cluster = Cluster::formed(3).await;
     let (revision, outcome) = cluster.commit_body(Bytes::from_static(b"\x01\xffrubbish")).await;
@@ -290,7 +292,7 @@ async fn an_undecodable_command_is_rejected_on_every_replica_and_harms_nothing()
     cluster.commit(create("a")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_command_of_an_inactive_version_does_not_enter_the_log() {
     let cluster = Cluster::formed(3).await;
     let (before, _) = cluster.commit(create("a")).await;
@@ -344,7 +346,7 @@ async fn an_overload_spares_the_small_commands_of_a_batch() {
     assert!(mixed[0].is_ok(), "{mixed:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stopped_replica_rejects_requests_and_reports_no_failure() {
     let mut cluster = Cluster::formed(1).await;
     cluster.leader().await;
@@ -356,7 +358,7 @@ async fn a_stopped_replica_rejects_requests_and_reports_no_failure() {
     within(replica.leadership().wait_for(|now| !now.leading)).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_whose_disk_fails_reports_it_and_ends_its_watches_while_the_others_continue() {
     let cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -382,7 +384,7 @@ async fn a_replica_whose_disk_fails_reports_it_and_ends_its_watches_while_the_ot
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn messages_of_another_generation_or_version_are_rejected_with_the_reason() {
     let cluster = Cluster::formed(1).await;
     let replica = cluster.replica(1);
@@ -403,7 +405,7 @@ async fn messages_of_another_generation_or_version_are_rejected_with_the_reason(
     assert!(responses.next().await.is_none());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_majority_elects_a_leader_while_the_old_one_still_reaches_one_of_them() {
     let mut cluster = Cluster::formed(5).await;
     cluster.commit(create("a")).await;
@@ -416,7 +418,7 @@ async fn a_majority_elects_a_leader_while_the_old_one_still_reaches_one_of_them(
     cluster.commit(create("b")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_restart_does_not_make_a_stale_read_younger() {
     let mut cluster = Cluster::formed(3).await;
     let (revision, _) = cluster.commit(create("a")).await;

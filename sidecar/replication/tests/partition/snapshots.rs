@@ -17,7 +17,7 @@ async fn fill(cluster: &Cluster, round: usize) -> Revision {
     last
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_starts_from_its_snapshot_and_the_log_after_it() {
     let mut cluster = Cluster::with_snapshots_every(1, 250).await.form().await;
     let last = fill(&cluster, 0).await;
@@ -34,7 +34,7 @@ async fn a_replica_starts_from_its_snapshot_and_the_log_after_it() {
     assert!(matches!(within(watcher.next()).await, Some(WatchItem::Resync(Some(_)))));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_lagging_follower_gets_a_snapshot_and_its_watchers_resync() {
     let mut cluster = Cluster::with_snapshots_every(3, 250).await.form().await;
     let (_, reply) = cluster.commit(Command::OpenSession { member: member(9), incarnation: 1, ttl_ms: 5_000 }).await;
@@ -88,7 +88,7 @@ async fn a_lagging_follower_gets_a_snapshot_and_its_watchers_resync() {
     assert_eq!(groups(&cluster.replica(away)).len(), expected);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_rejects_the_snapshot_of_a_newer_release_with_the_reason() {
     let mut cluster = Cluster::with_snapshots_every(1, 250).await.form().await;
     fill(&cluster, 0).await;
@@ -109,7 +109,7 @@ async fn a_replica_rejects_the_snapshot_of_a_newer_release_with_the_reason() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_follower_does_not_acknowledge_a_snapshot_of_entries_that_it_has_not_flushed() {
     let cluster = Cluster::with_snapshots_every(3, 200).await.form().await;
     let write = async |count| {

@@ -15,7 +15,7 @@ fn rejection<T: std::fmt::Debug>(result: Result<T, ProposeError>) -> (ErrorCode,
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn full_volumes_reject_writes_but_allow_elections_reads_and_the_reserve_and_recover() {
     let mut cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -48,7 +48,7 @@ async fn full_volumes_reject_writes_but_allow_elections_reads_and_the_reserve_an
     assert!(cluster.nodes().into_iter().all(|node| cluster.failure(node).is_none()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_follower_with_a_full_volume_blocks_no_write_and_catches_up_later() {
     let cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -69,7 +69,7 @@ async fn a_follower_with_a_full_volume_blocks_no_write_and_catches_up_later() {
     assert_eq!(groups(&cluster.replica(follower)), ["a", "b"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_waits_for_free_space() {
     let cluster = Cluster::with_snapshots_every(1, 10).await.form().await;
     let (replica, client) = (cluster.replica(cluster.leader().await), Client::new());
@@ -89,7 +89,7 @@ async fn a_snapshot_waits_for_free_space() {
     cluster.commit(create("b")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_majority_of_full_followers_stops_writes_but_not_session_expiry() {
     let cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -133,7 +133,7 @@ async fn a_majority_of_full_followers_stops_writes_but_not_session_expiry() {
     assert!(cluster.nodes().into_iter().all(|node| cluster.failure(node).is_none()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn uncommitted_proposals_stay_bounded_however_long_they_wait() {
     let cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -163,7 +163,7 @@ async fn uncommitted_proposals_stay_bounded_however_long_they_wait() {
     assert!(cluster.nodes().into_iter().all(|node| cluster.failure(node).is_none()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_leader_transfers_leadership_only_to_a_replica_with_free_space() {
     let cluster = Cluster::formed(3).await;
     cluster.commit(create("a")).await;
@@ -239,7 +239,7 @@ fn stored_bytes(cluster: &Cluster) -> u64 {
     files.iter().flatten().map(|path| disk.read(path).map_or(0, |bytes| bytes.len() as u64)).sum()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn writes_stop_while_the_next_snapshot_still_fits_and_resume_after_a_deletion() {
     let cluster = Cluster::formed(1).await;
     let leader = cluster.replica(cluster.leader().await);
@@ -250,7 +250,7 @@ async fn writes_stop_while_the_next_snapshot_still_fits_and_resume_after_a_delet
     serves_and_recovers(&leader).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_deletion_frees_a_volume_that_has_no_space_for_a_snapshot_of_its_data() {
     let cluster = Cluster::with_snapshots_every(1, 60).await.form().await;
     let leader = cluster.replica(cluster.leader().await);
@@ -263,7 +263,7 @@ async fn a_deletion_frees_a_volume_that_has_no_space_for_a_snapshot_of_its_data(
     serves_and_recovers(&leader).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_exhausted_quota_rejects_writes_and_stops_no_replica() {
     let cluster = Cluster::formed(1).await;
     let leader = cluster.replica(cluster.leader().await);
@@ -273,7 +273,7 @@ async fn an_exhausted_quota_rejects_writes_and_stops_no_replica() {
     assert_eq!(cluster.failure(1), None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_member_at_its_memory_limit_rejects_values_but_coordinates_even_after_a_restart() {
     for (value_bytes, expected) in [(VALUE_BYTES, 15..18), (100, 1_500..2_000)] {
         let mut cluster = Cluster::pristine(1).await;
@@ -289,7 +289,7 @@ async fn a_member_at_its_memory_limit_rejects_values_but_coordinates_even_after_
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn one_follower_at_its_memory_limit_stops_growth() {
     let mut cluster = Cluster::formed(3).await;
     let (raised, _) = cluster.commit(Command::RaiseVersion(version::WRITE_CLASSES)).await;
@@ -302,7 +302,7 @@ async fn one_follower_at_its_memory_limit_stops_growth() {
     serves_and_recovers(&leader).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn one_backup_at_its_memory_limit_stops_growth() {
     let mut cluster = MemoryCluster::new(2).await;
     cluster.memory_limit_bytes = Some(MEMORY_LIMIT_BYTES);

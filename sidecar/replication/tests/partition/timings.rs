@@ -38,17 +38,17 @@ async fn another_leads_and_writes_after_the_leader_has_crashed(timing: Timing) {
     assert!(last > after);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn with_fast_timers_another_replica_leads_after_the_leader_is_cut_off() {
     another_leads_and_writes_after_the_leader_is_cut_off(Timing::FAST).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn with_fast_timers_another_replica_leads_after_the_leader_has_crashed() {
     another_leads_and_writes_after_the_leader_has_crashed(Timing::FAST).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn with_slow_timers_another_replica_leads_after_the_leader_has_crashed() {
     another_leads_and_writes_after_the_leader_has_crashed(Timing::SLOW).await;
 }

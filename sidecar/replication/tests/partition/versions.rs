@@ -41,7 +41,7 @@ async fn until_unreadable(cluster: &Cluster, node: u64) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_stops_at_an_unsupported_version_and_resumes_with_a_newer_release() {
     let mut cluster = raised(1_000_000).await;
     let (revision, _) = cluster.commit(create("c")).await;
@@ -63,7 +63,7 @@ async fn a_replica_stops_at_an_unsupported_version_and_resumes_with_a_newer_rele
     assert!(states.into_iter().all(|version| version == NEXT));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_does_not_start_from_a_snapshot_of_an_unsupported_version() {
     let mut cluster = raised(5).await;
     for number in 0..20 {

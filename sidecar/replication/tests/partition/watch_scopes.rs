@@ -50,7 +50,7 @@ async fn leave(cluster: &Cluster, member: MemberId) {
     cluster.commit(Command::Group { name: "g".into(), op: GroupOp::Leave(member) }).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_put_reaches_exactly_the_watchers_of_its_prefixes() {
     let cluster = Cluster::formed(1).await;
     let prefixes = ["", "a", "aa", "ab", "aba", "abc", "b", "ä"];
@@ -66,7 +66,7 @@ async fn a_put_reaches_exactly_the_watchers_of_its_prefixes() {
     assert_eq!(events(&mut resumed).len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_hand_over_of_a_lock_reaches_only_the_former_and_the_next_holder() {
     let cluster = Cluster::formed(1).await;
     let (session, mut requests) = (session(&cluster, "pod").await, Vec::new());
@@ -84,7 +84,7 @@ async fn the_hand_over_of_a_lock_reaches_only_the_former_and_the_next_holder() {
     assert_eq!(Vec::from_iter(requests.iter_mut().map(|(_, watcher)| events(watcher).len())), [1, 1, 0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_join_or_a_departure_reaches_no_other_sidecar_and_no_watcher_of_the_election() {
     let cluster = Cluster::formed(1).await;
     let mut election = watch(&cluster, "group/g", WatchScope::Election, None);
@@ -97,7 +97,7 @@ async fn a_join_or_a_departure_reaches_no_other_sidecar_and_no_watcher_of_the_el
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn in_a_large_group_each_new_leader_is_told_at_once_and_the_followers_once_for_many_elections() {
     const REPLACED: usize = 5;
     let cluster = Cluster::formed(1).await;
@@ -121,7 +121,7 @@ async fn in_a_large_group_each_new_leader_is_told_at_once_and_the_followers_once
     assert_eq!(follower.try_next(), None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_prefix_watch_resumes_from_before_the_kept_events_unless_it_missed_one() {
     let cluster = Cluster::formed(1).await;
     let change = async |op| cluster.commit(Command::Map { name: "m".into(), op }).await.0;
@@ -144,7 +144,7 @@ async fn a_prefix_watch_resumes_from_before_the_kept_events_unless_it_missed_one
     assert_eq!(events(&mut quiet).len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_observer_of_a_large_group_is_sent_every_election() {
     let cluster = Cluster::formed(1).await;
     let members = pods(&cluster, 4).await;
@@ -177,7 +177,7 @@ async fn thousands_of_followers_learn_the_last_of_many_elections_from_one_view_w
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_move_of_shards_reaches_only_their_watchers_and_each_owner_gets_its_own_part() {
     let cluster = Cluster::formed(1).await;
     cluster.commit(Command::RaiseVersion(version::SHARDS)).await;

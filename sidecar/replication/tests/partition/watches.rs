@@ -66,7 +66,7 @@ fn put(key: u64, bytes: usize) -> Command {
     Command::Map { name: "m".into(), op }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn s34_a_watch_starts_with_the_group_and_delivers_every_event_once_and_in_order() {
     let cluster = Cluster::formed(1).await;
     let session = session(&cluster).await;
@@ -90,7 +90,7 @@ async fn s34_a_watch_starts_with_the_group_and_delivers_every_event_once_and_in_
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_watch_resumes_after_any_event_without_gap_and_without_duplicate_on_any_replica() {
     let cluster = Cluster::formed(3).await;
     let session = session(&cluster).await;
@@ -119,7 +119,7 @@ async fn a_watch_resumes_after_any_event_without_gap_and_without_duplicate_on_an
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_watch_waits_for_an_unapplied_resume_point_and_repeats_no_event() {
     let cluster = Cluster::formed(1).await;
     let session = session(&cluster).await;
@@ -132,7 +132,7 @@ async fn a_watch_waits_for_an_unapplied_resume_point_and_repeats_no_event() {
     assert_eq!(event(&mut watcher).await.id.revision, third);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn events_survive_a_restart_as_long_as_the_log_holds_them() {
     let mut cluster = Cluster::formed(1).await;
     let session = session(&cluster).await;
@@ -146,7 +146,7 @@ async fn events_survive_a_restart_as_long_as_the_log_holds_them() {
     assert_eq!(event(&mut watcher).await.id.revision, second);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_watch_with_an_old_resume_point_resyncs_and_continues() {
     let cluster = Cluster::formed(1).await;
     let session = session(&cluster).await;
@@ -171,7 +171,7 @@ async fn a_watch_with_an_old_resume_point_resyncs_and_continues() {
     assert_eq!(event(&mut watcher).await.id.revision, revision);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_slow_watcher_resyncs_while_a_fast_one_gets_every_event() {
     let cluster = Cluster::formed(1).await;
     let session = session(&cluster).await;
@@ -190,7 +190,7 @@ async fn a_slow_watcher_resyncs_while_a_fast_one_gets_every_event() {
     assert_eq!(event(&mut slow).await.id.revision, revision);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_watch_of_a_missing_group_reports_that_and_sees_its_creation() {
     let mut cluster = Cluster::formed(1).await;
     let session = session(&cluster).await;
@@ -204,7 +204,7 @@ async fn a_watch_of_a_missing_group_reports_that_and_sees_its_creation() {
     assert_eq!(within(watcher.next()).await, None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn d17_a_watch_of_a_map_starts_with_its_entries_and_delivers_every_change_on_any_replica() {
     let cluster = Cluster::formed(3).await;
     let (first, _) = cluster.commit(put(1, 10)).await;
@@ -233,7 +233,7 @@ async fn d17_a_watch_of_a_map_starts_with_its_entries_and_delivers_every_change_
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_watcher_resyncs_before_large_pending_values_fill_the_memory() {
     let cluster = Cluster::formed(1).await;
     cluster.commit(put(0, 1)).await;
