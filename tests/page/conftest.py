@@ -3,13 +3,13 @@
 import json
 import os
 import signal
-import subprocess
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
+from local_cluster import local_cluster
 from playwright.sync_api import expect, sync_playwright
 
 TARGET = Path(__file__).resolve().parents[2] / "target"
@@ -37,20 +37,10 @@ class Sidecar:
 @pytest.fixture
 def start():
     """Starts a cluster whose killed members stay down, and returns its sidecars."""
-    program = Path(os.environ.get("COTERIE_BIN") or TARGET / "debug") / "coterie"
 
     def start(members, **environment):
-        command = [program, "up", f"--members={members}", "--api-port=0", "--restart-delay=600s"]
-        process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=os.environ | environment)
-        running.enter_context(process)
-        running.callback(process.terminate)
-        rows = []
-        for line in process.stdout:
-            if line.startswith("ready"):
-                column = next(row for row in rows if row[:1] == ["MEMBER"]).index("PID")
-                return [Sidecar(row[1], int(row[column])) for row in rows if row and row[0].startswith("member-")]
-            rows.append(line.split())
-        pytest.fail(f"the cluster did not start: {rows}")
+        cluster = local_cluster(f"--members={members}", "--restart-delay=600s", env=os.environ | environment)
+        return [Sidecar(sidecar["api"], sidecar["pid"]) for sidecar in running.enter_context(cluster).sidecars]
 
     with ExitStack() as running:
         yield start

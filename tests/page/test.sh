@@ -15,7 +15,7 @@ if ! cmp --silent requirements.txt "$cache/installed.txt"; then
 fi
 export CHROMIUM PYTHONDONTWRITEBYTECODE=1
 "$cache/venv/bin/ruff" check --quiet --no-cache --config ../../client/python/pyproject.toml .
-"$cache/venv/bin/python" -m pytest -p no:cacheprovider "$@"
+"$cache/venv/bin/python" -m pytest -p no:cacheprovider -o "pythonpath=../../client/python/tests" "$@"
 if [ -n "${UPDATE:-}" ]; then
   for name in healthy quorum-lost; do pngquant --force --nofs --strip --output "../../docs/images/page-$name.png" 128 "$cache/$name.png"; done
 fi

@@ -1,25 +1,18 @@
 """A cluster of the present sidecar, and the run's last line."""
 
-import subprocess
 from collections.abc import Iterator
 
 import pytest
+from local_cluster import local_cluster
 
-from support import PROGRAMS, environment
+from support import environment
 
 
 @pytest.fixture(scope="module")
 def endpoint() -> Iterator[str]:
     """The API of a cluster of one."""
-    command = [f"{PROGRAMS}/coterie", "up", "--members=1", "--api-port=0", f"--sidecar={PROGRAMS}/coterie-sidecar"]
-    with subprocess.Popen(command, env=environment(), stdout=subprocess.PIPE, text=True) as cluster:
-        try:
-            assert cluster.stdout is not None
-            member = next(line for line in cluster.stdout if line.startswith("member-"))
-            assert any(line.startswith("ready") for line in cluster.stdout), "the cluster ended before it was ready"
-            yield member.split()[1]
-        finally:
-            cluster.terminate()
+    with local_cluster("--members=1", env=environment()) as cluster:
+        yield cluster.sidecars[0]["api"]
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:

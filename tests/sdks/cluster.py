@@ -8,12 +8,11 @@ import os
 import re
 import signal
 import urllib.request
-from asyncio.subprocess import PIPE, Process
+from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
-from typing import Self
+from threading import Thread
 
-import pytest
+from local_cluster import LocalCluster
 
 from protocol import Json, until
 
@@ -56,8 +55,9 @@ class Sidecar:
 
     def kill(self) -> None:
         """Kills the process. `coterie up` restarts it with its data."""
-        self._signal(signal.SIGKILL)
-        self.pid = None
+        pid, self.pid = self.pid, None
+        assert pid, f"{self.name} is not running"
+        os.kill(pid, signal.SIGKILL)
 
     def _signal(self, number: signal.Signals) -> None:
         assert self.pid, f"{self.name} is not running"
@@ -79,39 +79,17 @@ def _supported_machine_version(health: str) -> int:
 
 
 class Cluster:
-    def __init__(self, coterie: Path, sidecar: Path, *, with_clients: bool) -> None:
-        self._command = [
-            str(coterie),
-            "up",
-            "--json",
-            f"--sidecar={sidecar}",
-            f"--members={SIDECARS}",
-            f"--clients={SIDECARS if with_clients else 0}",
-            "--api-port=0",
-            f"--restart-delay={RESTART_DELAY}",
-        ]
-        self._sidecars: dict[str, Sidecar] = {}
+    def __init__(self, running: LocalCluster) -> None:
+        self.machine_version = _supported_machine_version(running.sidecars[0]["health"])
+        self._sidecars = {
+            item["name"]: Sidecar(item["name"], item["api"], item["socket"], item["pid"]) for item in running.sidecars
+        }
+        Thread(target=self._follow_restarts, args=[running.events], daemon=True).start()
 
-    async def __aenter__(self) -> Self:
-        self._up: Process = await asyncio.create_subprocess_exec(*self._command, stdout=PIPE)
-        assert self._up.stdout
-        if not (ready := await self._up.stdout.readline()):
-            pytest.exit("the cluster did not start", returncode=2)
-        members = json.loads(ready)["members"]
-        self.machine_version = await asyncio.to_thread(_supported_machine_version, members[0]["health"])
-        for item in members:
-            self._sidecars[item["name"]] = Sidecar(item["name"], item["api"], item["socket"], item["pid"])
-        self._following = asyncio.create_task(self._follow_restarts(self._up.stdout))
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        self._up.terminate()
-        await self._following
-        await self._up.wait()
-
-    async def _follow_restarts(self, output: asyncio.StreamReader) -> None:
-        async for line in output:
-            event = json.loads(line)
+    def _follow_restarts(self, events: Iterator[Json]) -> None:
+        for event in events:
+            if event["event"] == "stopping":
+                return
             if event["event"] in ("exited", "restarted"):
                 self._sidecars[event["member"]].pid = event.get("pid")
 

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
+from local_cluster import local_cluster
 
-from cluster import Cluster
+from cluster import RESTART_DELAY, SIDECARS, Cluster
 from languages import BIN, LANGUAGES, SUITE, Language
 from sdk import Client, Queue
 from world import SharedDriver, World
@@ -41,12 +42,12 @@ def language(request: pytest.FixtureRequest) -> Language:
 
 
 @pytest.fixture(scope="session")
-async def cluster(pytestconfig: pytest.Config) -> AsyncIterator[Cluster]:
-    require(BIN / "coterie")
+def cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     sidecar = pytestconfig.getoption("released") or BIN / "coterie-sidecar"
-    with_clients = "clients" in (pytestconfig.getoption("sidecars") or KINDS)
-    async with Cluster(BIN / "coterie", sidecar, with_clients=with_clients) as running:
-        yield running
+    clients = SIDECARS if "clients" in (pytestconfig.getoption("sidecars") or KINDS) else 0
+    options = [f"--members={SIDECARS}", f"--clients={clients}", f"--restart-delay={RESTART_DELAY}"]
+    with local_cluster(*options, sidecar=sidecar) as running:
+        yield Cluster(running)
 
 
 def require(program: Path) -> None:
