@@ -22,24 +22,29 @@ RELEASED := c794394 74ec68a eeb1d3f
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-# Every target selects the whole workspace and its dev-dependencies (through the examples). With another selection,
+# Every target selects the whole workspace and its dev-dependencies (through `--example`). With another selection,
 # dependencies would have other features and be compiled again.
-BUILD := $(CARGO) build --workspace --bins --examples
+BUILD := $(CARGO) build --workspace --bins --example idle_sessions
 TEST := $(CARGO) test --workspace
-# The unit tests, and the test binaries that start no cluster.
-UNIT_TESTS := --lib --bins --test core --test store --test rules --test fresh --test reference --test api_reference --test conventions
-# What clippy checks in `make lint`, and in `make test`. Where both run, the first check serves the second too.
-LINT_TARGETS := --all-targets --features coterie-fuzz/targets
-QUICK_LINT_TARGETS := --lib --bins --examples
-# The runs of the conformance suite beside that on Raft through members: protocol and sidecars.
-SUITES := raft/clients primary-backup/members primary-backup/clients
+# Most tests wait most of their time.
+export RUST_TEST_THREADS ?= 4
+# The packages that `make test` leaves out. tests/tidy checks that this changes no dependency's features.
+TOOLS := bench e2e example-worker fuzz manual pods processes proto-generator released sdk-driver
+# The test binaries of `make test`, of `make test-snippets`, and of `make test-programs`. tests/tidy checks that none is missing.
+QUICK_TESTS := core fresh reference rules store wires
+SNIPPET_TESTS := go java mixed python typescript
+PROGRAM_TESTS := api_reference cluster command_line conventions generated http_recording idle_sessions in_process pages partition preemption sdk stream transfers
+# The runs of the conformance suite: protocol and sidecars.
+SUITES := raft/members raft/clients primary-backup/members primary-backup/clients
 # Those that run each test on all three wires. The others run it on one.
 ALL_WIRES ?= $(SUITES)
 # The sidecars that the tests of the Go and Python SDKs call, in one run each.
 SDK_SIDECARS := members clients
 # The SDKs that are tested.
 SDK_LANGUAGES := go java python rust typescript
-sdk_suite = tests/sdks/test.sh $(SDK_LANGUAGES:%=--language=%) $(SDK_SIDECARS:%=--sidecars=%)
+# The languages run side by side, each with its own cluster. The first command installs and checks what they share.
+sdk_suite = tests/sdks/test.sh --quiet test_sources.py; \
+	$(MAKE) --no-print-directory --jobs 3 --output-sync $(SDK_LANGUAGES:%=sdk-scenarios-%)
 sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars client/$(1)/test.sh; done
 # SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
@@ -52,7 +57,8 @@ DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHE
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
 .PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
-	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short
+	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
+	test-release test-snippets test-sim-short bench-failover
 
 # The targets that `make help` lists first, in the order in which a contributor meets them.
 MAIN_TARGETS := demo test fmt lint generate test-clients sim e2e kind docs
@@ -124,35 +130,49 @@ bench-faults: needs-cargo needs-go ## Coterie beside etcd while disks, links and
 	$(BUILD)
 	target/debug/coterie-processes bench-faults $(FAULTS)
 
-test: needs-lint needs-curl ## the quick check: lint without the tests' code, unit tests, and each conformance test on one wire
-	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace $(QUICK_LINT_TARGETS) -- -D warnings
-	$(CARGO) build --workspace --bin coterie --bin coterie-sidecar --test wires
-	COTERIE_THREADS=1 $(TEST) $(UNIT_TESTS) --test wires -- --skip ::also_
+test: needs-cargo needs-curl ## the quick check: unit tests, each conformance test through client sidecars, and a killed member
+	$(CARGO) build --bin coterie-sidecar --bin coterie
+	COTERIE_THREADS=1 COTERIE_TEST_SIDECARS=clients \
+		$(TEST) $(TOOLS:%=--exclude coterie-%) --lib --bins $(QUICK_TESTS:%=--test %) -- --skip ::also_
+
+test-release: needs-sdks ## every suite in full, with a table at the end; a second run resumes the first
+	tests/release.sh
 
 test-portable: needs-cargo ## what also runs on macOS: the unit tests of the laptop's programs, and the conformance suite
 	$(CARGO) build --bin coterie --bin coterie-sidecar
 	$(CARGO) test --lib --package coterie-env --package coterie-store --package coterie-cli --package coterie-client
 	$(CARGO) test --package coterie-conformance --test wires -- --skip ::also_
 
-test-all: needs-sdks test lint deny test-sim test-clients test-programs test-suites ## every test that needs neither Kubernetes nor root
+test-all: needs-sdks test lint deny test-sim test-clients test-programs test-snippets test-suites ## every test that needs neither Kubernetes nor root
 
 test-clients: needs-sdks $(patsubst %,test-%,$(filter-out rust,$(SDK_LANGUAGES))) test-sdks ## each SDK's linter and tests, and the scenarios that all share
 
-test-programs: needs-sdks ## all wires on two threads, failures of real processes, the commands and the manual
+test-snippets: needs-sdks ## the manual's snippets in Go, Java, Python and TypeScript
 	$(BUILD)
-	COTERIE_THREADS=2 $(TEST) --test '*'
+	$(TEST) $(SNIPPET_TESTS:%=--test %)
+
+test-programs: needs-sdks ## failures of real processes on two threads, the commands, the manual and the test tools
+	$(BUILD)
+	COTERIE_THREADS=2 $(TEST) $(PROGRAM_TESTS:%=--test %)
+	$(TEST) --lib --bins
 	$(TEST) --doc
 	target/debug/coterie demo
 
-test-suites: needs-cargo ## the conformance suite in memory, through client sidecars, and for two tenants at once
+test-suites: needs-cargo ## the conformance suite on all wires: on disk and in memory, through members and clients, and for two tenants at once
 	$(BUILD)
-	$(foreach suite,$(SUITES),COTERIE_TEST_PROTOCOL=$(subst /, COTERIE_TEST_SIDECARS=,$(suite)) \
+	$(foreach suite,$(SUITES),COTERIE_THREADS=2 COTERIE_TEST_PROTOCOL=$(subst /, COTERIE_TEST_SIDECARS=,$(suite)) \
 		$(TEST) --test wires $(if $(filter $(suite),$(ALL_WIRES)),,-- --skip ::also_);)
 	COTERIE_TEST_SIDECARS=tenants $(TEST) --test wires -- --skip ::also_
 
 test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the model of primary-backup
 	cd tests/sim && $(CARGO) test --release
+
+test-sim-short: needs-cargo ## one seed of each of the simulator's scenarios, and one seeded bug: make test-sim-short FROM=7
+	cd tests/sim && for scenario in --clients '--tenants --in-memory' --slow; do \
+		echo "seed $(FROM) $$scenario"; $(CARGO) run --release --quiet -- "$(FROM)" $$scenario >/dev/null; done
+	cd tests/sim && for scenario in smoke stop upgrade restore copies grid; do \
+		echo "seed 1 --$$scenario"; $(CARGO) run --release --quiet -- 1 --$$scenario >/dev/null; done
+	cd tests/sim && $(CARGO) run --release --quiet -- --mutants 10 --first 1 --every 1000
 
 test-go: needs-cargo needs-go ## the Go SDK's linter, and its tests against real processes
 	$(BUILD)
@@ -175,6 +195,9 @@ test-typescript: needs-cargo needs-typescript ## the same for TypeScript
 test-sdks: needs-sdks ## the scenarios that all SDKs share: make test-sdks SDK_LANGUAGES=go SDK_SIDECARS=clients
 	$(BUILD)
 	$(sdk_suite)
+
+sdk-scenarios-%:
+	tests/sdks/test.sh --ignore=test_sources.py --language=$* $(SDK_SIDECARS:%=--sidecars=%) $(SDK_FLAGS)
 
 test-openapi: needs-cargo needs-python ## clients that are generated from the OpenAPI document, in TypeScript and Python; needs npm
 	$(BUILD)
@@ -221,14 +244,20 @@ test-upgrade: needs-cargo $(RELEASED_SIDECARS) ## upgrade each release under loa
 ifneq ($(SHORT),yes)
 	for sidecar in $(RELEASED_SIDECARS); do $(UPGRADE) --upgrade-from $$sidecar --revisions 1 --in-memory; done
 	cd tests/sim && $(CARGO) run --release --quiet -- "$(or $(SEED),1)" --upgrade >/dev/null
+ifneq ($(KUBERNETES),no)
 	@if tests/kube/kube.sh check; then $(E2E) run first_release_upgraded clusters_upgraded_in_turn; \
 	else echo 'Kubernetes: SKIPPED, tests/kube cannot run here'; fi
+endif
 endif
 
 test-released: needs-cargo needs-go $(SDK_RELEASED_SIDECARS) ## each release's SDKs, programs, configuration files and manifests against this tree
 	$(BUILD)
+ifeq ($(SHORT),yes)
+	for commit in $(RELEASED); do tests/released/run.sh $$commit -m 'not long'; done
+else
 	for commit in $(RELEASED); do tests/released/run.sh $$commit; done
-	for sidecar in $(SDK_RELEASED_SIDECARS); do $(sdk_suite) --released="$(CURDIR)/$$sidecar"; done
+	for sidecar in $(SDK_RELEASED_SIDECARS); do $(sdk_suite) SDK_FLAGS=--released="$(CURDIR)/$$sidecar"; done
+endif
 
 # Builds all programs of the first release, and prints their directory.
 released: $(addprefix target/released/$(FIRST_RELEASE)/,coterie coterie-sidecar coterie-operator coterie-worker)
@@ -243,7 +272,7 @@ fuzz: needs-cargo ## fuzz every parser of untrusted input for so many seconds: m
 	CARGO="$(CARGO)" tests/fuzz/fuzz.sh "$(SECONDS)"
 
 lint: needs-lint ## formatting, clippy, ShellCheck and actionlint, warnings are errors
-	@if command -v shellcheck >/dev/null; then git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --severity warning; \
+	@if command -v shellcheck >/dev/null; then git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --external-sources --severity warning; \
 	else echo 'ShellCheck: SKIPPED, it is missing: sudo apt-get install shellcheck'; fi
 	@if command -v actionlint >/dev/null; then actionlint; \
 	else echo 'actionlint: SKIPPED, it is missing: https://github.com/rhysd/actionlint'; fi
@@ -251,7 +280,8 @@ lint: needs-lint ## formatting, clippy, ShellCheck and actionlint, warnings are 
 	release/version.sh --check
 	.github/rust-version.sh --check
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace $(LINT_TARGETS) -- -D warnings
+	$(CARGO) clippy --workspace --all-targets --features coterie-fuzz/targets -- -D warnings
+	cd tests/sim && $(CARGO) fmt --check && $(CARGO) clippy --all-targets -- -D warnings
 
 fmt: needs-cargo ## format everything
 	$(CARGO) fmt --all
@@ -302,7 +332,11 @@ e2e: needs-e2e ## the core scenarios on a real Kubernetes: KUBECONFIG, else kind
 
 e2e-all: needs-e2e ## every scenario on a real Kubernetes
 	$(BUILD)
-	$(E2E) run --all
+	$(E2E) run --all $(E2E_FLAGS)
+
+bench-failover: needs-e2e ## the failover of in-memory partitions when a Kubernetes node dies; fails above 2 s
+	$(BUILD)
+	COTERIE_FAILOVER_MS_MAX=2000 $(E2E) run primary_killed_under_load
 
 needs-cargo:
 	@command -v $(CARGO) >/dev/null || { echo 'cargo is missing: https://rustup.rs' >&2; exit 1; }

@@ -7,6 +7,8 @@ updates:
     cooldown: {default-days: 7}
     # A higher requirement would bind the users of the SDK, so it is raised by hand.
     versioning-strategy: lockfile-only
+    # See docs/design/builds.md.
+    ignore: [{dependency-name: idna_adapter}]
     groups:
       crates: {patterns: ["*"]}
 

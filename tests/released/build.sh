@@ -16,7 +16,8 @@ CARGO_BUILD_BUILD_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CARGO_BUILD_BUILD_DIR RUSTC_WORKSPACE_WRAPPER=$directory/wrapper CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
 
 # Dependencies are shared if they have this tree's settings and features. Naming any example adds the dev-dependencies' features.
-mapfile -t settings < <(sed -n '/^\[profile.dev.package\]/,/^$/{/^coterie/d;s/^\(.*opt-level.*\)/--config=profile.dev.package.\1/p}' Cargo.toml)
+mapfile -t settings < <(sed -n '/^\[profile.dev.package\]/,/^$/{/^coterie/d;s/^\([^#].* = .*\)/--config=profile.dev.package.\1/p}' Cargo.toml)
+settings+=(--config=profile.dev.package.{openraft,coterie-replication}.opt-level=0)
 cd "$directory/source"
 "${CARGO:-cargo}" build --locked --workspace --bin "$program" --example stall --target-dir target "${settings[@]}"
 mv "target/debug/$program" "$directory/$program"

@@ -13,6 +13,7 @@ MODULE = "coterie.dev/client/go"
 RELEASED_SDK, PRESENT_SDK = RELEASED / "client/go", PRESENT / "client/go"
 
 
+@pytest.mark.long
 def test_the_released_sdk_passes_its_tests_with_the_present_sidecar() -> None:
     source = "".join(file.read_text() for file in RELEASED_SDK.glob("*_test.go"))
     tests = set(re.findall(r"^func ((?:Test|Example)\w+)\((?:t |\))", source, re.MULTILINE))

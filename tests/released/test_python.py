@@ -26,12 +26,14 @@ def run_released_tests(sdk: Path, excluded: Iterable[str], *arguments: str) -> N
     run(sys.executable, "-m", "pytest", "-q", "--tb=short", *options, cwd=RELEASED_SDK, env=env)
 
 
+@pytest.mark.long
 def test_the_released_sdk_passes_its_tests_with_the_present_sidecar() -> None:
     # The installed package names a plugin of pytest that the sources of early releases lack.
     plugins = [] if (RELEASED_SDK / "src/coterie/_pytest.py").exists() else ["-p", "no:coterie"]
     run_released_tests(RELEASED_SDK, exclusions.PYTHON_TESTS, *plugins)
 
 
+@pytest.mark.long
 def test_the_released_tests_pass_with_the_present_sdk() -> None:
     plugins = ["-p", "rewordings"] if IS_FIRST_RELEASE else []
     run_released_tests(PRESENT_SDK, exclusions.PYTHON_TESTS_WITH_THE_PRESENT_SDK, *plugins)

@@ -23,6 +23,7 @@ def test_the_released_worker_runs_with_the_present_sdk(endpoint: str, tmp_path: 
     assert_worker_leads_and_leaves(worker, endpoint=endpoint)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("file", ["sdk/main.rs", "handles.rs"] if IS_FIRST_RELEASE else ["sdk/main.rs"])
 def test_the_released_tests_compile_with_the_present_sdk(file: str, tmp_path: Path) -> None:
     tests = build(RELEASED / "tests/conformance/tests" / file, tmp_path, as_test=True)

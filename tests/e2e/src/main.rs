@@ -1,4 +1,4 @@
-//! Scenarios on a real Kubernetes cluster: `coterie-e2e list`, `coterie-e2e run [--all] [--first K --every N] [--keep] [NAME…]`.
+//! Scenarios on a real Kubernetes cluster: `coterie-e2e list`, `coterie-e2e run [OPTIONS] [NAME…]`.
 //!
 //! Each scenario has its own namespace with the Pod Security level `restricted`. It asserts what a user sees through
 //! kubectl, helm and the sidecar's API. [`environment`] chooses the cluster. A failed scenario prints objects, events
@@ -23,6 +23,7 @@ mod scenarios;
 mod tunnel;
 
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -47,22 +48,34 @@ enum Action {
     /// Prints every scenario with its expected time.
     List,
     /// Runs the core set, all scenarios, or the named ones.
-    Run {
-        /// Runs all scenarios instead of the core set.
-        #[arg(long)]
-        all: bool,
-        /// Starts with this scenario of the set, counted from 1.
-        #[arg(long, conflicts_with = "names", default_value = "1")]
-        first: NonZeroUsize,
-        /// Runs only one in this many scenarios of the set.
-        #[arg(long, conflicts_with = "names", default_value = "1")]
-        every: NonZeroUsize,
-        /// Keeps the Kubernetes cluster and the namespaces of failed scenarios.
-        #[arg(long)]
-        keep: bool,
-        /// Names of scenarios.
-        names: Vec<String>,
-    },
+    Run(RunOptions),
+}
+
+#[derive(clap::Args)]
+struct RunOptions {
+    /// Runs all scenarios instead of the core set.
+    #[arg(long)]
+    all: bool,
+    /// Starts with this scenario of the set, counted from 1.
+    #[arg(long, conflicts_with = "names", default_value = "1")]
+    first: NonZeroUsize,
+    /// Runs only one in this many scenarios of the set.
+    #[arg(long, conflicts_with = "names", default_value = "1")]
+    every: NonZeroUsize,
+    /// Moves this many scenarios from the start of the set to its end.
+    #[arg(long, default_value_t = 0)]
+    rotate: usize,
+    /// Ends the run before a scenario that is expected to exceed this time. The first scenario always runs.
+    #[arg(long)]
+    seconds: Option<u64>,
+    /// Leaves out the scenarios that this file names, and adds each one that passes.
+    #[arg(long, value_name = "FILE")]
+    resume: Option<PathBuf>,
+    /// Keeps the Kubernetes cluster and the namespaces of failed scenarios.
+    #[arg(long)]
+    keep: bool,
+    /// Names of scenarios.
+    names: Vec<String>,
 }
 
 fn main() -> ExitCode {
@@ -71,9 +84,7 @@ fn main() -> ExitCode {
             report::list();
             Ok(true)
         }
-        Action::Run { all, first, every, keep, names } => {
-            select_scenarios(all, first, every, &names).and_then(|scenarios| run(&scenarios, keep))
-        }
+        Action::Run(options) => select_scenarios(&options).and_then(|scenarios| run(scenarios, &options)),
     };
     match result {
         Ok(true) => ExitCode::SUCCESS,
@@ -85,14 +96,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn select_scenarios(
-    all: bool,
-    first: NonZeroUsize,
-    every: NonZeroUsize,
-    names: &[String],
-) -> Result<Vec<&'static Scenario>> {
+fn select_scenarios(options: &RunOptions) -> Result<Vec<&'static Scenario>> {
+    let RunOptions { all, first, every, names, .. } = options;
     if names.is_empty() {
-        let set = SCENARIOS.iter().filter(|scenario| all || scenario.core);
+        let set = SCENARIOS.iter().filter(|scenario| *all || scenario.core);
         return Ok(set.skip(first.get() - 1).step_by(every.get()).collect());
     }
     let find = |name: &String| {
@@ -105,23 +112,58 @@ fn select_scenarios(
 }
 
 /// Runs the scenarios in order, and returns whether none failed.
-fn run(scenarios: &[&'static Scenario], keep: bool) -> Result<bool> {
+fn run(mut scenarios: Vec<&'static Scenario>, options: &RunOptions) -> Result<bool> {
+    let rotation = options.rotate.checked_rem(scenarios.len()).context("--first selects no scenario")?;
+    scenarios.rotate_left(rotation);
+
+    let passed = passed_earlier(options)?;
+    scenarios.retain(|scenario| passed.lines().all(|name| name != scenario.name));
+    if scenarios.is_empty() {
+        println!("every scenario has passed in an earlier run");
+        return Ok(true);
+    }
+
     let started = Instant::now();
-    let environment = Environment::start(keep).context("find or start a Kubernetes")?;
+    let environment = Environment::start(options.keep).context("find or start a Kubernetes")?;
     println!("Kubernetes: {} ({:.0} s)", environment.describe(), started.elapsed().as_secs_f64());
-    let rows = prepare_and_run(&environment, scenarios, keep);
+    let rows = prepare_and_run(&environment, &scenarios, options);
     let stopped = environment.stop().context("stop the Kubernetes");
     let rows = rows?;
     report::table(&rows, started.elapsed());
     stopped?;
-    Ok(!rows.is_empty() && rows.iter().all(|row| !matches!(row.outcome, Outcome::Failed(_))))
+    Ok(rows.iter().all(|row| !matches!(row.outcome, Outcome::Failed(_))))
 }
 
-fn prepare_and_run(environment: &Environment, scenarios: &[&'static Scenario], keep: bool) -> Result<Vec<Row>> {
+/// Returns the lines of the file of `--resume`.
+fn passed_earlier(options: &RunOptions) -> Result<String> {
+    let Some(file) = options.resume.as_ref().filter(|file| file.exists()) else { return Ok(String::new()) };
+    std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()))
+}
+
+fn prepare_and_run(
+    environment: &Environment,
+    scenarios: &[&'static Scenario],
+    options: &RunOptions,
+) -> Result<Vec<Row>> {
     let started = Instant::now();
     let installation = Installation::prepare(environment)?;
     println!("image: {} ({:.0} s)", installation.image(), started.elapsed().as_secs_f64());
-    Ok(scenarios.iter().map(|scenario| run_one(&installation, scenario, keep)).collect())
+
+    let mut rows = Vec::new();
+    for scenario in scenarios {
+        let ends_s = started.elapsed().as_secs() + scenario.expected_s;
+        if !rows.is_empty() && options.seconds.is_some_and(|limit_s| ends_s > limit_s) {
+            break;
+        }
+
+        let row = run_one(&installation, scenario, options.keep);
+        if let (Some(file), Outcome::Passed) = (&options.resume, &row.outcome) {
+            let passed = format!("{}{}\n", passed_earlier(options)?, scenario.name);
+            std::fs::write(file, passed).with_context(|| format!("write {}", file.display()))?;
+        }
+        rows.push(row);
+    }
+    Ok(rows)
 }
 
 fn run_one(installation: &Installation<'_>, scenario: &'static Scenario, keep: bool) -> Row {

@@ -2,7 +2,6 @@
 //! runtime.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 
 use serde_json::Value;
 
@@ -95,14 +94,7 @@ struct Dependency {
 }
 
 fn packages() -> BTreeMap<String, Vec<Dependency>> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
-        .current_dir(crate::root())
-        .output()
-        .expect("run cargo metadata");
-    assert!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo metadata prints JSON");
+    let metadata = crate::metadata();
     let text = |value: &Value| value.as_str().expect("a name is a text").to_owned();
     let list = |value: &Value| value.as_array().expect("a list").clone();
     let dependency = |value: &Value| Dependency {

@@ -3,6 +3,7 @@
 //! | module | rule |
 //! |---|---|
 //! | `arrows` | which package may depend on which; the cores use no runtime |
+//! | `makefile` | some target runs each test binary; all targets share one build |
 //! | `modules` | no import circles within a crate; the sidecar's layers import downwards |
 //! | `sources` | files stay short; no unfinished code; no test sleeps; no path of a developer's machine |
 //! | `storage` | a member can work on the smallest volume that a Cluster may request |
@@ -11,6 +12,8 @@
 mod arrows;
 #[cfg(test)]
 mod imports;
+#[cfg(test)]
+mod makefile;
 #[cfg(test)]
 mod modules;
 #[cfg(test)]
@@ -27,6 +30,20 @@ const IGNORED: &[&str] = &["target", "generated", "node_modules", ".git"];
 pub fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.ancestors().nth(2).expect("this crate lies two levels below the root").to_owned()
+}
+
+/// Runs cargo in the repository, and returns its output.
+#[cfg(test)]
+fn cargo(arguments: &str) -> String {
+    let mut cargo = std::process::Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let output = cargo.args(arguments.split_whitespace()).current_dir(root()).output().expect("run cargo");
+    assert!(output.status.success(), "cargo {arguments}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("cargo prints UTF-8")
+}
+
+#[cfg(test)]
+fn metadata() -> serde_json::Value {
+    serde_json::from_str(&cargo("metadata --format-version 1 --no-deps --offline")).expect("cargo metadata prints JSON")
 }
 
 /// A text file of the repository.

@@ -7,6 +7,7 @@ mod decisions;
 mod drain;
 mod election;
 mod groups;
+mod killed_member;
 mod lifetimes;
 mod limits;
 mod locks;

@@ -163,6 +163,12 @@ fn kill_primary(context: &Context<'_>, fixture: &Fixture<'_>, runtime: &Runtime,
         "{next} is the primary; all partitions accepted writes after {:.1} s",
         duration.as_secs_f64()
     ));
+    // `make bench-failover` sets it, for an idle machine.
+    if let Ok(limit_ms) = std::env::var("COTERIE_FAILOVER_MS_MAX") {
+        let limit = Duration::from_millis(limit_ms.parse().context("COTERIE_FAILOVER_MS_MAX must be a number")?);
+        ensure!(duration <= limit, "the last partition accepted writes after {duration:?}, and the limit is {limit:?}");
+    }
+
     super::nodes::wait_restarted(fixture, &primary)?;
     fixture.wait_ready()?;
     context.kube.wait_condition((PARTITION_GROUPS, PARTITION_GROUP), "DataAtRisk", "False", READY_TIMEOUT)?;

@@ -1,0 +1,77 @@
+# shellcheck shell=bash
+# The forms in which `.ci/run` runs each suite, and the table of results that it shares with `tests/release.sh`.
+
+values() { sed -n "s/^$1 := //p" Makefile; } # values VARIABLE: a list of the Makefile
+
+# It differs for each version of the product's sources, and is the same for a rerun.
+seed=$((16#$(git ls-tree HEAD backup charts cli client crds operator proto sidecar | sha256sum | cut -c -8)))
+
+turn() { # turn VARIABLE: the word of a list of the Makefile that the seed chooses
+  local words; read -ra words < <(values "$1")
+  echo "${words[seed % ${#words[@]}]}"
+}
+
+as_root() {
+  [ "$(id -u)" != 0 ] || { "$@"; return; }
+  sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" "$@"
+}
+
+short_forms() { # short_forms FUNCTION: calls FUNCTION NAME COMMAND… for each, except the simulator's `make test-sim-short`
+  local last; last=$(values RELEASED | awk '{ print $NF }')
+  $1 'programs' make test-programs
+  $1 'conformance' make test-suites "SUITES=$(turn SUITES)" ALL_WIRES=
+  $1 'SDKs' make test-sdks SDK_SIDECARS=clients
+  $1 'real faults' as_root make chaos ROUNDS=1 "THREADS=$(turn THREADS)"
+  $1 'object storage and fences' make test-s3 test-fences
+  $1 'page, site, alerts, OpenAPI' make --jobs 2 --output-sync test-page test-docs test-monitoring test-openapi
+  $1 'rolling upgrade' make test-upgrade SHORT=yes "RELEASED=$last"
+  $1 'released interfaces' make test-released SHORT=yes "RELEASED=$last"
+  $1 'installation' as_root make test-install-short
+}
+
+# The minutes are those of two cores of 2 GHz, after the short forms.
+long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for each
+  local each
+  for each in $(values SDK_LANGUAGES); do
+    [ "$each" = rust ] || $1 7 "SDK: $each" make "test-$each"
+  done
+  $1 3 'SDKs through members' make test-sdks SDK_SIDECARS=members
+  $1 4 'snippets of the manual' make test-snippets
+  $1 7 'conformance on all wires' make test-suites
+  $1 5 'more real faults' as_root make chaos
+
+  $1 9 'simulator: fixed seeds' make test-sim
+  $1 8 'simulator: fresh seeds' make sim SEEDS=8 "FROM=$seed"
+  for each in 1/3 2/3 3/3; do $1 6 "seeded bugs: $each" make sim-mutants "SHARE=$each"; done
+
+  for each in $(values RELEASED); do
+    $1 7 "upgrade from $each" make test-upgrade SHORT=yes "RELEASED=$each"
+    $1 12 "interfaces of $each" make test-released "RELEASED=$each" "SDK_LANGUAGES=$(turn SDK_LANGUAGES)" SDK_SIDECARS=clients
+  done
+}
+
+rows=()
+
+# Runs a command, and adds its row to the table. It fails if the command has skipped a part for lack of a tool.
+run_suite() { # run_suite LOG NAME COMMAND…
+  local log=$1 name=$2 began=$SECONDS result=passed code; shift 2
+  printf '\n##### %s: %s\n' "$name" "$*"
+
+  # Outside a pipeline, the command may change this shell's variables.
+  local output printer
+  exec {output}> >(tee "$log"); printer=$!
+  "$@" >&$output 2>&1 {output}>&-; code=$?
+  exec {output}>&-
+  # A daemon that the command has left behind may keep the output open.
+  timeout 5 tail --pid $printer --sleep-interval 0.05 --follow /dev/null
+
+  if ((code != 0)); then result="FAILED with $code"; elif grep -q ': SKIPPED, ' "$log"; then result=SKIPPED; fi
+  rows+=("$(printf '%-30s %5d s   %s' "$name" $((SECONDS - began)) "$result")")
+  [ "$result" = passed ]
+}
+
+print_table() { # print_table SENTENCE
+  printf '\n##### %s\n' "$1"
+  printf '%s\n' "${rows[@]}"
+  printf '%-30s %5d s\n' total $SECONDS
+}
