@@ -30,7 +30,8 @@ TEST := $(CARGO) test --workspace
 export RUST_TEST_THREADS ?= 4
 # The packages that `make test` leaves out. tests/tidy checks that this changes no dependency's features.
 TOOLS := bench e2e example-worker fuzz manual pods processes proto-generator released sdk-driver
-# The test binaries of `make test`, of `make test-snippets`, and of `make test-programs`. tests/tidy checks that none is missing.
+# The test binaries of `make test`, of `make test-snippets`, and of `make test-programs` and `make test-failures`.
+# tests/tidy checks that none is missing.
 QUICK_TESTS := core fresh reference rules store wires
 SNIPPET_TESTS := go java mixed python typescript
 PROGRAM_TESTS := api_reference cluster command_line conventions generated http_recording idle_sessions in_process pages partition preemption sdk stream transfers
@@ -46,7 +47,7 @@ SDK_LANGUAGES := go java python rust typescript
 sdk_suite = tests/sdks/test.sh --quiet test_sources.py; \
 	$(MAKE) --no-print-directory --jobs 3 --output-sync $(SDK_LANGUAGES:%=sdk-scenarios-%)
 sdk_tests = for sidecars in $(SDK_SIDECARS); do COTERIE_TEST_SIDECARS=$$sidecars client/$(1)/test.sh; done
-# SHARE=K/N runs every Nth scenario or seeded bug, from the Kth.
+# SHARE=K/N runs every Nth test, scenario or seeded bug, from the Kth.
 SHARE_FLAGS := $(if $(SHARE),--first $(subst /, --every ,$(SHARE)))
 E2E := target/debug/coterie-e2e
 RELEASED_SIDECARS := $(RELEASED:%=target/released/%/coterie-sidecar)
@@ -58,7 +59,7 @@ DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHE
 
 .PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
-	test-release test-snippets test-sim-short bench-failover
+	test-release test-failures test-snippets test-sim-short bench-failover
 
 # The targets that `make help` lists first, in the order in which a contributor meets them.
 MAIN_TARGETS := demo test fmt lint generate test-clients sim e2e kind docs
@@ -143,7 +144,7 @@ test-portable: needs-cargo ## what also runs on macOS: the unit tests of the lap
 	$(CARGO) test --lib --package coterie-env --package coterie-store --package coterie-cli --package coterie-client
 	$(CARGO) test --package coterie-conformance --test wires -- --skip ::also_
 
-test-all: needs-sdks test lint deny test-sim test-clients test-programs test-snippets test-suites ## every test that needs neither Kubernetes nor root
+test-all: needs-sdks test lint deny test-sim test-clients test-failures test-programs test-snippets test-suites ## every test that needs neither Kubernetes nor root
 
 test-clients: needs-sdks $(patsubst %,test-%,$(filter-out rust,$(SDK_LANGUAGES))) test-sdks ## each SDK's linter and tests, and the scenarios that all share
 
@@ -151,10 +152,16 @@ test-snippets: needs-sdks ## the manual's snippets in Go, Java, Python and TypeS
 	$(BUILD)
 	$(TEST) $(SNIPPET_TESTS:%=--test %)
 
-test-programs: needs-sdks ## failures of real processes on two threads, the commands, the manual and the test tools
+test-failures: needs-cargo ## clusters of real processes whose members fail, on two threads: make test-failures SHARE=1/3
 	$(BUILD)
-	COTERIE_THREADS=2 $(TEST) $(PROGRAM_TESTS:%=--test %)
-	$(TEST) --lib --bins
+	$(TEST) --quiet --test cluster -- --list | sed -n '$(subst /,~,$(or $(SHARE),1/1)) s/: test$$//p' \
+		| COTERIE_THREADS=2 xargs $(TEST) --test cluster -- --exact
+
+# The unit tests are here for those of the tools. Selecting only the tools would compile their dependencies again.
+test-programs: needs-sdks ## the commands, the Rust SDK, replicas in one process, the manual and the test tools
+	$(BUILD)
+	COTERIE_THREADS=2 $(TEST) $(patsubst %,--test %,$(filter-out cluster,$(PROGRAM_TESTS)))
+	$(TEST) --lib --bins --exclude coterie-core
 	$(TEST) --doc
 	target/debug/coterie demo
 

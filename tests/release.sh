@@ -22,7 +22,7 @@ resume() { # resume NAME COMMAND…
   fi
 }
 
-for target in lint deny test test-programs test-snippets test-suites test-{go,java,python,typescript} test-sdks test-openapi \
+for target in lint deny test test-failures test-programs test-snippets test-suites test-{go,java,python,typescript} test-sdks test-openapi \
   test-s3 test-fences test-page test-docs test-monitoring test-sim sim-mutants sim-porcupine fuzz; do
   resume "$target" make "$target"
 done

@@ -19,6 +19,7 @@ as_root() {
 short_forms() { # short_forms FUNCTION: calls FUNCTION NAME COMMAND… for each, except the simulator's `make test-sim-short`
   local last; last=$(values RELEASED | awk '{ print $NF }')
   $1 'programs' make test-programs
+  $1 'failures' make test-failures "SHARE=$((seed / 7 % 4 + 1))/4"
   $1 'conformance' make test-suites "SUITES=$(turn SUITES)" ALL_WIRES=
   $1 'SDKs' make test-sdks SDK_SIDECARS=clients
   $1 'real faults' as_root make chaos ROUNDS=1 "THREADS=$(turn THREADS)"
@@ -35,6 +36,7 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
   for each in $(values SDK_LANGUAGES); do
     [ "$each" = rust ] || $1 7 "SDK: $each" make "test-$each"
   done
+  $1 13 'all failures' make test-failures
   $1 3 'SDKs through members' make test-sdks SDK_SIDECARS=members
   $1 4 'snippets of the manual' make test-snippets
   $1 7 'conformance on all wires' make test-suites

@@ -36,7 +36,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, test-sim, test-clients, test-programs, test-snippets, test-suites]
+        target: [test, test-sim, test-clients, test-failures, test-programs, test-snippets, test-suites]
     steps:
       - uses: actions/checkout@v5
         with:
