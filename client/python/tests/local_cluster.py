@@ -38,7 +38,7 @@ def local_cluster(
         try:
             assert process.stdout is not None
             events = map(json.loads, process.stdout)
-            ready = next(events, {})
+            ready: dict[str, Any] = next(events, {})
             assert ready.get("event") == "ready", f"the cluster did not start: {ready}"
             yield LocalCluster(ready["members"], events)
         finally:
