@@ -128,6 +128,8 @@ impl Clients {
         self.history.note("all", "PEACE");
         self.wait_for_writes().await?;
         self.history.stop_clients();
+        self.wait_for_task_results().await?;
+
         let members = self.members();
         for (what, holds) in crate::history::END_CONDITIONS {
             self.until(what, || holds(&self.history.observations(), &members)).await?;
@@ -139,6 +141,15 @@ impl Clients {
             bail!("the run had too little activity: {totals}");
         }
         Ok(totals)
+    }
+
+    /// Waits for as long as results arrive. The slower the run was, the more of them the clients have yet to read.
+    async fn wait_for_task_results(&self) -> Result<()> {
+        let count_open = || self.history.observations().tasks.open().len();
+        while let open @ 1.. = count_open() {
+            self.until(&format!("one of {open} tasks to finish"), || count_open() < open).await?;
+        }
+        Ok(())
     }
 
     fn members(&self) -> Vec<&str> {
