@@ -21,13 +21,13 @@ short_forms() { # short_forms FUNCTION: calls FUNCTION NAME COMMAND… for each,
   $1 'programs' make test-programs
   $1 'failures' make test-failures "SHARE=$((seed / 7 % 4 + 1))/4"
   $1 'conformance' make test-suites "SUITES=$(turn SUITES)" ALL_WIRES=
-  $1 'SDKs' make test-sdks SDK_SIDECARS=clients
+  $1 'SDKs' make test-sdks SDK_SIDECARS=clients 'SDK_FLAGS=test_groups.py test_locks.py'
   $1 'real faults' as_root make chaos ROUNDS=1 "THREADS=$(turn THREADS)"
   $1 'object storage and fences' make test-s3 test-fences
   $1 'page, site, alerts, OpenAPI' make --jobs 2 --output-sync test-page test-docs test-monitoring test-openapi
   $1 'rolling upgrade' make test-upgrade SHORT=yes "RELEASED=$last"
   $1 'released interfaces' make test-released SHORT=yes "RELEASED=$last"
-  $1 'installation' as_root make test-install-short
+  $1 'installation' as_root make test-install-short 'CASES=files installer image chart'
 }
 
 # The minutes are those of two cores of 2 GHz, after the short forms.
@@ -37,9 +37,10 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
     [ "$each" = rust ] || $1 7 "SDK: $each" make "test-$each"
   done
   $1 13 'all failures' make test-failures
-  $1 3 'SDKs through members' make test-sdks SDK_SIDECARS=members
+  for each in $(values SDK_SIDECARS); do $1 8 "SDKs through $each" make test-sdks "SDK_SIDECARS=$each"; done
   $1 4 'snippets of the manual' make test-snippets
   $1 7 'conformance on all wires' make test-suites
+  $1 7 'installation of the SDKs' as_root make test-install-short
   $1 5 'more real faults' as_root make chaos
 
   $1 9 'simulator: fixed seeds' make test-sim
@@ -53,6 +54,7 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
 }
 
 rows=()
+SKIPPED='^(ShellCheck|actionlint|deny|Kubernetes): SKIPPED|^install: .* [1-9][0-9]* skipped'
 
 # Runs a command, and adds its row to the table. It fails if the command has skipped a part for lack of a tool.
 run_suite() { # run_suite LOG NAME COMMAND…
@@ -67,7 +69,7 @@ run_suite() { # run_suite LOG NAME COMMAND…
   # A daemon that the command has left behind may keep the output open.
   timeout 5 tail --pid $printer --sleep-interval 0.05 --follow /dev/null
 
-  if ((code != 0)); then result="FAILED with $code"; elif grep -q ': SKIPPED, ' "$log"; then result=SKIPPED; fi
+  if ((code != 0)); then result="FAILED with $code"; elif grep -Eq "$SKIPPED" "$log"; then result=SKIPPED; fi
   rows+=("$(printf '%-30s %5d s   %s' "$name" $((SECONDS - began)) "$result")")
   [ "$result" = passed ]
 }

@@ -11,6 +11,7 @@ use crate::fixture::{CLUSTERS, PARTITION_GROUPS};
 use crate::install::Installation;
 use crate::kube::Kubectl;
 use crate::poll::{self, seconds};
+use crate::progress::Progress;
 
 /// The label of the namespaces that scenarios create.
 pub(crate) const LABEL: &str = "e2e.coterie.dev/scenario";
@@ -21,13 +22,19 @@ pub(crate) struct Context<'a> {
     pub(crate) installation: &'a Installation<'a>,
     /// kubectl in the scenario's namespace.
     pub(crate) kube: Kubectl,
+    /// The progress of the run, if all other scenarios have run.
+    pub(crate) full_run: Option<&'a Progress>,
     started: Instant,
     measurements: RefCell<Vec<String>>,
 }
 
 impl<'a> Context<'a> {
     /// Creates the namespace, with the Pod Security level `restricted`.
-    pub(crate) fn new(installation: &'a Installation<'a>, scenario: &str) -> Result<Self> {
+    pub(crate) fn new(
+        installation: &'a Installation<'a>,
+        scenario: &str,
+        full_run: Option<&'a Progress>,
+    ) -> Result<Self> {
         let environment = installation.environment();
         let namespace = format!("e2e-{}", scenario.replace('_', "-"));
         let kube = environment.kubectl().namespaced(&namespace);
@@ -39,7 +46,14 @@ impl<'a> Context<'a> {
                 .to_string(),
         )?;
         environment.ensure_volumes().context("create volumes")?;
-        Ok(Self { environment, installation, kube, started: Instant::now(), measurements: RefCell::default() })
+        Ok(Self {
+            environment,
+            installation,
+            kube,
+            full_run,
+            started: Instant::now(),
+            measurements: RefCell::default(),
+        })
     }
 
     /// Prints a step with the time since the scenario started.

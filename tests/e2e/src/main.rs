@@ -17,6 +17,7 @@ mod object_storage;
 mod page;
 mod poll;
 mod process;
+mod progress;
 mod prometheus;
 mod report;
 mod scenarios;
@@ -33,6 +34,7 @@ use clap::{Parser, Subcommand};
 use context::Context;
 use environment::Environment;
 use install::Installation;
+use progress::Progress;
 use report::{Outcome, Row};
 use scenarios::{Needs, SCENARIOS, Scenario};
 
@@ -62,13 +64,13 @@ struct RunOptions {
     /// Runs only one in this many scenarios of the set.
     #[arg(long, conflicts_with = "names", default_value = "1")]
     every: NonZeroUsize,
-    /// Moves this many scenarios from the start of the set to its end.
+    /// Leaves out this many scenarios at the start, modulo the size of the set.
     #[arg(long, default_value_t = 0)]
-    rotate: usize,
-    /// Ends the run before a scenario that is expected to exceed this time. The first scenario always runs.
+    skip: usize,
+    /// Leaves out the scenarios that are expected to end after this time. One short scenario always runs.
     #[arg(long)]
     seconds: Option<u64>,
-    /// Leaves out the scenarios that this file names, and adds each one that passes.
+    /// Records in this file which scenarios pass, and leaves out those that it has recorded.
     #[arg(long, value_name = "FILE")]
     resume: Option<PathBuf>,
     /// Keeps the Kubernetes cluster and the namespaces of failed scenarios.
@@ -77,6 +79,9 @@ struct RunOptions {
     /// Names of scenarios.
     names: Vec<String>,
 }
+
+/// The longest scenario that runs although `--seconds` leaves no time for any.
+const SHORT_SCENARIO_S: u64 = 90;
 
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
@@ -113,11 +118,11 @@ fn select_scenarios(options: &RunOptions) -> Result<Vec<&'static Scenario>> {
 
 /// Runs the scenarios in order, and returns whether none failed.
 fn run(mut scenarios: Vec<&'static Scenario>, options: &RunOptions) -> Result<bool> {
-    let rotation = options.rotate.checked_rem(scenarios.len()).context("--first selects no scenario")?;
-    scenarios.rotate_left(rotation);
+    let skipped = options.skip.checked_rem(scenarios.len()).context("--first selects no scenario")?;
+    scenarios.drain(..skipped);
 
-    let passed = passed_earlier(options)?;
-    scenarios.retain(|scenario| passed.lines().all(|name| name != scenario.name));
+    let progress = Progress::load(options.resume.as_deref())?;
+    scenarios.retain(|scenario| !progress.passed.contains(scenario.name));
     if scenarios.is_empty() {
         println!("every scenario has passed in an earlier run");
         return Ok(true);
@@ -126,47 +131,53 @@ fn run(mut scenarios: Vec<&'static Scenario>, options: &RunOptions) -> Result<bo
     let started = Instant::now();
     let environment = Environment::start(options.keep).context("find or start a Kubernetes")?;
     println!("Kubernetes: {} ({:.0} s)", environment.describe(), started.elapsed().as_secs_f64());
-    let rows = prepare_and_run(&environment, &scenarios, options);
+    let rows = prepare_and_run(&environment, &scenarios, options, progress);
     let stopped = environment.stop().context("stop the Kubernetes");
     let rows = rows?;
     report::table(&rows, started.elapsed());
     stopped?;
-    Ok(rows.iter().all(|row| !matches!(row.outcome, Outcome::Failed(_))))
-}
-
-/// Returns the lines of the file of `--resume`.
-fn passed_earlier(options: &RunOptions) -> Result<String> {
-    let Some(file) = options.resume.as_ref().filter(|file| file.exists()) else { return Ok(String::new()) };
-    std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()))
+    Ok(!rows.is_empty() && rows.iter().all(|row| !matches!(row.outcome, Outcome::Failed(_))))
 }
 
 fn prepare_and_run(
     environment: &Environment,
     scenarios: &[&'static Scenario],
     options: &RunOptions,
+    mut progress: Progress,
 ) -> Result<Vec<Row>> {
     let started = Instant::now();
     let installation = Installation::prepare(environment)?;
     println!("image: {} ({:.0} s)", installation.image(), started.elapsed().as_secs_f64());
 
+    let passed_earlier = progress.passed.len();
     let mut rows = Vec::new();
     for scenario in scenarios {
         let ends_s = started.elapsed().as_secs() + scenario.expected_s;
-        if !rows.is_empty() && options.seconds.is_some_and(|limit_s| ends_s > limit_s) {
-            break;
+        let must_run = rows.is_empty() && scenario.expected_s <= SHORT_SCENARIO_S;
+        if !must_run && options.seconds.is_some_and(|limit_s| ends_s > limit_s) {
+            continue;
         }
 
-        let row = run_one(&installation, scenario, options.keep);
+        let follows_all = passed_earlier + rows.len() + 1 == SCENARIOS.len();
+        let row = run_one(&installation, scenario, options.keep, follows_all.then_some(&progress));
         if let (Some(file), Outcome::Passed) = (&options.resume, &row.outcome) {
-            let passed = format!("{}{}\n", passed_earlier(options)?, scenario.name);
-            std::fs::write(file, passed).with_context(|| format!("write {}", file.display()))?;
+            progress.passed.insert(scenario.name.to_owned());
+            if environment.is_local() {
+                progress.permissions.extend(scenarios::used_and_denied(environment)?.0);
+            }
+            progress.save(file)?;
         }
         rows.push(row);
     }
     Ok(rows)
 }
 
-fn run_one(installation: &Installation<'_>, scenario: &'static Scenario, keep: bool) -> Row {
+fn run_one(
+    installation: &Installation<'_>,
+    scenario: &'static Scenario,
+    keep: bool,
+    full_run: Option<&Progress>,
+) -> Row {
     println!("\n=== {}: {}", scenario.name, scenario.summary);
     let started = Instant::now();
     let environment = installation.environment();
@@ -178,7 +189,7 @@ fn run_one(installation: &Installation<'_>, scenario: &'static Scenario, keep: b
     if let Some(why) = skip_reason {
         return Row { scenario, outcome: Outcome::Skipped(why), duration: Duration::ZERO, measurements: Vec::new() };
     }
-    let (result, measurements) = match Context::new(installation, scenario.name) {
+    let (result, measurements) = match Context::new(installation, scenario.name, full_run) {
         Ok(context) => {
             let result = prepare_cluster(installation, scenario).and_then(|()| (scenario.run)(&context));
             if let Err(reason) = &result {

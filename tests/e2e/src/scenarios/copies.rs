@@ -24,7 +24,7 @@ pub(super) fn copied_volumes(context: &Context<'_>) -> Result<()> {
     context.kube.apply(&dedicated.to_string())?;
     context.kube.wait_condition((PARTITION_GROUPS, DEDICATED), "Ready", "True", READY_TIMEOUT)?;
     put(context, "kept")?;
-    let restored = Context::new(context.installation, "copied_volumes_restored")?;
+    let restored = Context::new(context.installation, "copied_volumes_restored", None)?;
     let checked = check_copy(context, &original, &restored)
         .inspect_err(|_| diagnose::print(&restored.kube, restored.installation));
     checked.and(restored.clean_up())

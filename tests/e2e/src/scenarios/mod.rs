@@ -38,6 +38,7 @@ mod votes;
 
 use entry::scenario;
 pub(crate) use entry::{Needs, Scenario};
+pub(crate) use rights::used_and_denied;
 
 /// Every scenario, in the order in which they run.
 pub(crate) const SCENARIOS: &[Scenario] = &[

@@ -22,8 +22,8 @@ const DEDICATED: &str = "ledger";
 const ENTRY: &str = "/v1/maps/kept/entries/key?partition-group=ledger";
 
 pub(super) fn restored_elsewhere(context: &Context<'_>) -> Result<()> {
-    let server = Context::new(context.installation, "object_storage")?;
-    let former = Context::new(context.installation, "backed_up")?;
+    let server = Context::new(context.installation, "object_storage", None)?;
+    let former = Context::new(context.installation, "backed_up", None)?;
     let result = ObjectStorage::start(&server).and_then(|storage| back_up_and_restore(&former, context, &storage));
     result.and(former.clean_up()).and(server.clean_up())
 }

@@ -6,20 +6,20 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::context::Context;
-
-/// A verb on a resource, as roles name them: `list pods`.
-type Permission = (String, String);
+use crate::environment::Environment;
+use crate::progress::Permission;
 
 /// Must run after all other scenarios, whose requests it reads from the audit log.
 pub(super) fn rights_are_needed(context: &Context<'_>) -> Result<()> {
-    let log = context.environment.audit_log()?;
-    let requests: Vec<Value> = log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
-    ensure!(!requests.is_empty(), "the audit log has no request of the operator");
-    let (denied, used): (Vec<&Value>, Vec<&Value>) =
-        requests.iter().partition(|it| it["responseStatus"]["code"] == 403);
-    let used: BTreeSet<Permission> = used.into_iter().flat_map(rights).collect();
-    let denied: BTreeSet<Permission> =
-        denied.into_iter().flat_map(rights).filter(|right| !used.contains(right)).collect();
+    let (mut used, denied) = used_and_denied(context.environment)?;
+    ensure!(!used.is_empty(), "the audit log has no request of the operator");
+    ensure!(denied.is_empty(), "the operator was denied these permissions: {denied:?}");
+
+    let Some(progress) = context.full_run else {
+        context.measured("nothing was denied; only a run of all scenarios shows unused permissions".to_owned());
+        return Ok(());
+    };
+    used.extend(progress.permissions.iter().cloned());
     let granted = granted(context)?;
     // An admission plugin may check this permission when the operator names a Cluster as an owner. No request shows it.
     let unseen = ("update".to_owned(), "clusters/finalizers".to_owned());
@@ -30,8 +30,18 @@ pub(super) fn rights_are_needed(context: &Context<'_>) -> Result<()> {
         granted.len() - unused.len()
     ));
     ensure!(unused.is_empty(), "the operator never used these permissions: {unused:?}");
-    ensure!(denied.is_empty(), "the operator was denied these permissions: {denied:?}");
     Ok(())
+}
+
+/// Returns the permissions that the operator has used, and those that it was always denied.
+pub(crate) fn used_and_denied(environment: &Environment) -> Result<(BTreeSet<Permission>, BTreeSet<Permission>)> {
+    let (mut used, mut denied) = (BTreeSet::new(), BTreeSet::new());
+    for request in environment.audit_log()?.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+        let permissions = if request["responseStatus"]["code"] == 403 { &mut denied } else { &mut used };
+        permissions.extend(rights(&request));
+    }
+    denied.retain(|permission| !used.contains(permission));
+    Ok((used, denied))
 }
 
 /// Returns the permissions that an audited request needed.

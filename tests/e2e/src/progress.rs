@@ -1,0 +1,32 @@
+//! What a run has achieved, so that a later one can resume it.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+
+/// A verb and a resource.
+pub(crate) type Permission = (String, String);
+
+/// The content of the file of `--resume`.
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// The names of the scenarios that have passed.
+    pub(crate) passed: BTreeSet<String>,
+    /// The permissions that the operator has used in them.
+    pub(crate) permissions: BTreeSet<Permission>,
+}
+
+impl Progress {
+    pub(crate) fn load(file: Option<&Path>) -> Result<Self> {
+        let Some(file) = file.filter(|file| file.exists()) else { return Ok(Self::default()) };
+        let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(file)?)?);
+        let (passed, permissions) = read().with_context(|| format!("read {}", file.display()))?;
+        Ok(Self { passed, permissions })
+    }
+
+    pub(crate) fn save(&self, file: &Path) -> Result<()> {
+        let json = serde_json::to_vec(&(&self.passed, &self.permissions))?;
+        std::fs::write(file, json).with_context(|| format!("write {}", file.display()))
+    }
+}
