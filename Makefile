@@ -23,8 +23,10 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 # Every target selects the whole workspace and its dev-dependencies (through `--example`). With another selection,
-# dependencies would have other features and be compiled again.
-BUILD := $(CARGO) build --workspace --bins --example idle_sessions
+# dependencies would have other features and be compiled again. Unlike `make demo` and `make test`, this build optimizes Raft:
+# see docs/design/builds.md.
+BUILD := $(CARGO) build --workspace --bins --example idle_sessions \
+	--config=profile.dev.package.{openraft,coterie-replication}.opt-level=1
 TEST := $(CARGO) test --workspace
 # Most tests wait most of their time.
 export RUST_TEST_THREADS ?= 4
@@ -57,7 +59,7 @@ UPGRADE := target/debug/coterie-processes --folder target/upgrade $(if $(SEED),-
 DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHES="$(ARCHES)" COTERIE_PROGRAMS="$(PROGRAMS)" \
 	COTERIE_IMAGE_BASE="$(IMAGE_BASE)" release/dist.sh
 
-.PHONY: help demo kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
+.PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
 	test-release test-failures test-snippets test-sim-short bench-failover
 
@@ -77,6 +79,9 @@ help: ## list these targets
 demo: needs-cargo ## build and run `coterie demo`: three members, three applications, and leaders that are killed
 	$(CARGO) build --bin coterie-sidecar --bin coterie
 	target/debug/coterie demo
+
+build: needs-cargo ## build all programs and test tools into target/debug
+	$(BUILD)
 
 kind: ## build the image, install Coterie in a new kind cluster, and show an elected leader
 	examples/kind/run.sh

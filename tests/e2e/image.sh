@@ -31,9 +31,7 @@ cd "$root"
 built=${COTERIE_PROGRAMS:-$target/$profile}
 if [ -z "${COTERIE_PROGRAMS:-}" ]; then
   say "building ${binaries[*]} ($profile)"
-  # The same targets as the Makefile's. Fewer would change the features of dependencies, and recompile them.
-  if [ "$profile" = debug ]; then flags=(--workspace --bins --examples); else flags=(--release "${binaries[@]/#/--bin=}"); fi
-  cargo build --quiet "${flags[@]}"
+  if [ "$profile" = debug ]; then make --silent build >&2; else cargo build --quiet --release "${binaries[@]/#/--bin=}"; fi
 fi
 
 mkdir -p "$dir/bin"

@@ -17,7 +17,7 @@ export CARGO_BUILD_BUILD_DIR RUSTC_WORKSPACE_WRAPPER=$directory/wrapper CARGO_PR
 
 # Dependencies are shared if they have this tree's settings and features. Naming any example adds the dev-dependencies' features.
 mapfile -t settings < <(sed -n '/^\[profile.dev.package\]/,/^$/{/^coterie/d;s/^\([^#].* = .*\)/--config=profile.dev.package.\1/p}' Cargo.toml)
-settings+=(--config=profile.dev.package.{openraft,coterie-replication}.opt-level=0)
+settings+=(--config=profile.dev.package.{openraft,coterie-replication}.opt-level=1)
 cd "$directory/source"
 "${CARGO:-cargo}" build --locked --workspace --bin "$program" --example stall --target-dir target "${settings[@]}"
 mv "target/debug/$program" "$directory/$program"
