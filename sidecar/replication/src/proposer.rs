@@ -46,7 +46,7 @@ const FULL_COMMANDS: usize = 256;
 const FULL_BYTES: usize = 64 * 1024;
 /// An entry takes no further batch once it has this many commands, or this many bytes.
 const ENTRY_COMMANDS_TARGET: usize = 512;
-const ENTRY_BYTES_TARGET: usize = 256 * 1024;
+pub(crate) const ENTRY_BYTES_TARGET: usize = 256 * 1024;
 /// An entry has fewer commands than this, because no batch has more than [`ENTRY_COMMANDS_TARGET`].
 pub(crate) const ENTRY_COMMANDS_MAX: u64 = 2 * ENTRY_COMMANDS_TARGET as u64;
 /// The most entries in flight at once. That many full entries keep a slow disk and a slow network busy.
@@ -57,6 +57,8 @@ const BYTES_IN_FLIGHT_MAX: usize = 2 * PIPELINE_BYTES_MAX;
 const QUEUE_DELAY_MAX: Duration = Duration::from_secs(1);
 /// A full entry that commits within this time ends an overload. At that rate, all that flow control admits takes about a second.
 const QUICK_ENTRY: Duration = Duration::from_millis(60);
+/// A full entry that has been in flight for this long is limited by a link or a disk.
+pub(crate) const SLOW_ENTRY: Duration = Duration::from_secs(2);
 /// An overload rejects only batches with a command of this size, so locks, joins and releases pass.
 const SHED_BYTES_MIN: usize = 1024;
 /// The longest pause of a paced partition. It bounds what pacing costs with distant replicas or a slow disk.
@@ -341,6 +343,13 @@ impl Proposer {
             queue.overloaded_until = Some(now + QUEUE_DELAY_MAX);
             return Err(overloaded());
         }
+
+        // A writer whose large value has timed out sends the next one. Small writes would wait behind more and more of them.
+        let is_slow = queue.waiting_since.is_some_and(|since| now >= since + SLOW_ENTRY);
+        let is_large = bodies.iter().any(|body| body.len() >= ENTRY_BYTES_TARGET);
+        if is_slow && is_large && queue.bytes_in_flight >= ENTRY_BYTES_TARGET {
+            return Err(overloaded());
+        }
         Ok(())
     }
 
@@ -618,5 +627,21 @@ mod tests {
             drop(slow);
             assert_eq!(fixture.proposer.check_backlog(&commands(1, SHED_BYTES_MIN)).is_err(), is_overload);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_value_is_rejected_while_another_is_slow_to_commit() {
+        let mut fixture = Fixture::new();
+        fixture.queue(1, ENTRY_BYTES_TARGET);
+        let slow = fixture.take();
+        let admits = |bytes| fixture.proposer.check_backlog(&commands(1, bytes)).is_ok();
+        assert!(admits(ENTRY_BYTES_TARGET));
+
+        tokio::time::advance(SLOW_ENTRY).await;
+        assert!(!admits(ENTRY_BYTES_TARGET));
+        assert!(admits(SHED_BYTES_MIN));
+
+        drop(slow);
+        assert!(admits(ENTRY_BYTES_TARGET));
     }
 }

@@ -19,7 +19,9 @@ use crate::engine::Engine;
 use crate::error::{ProposeError, shutting_down, unknown};
 use crate::flow_control::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX, Permit};
 use crate::free_space::FreeSpace;
-use crate::proposer::{Batch, BatchResult, Proposer, QueuedBatch, is_bulk, is_partly_bulk};
+use crate::proposer::{
+    Batch, BatchResult, ENTRY_BYTES_TARGET, Proposer, QueuedBatch, SLOW_ENTRY, is_bulk, is_partly_bulk,
+};
 use crate::timing::remaining;
 use crate::types::Stamp;
 
@@ -130,6 +132,7 @@ impl Partition {
         timeout: Duration,
     ) -> Vec<CommandResult> {
         let (count, started) = (bodies.len(), Instant::now());
+        let is_large = bodies.iter().map(Bytes::len).sum::<usize>() >= ENTRY_BYTES_TARGET;
         let queued = match self.queue(demand, term, bodies) {
             Ok(queued) => vec![(count, Ok(queued))],
             Err((error, bodies)) if bodies.len() <= 1 || (is_overloaded(&error) && !is_partly_bulk(&bodies)) => {
@@ -141,7 +144,7 @@ impl Partition {
                 bodies.into_iter().map(alone).collect()
             }
         };
-        let mut timer = std::pin::pin!(self.while_in_quorum(timeout, std::future::pending::<()>()).fuse());
+        let mut timer = std::pin::pin!(self.until_given_up(timeout, is_large).fuse());
         let mut results = Vec::with_capacity(count);
         for (count, queued) in queued {
             let settled = match queued {
@@ -150,7 +153,7 @@ impl Partition {
                         biased;
                         result = &mut queued.result => Some(result),
                         () = std::future::ready(()), if timer.is_terminated() => None,
-                        _ = &mut timer => None,
+                        () = &mut timer => None,
                     };
                     self.inner.replica.env.latencies.proposal.observe(started.elapsed());
                     resolve(&queued, result, count)
@@ -163,6 +166,25 @@ impl Partition {
             }
         }
         results
+    }
+
+    /// Waits until `timeout`, or until this replica has lost its quorum. A large proposal outlasts short losses. It causes them
+    /// itself when it makes a thin link drop heartbeats, and the caller's retry would send it over that link once more.
+    async fn until_given_up(&self, timeout: Duration, is_large: bool) {
+        let since = Instant::now();
+        loop {
+            self.while_in_quorum(remaining(since, timeout), std::future::pending::<()>()).await;
+            let patience = remaining(since, timeout).min(SLOW_ENTRY);
+            if !is_large || patience.is_zero() {
+                return;
+            }
+
+            let mut leadership = self.inner.leadership.clone();
+            let regained = leadership.wait_for(|now| now.has_quorum);
+            if !tokio::time::timeout(patience, regained).await.is_ok_and(|regained| regained.is_ok()) {
+                return;
+            }
+        }
     }
 
     /// Returns an error unless this replica leads. This check comes first, because a follower's free space is

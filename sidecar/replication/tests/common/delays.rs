@@ -26,6 +26,10 @@ impl ResponseGate {
         self.0.borrow().is_some()
     }
 
+    pub fn release_all(&self) {
+        self.0.send_replace(None);
+    }
+
     pub fn release_one(&self, node: u64) {
         self.0.send_modify(|holding| _ = holding.as_mut().unwrap().released.insert(node));
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::{Cluster, DEADLINE, body, create, within};
 use coterie_core::ErrorCode;
-use coterie_core::command::{Query, QueryResult};
+use coterie_core::command::{Command, Condition, MapOp, Query, QueryResult};
 use coterie_replication::{Partition, ProposeError, Read, ReadKind, Timing};
 use tokio::time::Instant;
 
@@ -209,4 +209,23 @@ async fn a_leader_serves_reads_while_the_disks_of_its_followers_stall() {
     assert!(written.is_err(), "no follower has flushed it");
     let read = replica.read(&Query::Groups, ReadKind::Linearizable, DEADLINE).await.unwrap();
     assert!(shows(&read, "a") && !shows(&read, "b"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_write_outlasts_a_short_loss_of_the_quorum_that_ends_a_small_one() {
+    let cluster = Cluster::formed(3).await;
+    let replica = cluster.replica(cluster.leader().await);
+    let op = MapOp::Put { key: "key".into(), value: vec![7; 256 * 1024].into(), condition: Condition::Always };
+    cluster.responses().hold();
+
+    let large = replica.propose(body(None, Command::Map { name: "map".into(), op }), DEADLINE);
+    let small = async {
+        let result = replica.propose(body(None, create("a")), DEADLINE).await;
+        cluster.responses().release_all();
+        result
+    };
+    let (large, small) = tokio::join!(biased; large, small);
+
+    assert!(small.is_err(), "{small:?}");
+    assert!(large.is_ok(), "{large:?}");
 }
