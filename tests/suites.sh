@@ -54,7 +54,7 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
 }
 
 rows=()
-SKIPPED='^(ShellCheck|actionlint|deny|Kubernetes): SKIPPED|^install: .* [1-9][0-9]* skipped'
+SKIPPED='^(ShellCheck|actionlint|deny|Kubernetes): SKIPPED|^(install: )?[0-9]+ passed, [0-9]+ failed, [1-9][0-9]* skipped'
 
 # Runs a command, and adds its row to the table. It fails if the command has skipped a part for lack of a tool.
 run_suite() { # run_suite LOG NAME COMMAND…

@@ -161,9 +161,14 @@ fn prepare_and_run(
         let follows_all = passed_earlier + rows.len() + 1 == SCENARIOS.len();
         let row = run_one(&installation, scenario, options.keep, follows_all.then_some(&progress));
         if let (Some(file), Outcome::Passed) = (&options.resume, &row.outcome) {
-            progress.passed.insert(scenario.name.to_owned());
+            // The last scenario checks less unless it follows all others.
+            if follows_all || SCENARIOS.last().is_some_and(|last| last.name != scenario.name) {
+                progress.passed.insert(scenario.name.to_owned());
+            }
             if environment.is_local() {
-                progress.permissions.extend(scenarios::used_and_denied(environment)?.0);
+                let (used, denied) = scenarios::used_and_denied(environment)?;
+                progress.used.extend(used);
+                progress.denied.extend(denied);
             }
             progress.save(file)?;
         }

@@ -14,19 +14,21 @@ pub(crate) struct Progress {
     /// The names of the scenarios that have passed.
     pub(crate) passed: BTreeSet<String>,
     /// The permissions that the operator has used in them.
-    pub(crate) permissions: BTreeSet<Permission>,
+    pub(crate) used: BTreeSet<Permission>,
+    /// The permissions that it was denied.
+    pub(crate) denied: BTreeSet<Permission>,
 }
 
 impl Progress {
     pub(crate) fn load(file: Option<&Path>) -> Result<Self> {
         let Some(file) = file.filter(|file| file.exists()) else { return Ok(Self::default()) };
         let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(file)?)?);
-        let (passed, permissions) = read().with_context(|| format!("read {}", file.display()))?;
-        Ok(Self { passed, permissions })
+        let (passed, used, denied) = read().with_context(|| format!("read {}", file.display()))?;
+        Ok(Self { passed, used, denied })
     }
 
     pub(crate) fn save(&self, file: &Path) -> Result<()> {
-        let json = serde_json::to_vec(&(&self.passed, &self.permissions))?;
+        let json = serde_json::to_vec(&(&self.passed, &self.used, &self.denied))?;
         std::fs::write(file, json).with_context(|| format!("write {}", file.display()))
     }
 }

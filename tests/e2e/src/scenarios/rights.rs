@@ -19,7 +19,10 @@ pub(super) fn rights_are_needed(context: &Context<'_>) -> Result<()> {
         context.measured("nothing was denied; only a run of all scenarios shows unused permissions".to_owned());
         return Ok(());
     };
-    used.extend(progress.permissions.iter().cloned());
+    used.extend(progress.used.iter().cloned());
+    let denied = &progress.denied - &used;
+    ensure!(denied.is_empty(), "the operator was denied these permissions in an earlier run: {denied:?}");
+
     let granted = granted(context)?;
     // An admission plugin may check this permission when the operator names a Cluster as an owner. No request shows it.
     let unseen = ("update".to_owned(), "clusters/finalizers".to_owned());
@@ -37,8 +40,12 @@ pub(super) fn rights_are_needed(context: &Context<'_>) -> Result<()> {
 pub(crate) fn used_and_denied(environment: &Environment) -> Result<(BTreeSet<Permission>, BTreeSet<Permission>)> {
     let (mut used, mut denied) = (BTreeSet::new(), BTreeSet::new());
     for request in environment.audit_log()?.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
-        let permissions = if request["responseStatus"]["code"] == 403 { &mut denied } else { &mut used };
-        permissions.extend(rights(&request));
+        // Admission control also responds with 403, to requests that the operator has the permission for.
+        if request["responseStatus"]["code"] != 403 {
+            used.extend(rights(&request));
+        } else if request["annotations"]["authorization.k8s.io/decision"] != "allow" {
+            denied.extend(rights(&request));
+        }
     }
     denied.retain(|permission| !used.contains(permission));
     Ok((used, denied))
