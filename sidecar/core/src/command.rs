@@ -302,6 +302,11 @@ pub enum Reply {
 }
 
 impl Envelope {
+    /// Reads the request ID of an encoded envelope without decoding its command.
+    pub fn request_of(encoded: &[u8]) -> Option<RequestId> {
+        postcard::take_from_bytes(encoded.get(1..)?).ok()?.0
+    }
+
     /// Encodes the command, prefixed with its [`Command::version`]. Older binaries can read the commands that they
     /// support, and any leader can reject a command that is newer than its partition (`not_in_this_version`) without
     /// decoding it.

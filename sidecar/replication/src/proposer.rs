@@ -25,6 +25,8 @@
 //! slower follower's flush, the next log segment, snapshots. So a full queue then pauses for the entry's time in flight,
 //! once for each [`ENTRY_BYTES_TARGET`] of its size.
 
+mod abandoned;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -33,9 +35,11 @@ use bytes::Bytes;
 use coterie_core::command::Outcome;
 use coterie_core::{ErrorCode, Revision};
 use coterie_mutants::{Point, rarely};
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use self::abandoned::AbandonedCommands;
 use crate::error::ProposeError;
 use crate::flow_control::Permit;
 use crate::timing::PIPELINE_BYTES_MAX;
@@ -46,7 +50,7 @@ const FULL_COMMANDS: usize = 256;
 const FULL_BYTES: usize = 64 * 1024;
 /// An entry takes no further batch once it has this many commands, or this many bytes.
 const ENTRY_COMMANDS_TARGET: usize = 512;
-pub(crate) const ENTRY_BYTES_TARGET: usize = 256 * 1024;
+const ENTRY_BYTES_TARGET: usize = 256 * 1024;
 /// An entry has fewer commands than this, because no batch has more than [`ENTRY_COMMANDS_TARGET`].
 pub(crate) const ENTRY_COMMANDS_MAX: u64 = 2 * ENTRY_COMMANDS_TARGET as u64;
 /// The most entries in flight at once. That many full entries keep a slow disk and a slow network busy.
@@ -106,6 +110,7 @@ struct Queue {
     /// The pause after the newest entry in flight, as a multiple of its time in flight.
     pause_factor: u32,
     paused_until: Option<Instant>,
+    abandoned: AbandonedCommands,
     closed: bool,
 }
 
@@ -164,7 +169,9 @@ impl Drop for InFlightBatch {
 /// The caller's handle to a batch that may still be queued. Dropping it withdraws the batch.
 pub(crate) struct QueuedBatch {
     proposer: Arc<Proposer>,
-    number: u64,
+    /// `None` for a retry that awaits the entry of an earlier attempt.
+    number: Option<u64>,
+    large_command: Option<Bytes>,
     /// The result of the batch. A receive error means that the engine or the queue has stopped.
     pub(crate) result: oneshot::Receiver<BatchResult>,
 }
@@ -172,13 +179,19 @@ pub(crate) struct QueuedBatch {
 impl QueuedBatch {
     /// Ensures that the batch is never proposed. Returns false if it is already in flight.
     pub(crate) fn withdraw(&self) -> bool {
-        self.proposer.lock().withdraw(self.number)
+        self.number.is_some_and(|number| self.proposer.lock().withdraw(number))
     }
 }
 
 impl Drop for QueuedBatch {
     fn drop(&mut self) {
-        self.withdraw();
+        if !self.withdraw()
+            && let Some(body) = &self.large_command
+            && matches!(self.result.try_recv(), Err(TryRecvError::Empty))
+        {
+            let result = std::mem::replace(&mut self.result, oneshot::channel().1);
+            self.proposer.lock().abandoned.insert(body, result);
+        }
     }
 }
 
@@ -311,6 +324,11 @@ pub(crate) fn is_partly_bulk(bodies: &[Bytes]) -> bool {
     is_bulk(bodies) && bodies.iter().any(|body| body.len() < SHED_BYTES_MIN)
 }
 
+/// Returns the only command of a batch if it fills an entry. Such a command is never batched with others.
+pub(crate) fn large_command(bodies: &[Bytes]) -> Option<&Bytes> {
+    bodies.first().filter(|body| bodies.len() == 1 && body.len() >= ENTRY_BYTES_TARGET)
+}
+
 fn overloaded() -> ProposeError {
     let message =
         "writes arrive faster than the partition's links and disks take them; nothing was applied, retry later";
@@ -346,8 +364,7 @@ impl Proposer {
 
         // A writer whose large value has timed out sends the next one. Small writes would wait behind more and more of them.
         let is_slow = queue.waiting_since.is_some_and(|since| now >= since + SLOW_ENTRY);
-        let is_large = bodies.iter().any(|body| body.len() >= ENTRY_BYTES_TARGET);
-        if is_slow && is_large && queue.bytes_in_flight >= ENTRY_BYTES_TARGET {
+        if is_slow && large_command(bodies).is_some() && queue.bytes_in_flight >= ENTRY_BYTES_TARGET {
             return Err(overloaded());
         }
         Ok(())
@@ -360,13 +377,21 @@ impl Proposer {
         if queue.closed {
             return None;
         }
-        let number = queue.first + queue.waiting.len() as u64;
+        let number = Some(queue.first + queue.waiting.len() as u64);
+        let large_command = large_command(&batch.bodies).cloned();
         queue.commands += batch.bodies.len();
         queue.bytes += batch.bytes();
         queue.waiting.push_back(Some(PendingBatch { batch, queued: Instant::now(), result: sender }));
         drop(queue);
         self.wake.notify_one();
-        Some(QueuedBatch { proposer: self.clone(), number, result })
+        Some(QueuedBatch { proposer: self.clone(), number, large_command, result })
+    }
+
+    /// Returns a handle to the log entry of an earlier attempt, if this batch retries a large command.
+    pub(crate) fn resume(self: &Arc<Self>, bodies: &[Bytes]) -> Option<QueuedBatch> {
+        let body = large_command(bodies)?;
+        let result = self.lock().abandoned.remove(body)?;
+        Some(QueuedBatch { proposer: self.clone(), number: None, large_command: Some(body.clone()), result })
     }
 
     /// Waits until the next entry is due. Returns the term that it requires, its payload and its batches. An entry that is

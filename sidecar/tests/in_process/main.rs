@@ -11,4 +11,5 @@ mod client_sidecars;
 mod common;
 mod removed_files;
 mod slow_disk;
+mod slow_upload;
 mod storage_full;

@@ -64,6 +64,8 @@ impl RouteTimers {
 #[derive(Default)]
 pub(crate) struct Liveness {
     is_suspect: AtomicBool,
+    /// The peer was slow to answer the last forwarded request that was not an upload.
+    pub(super) is_slow: AtomicBool,
     is_reported_down: AtomicBool,
     listeners: AtomicUsize,
     changed: Notify,

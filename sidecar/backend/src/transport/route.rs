@@ -1,7 +1,7 @@
 //! One route to a peer, which is direct or runs through a relay.
 //!
 //! A route has a main connection. No priority overtakes the bytes that TCP already has, so while that connection carries
-//! bulk, heartbeats, votes, hellos and keep-alives take a *spare* one.
+//! bulk, heartbeats, votes, hellos and keep-alives take a *spare* one. Large writes to a slow peer take a third connection.
 
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
@@ -21,8 +21,11 @@ use crate::transport::monitor::Monitor;
 /// A route to a peer. Dropping it closes it.
 pub(super) struct Route {
     pub(super) destination: Destination,
+    /// Rises with each route of this run.
+    pub(super) number: u64,
     pub(super) main: PeerConnection,
     pub(super) spare: OnceLock<PeerConnection>,
+    pub(super) for_uploads: OnceLock<PeerConnection>,
     /// A ping in the background awaits its response.
     pub(super) is_pinging: AtomicBool,
 }
@@ -63,8 +66,12 @@ impl PingResult {
 impl Route {
     /// Fails every call and stream on this route at once, without waiting for a TCP or HTTP/2 timeout.
     pub(super) fn close(&self) {
-        self.spare.get().into_iter().chain([&self.main]).for_each(|connection| connection.link.close());
+        self.connections().for_each(|connection| connection.link.close());
         self.main.monitor.closed.cancel();
+    }
+
+    pub(super) fn connections(&self) -> impl Iterator<Item = &PeerConnection> {
+        [self.spare.get(), self.for_uploads.get(), Some(&self.main)].into_iter().flatten()
     }
 
     pub(super) fn is_direct(&self) -> bool {

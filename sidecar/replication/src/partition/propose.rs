@@ -19,9 +19,7 @@ use crate::engine::Engine;
 use crate::error::{ProposeError, shutting_down, unknown};
 use crate::flow_control::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX, Permit};
 use crate::free_space::FreeSpace;
-use crate::proposer::{
-    Batch, BatchResult, ENTRY_BYTES_TARGET, Proposer, QueuedBatch, SLOW_ENTRY, is_bulk, is_partly_bulk,
-};
+use crate::proposer::{Batch, BatchResult, Proposer, QueuedBatch, SLOW_ENTRY, is_bulk, is_partly_bulk, large_command};
 use crate::timing::remaining;
 use crate::types::Stamp;
 
@@ -71,6 +69,7 @@ impl Partition {
     /// Proposes a command, which is an encoded [`coterie_core::command::Envelope`], and waits until it is applied.
     /// Returns the revision of *this* proposal and the outcome. A duplicate request gets the outcome of its first
     /// application (D11). The wait ends before `timeout` if this replica loses its quorum, so that the caller can try another.
+    /// A command of 256 KiB outlasts short losses, and its retry gets the revision and outcome of the attempt that timed out.
     ///
     /// After [`ErrorCode::Unknown`] the command may or may not be applied, even later, and a retry with the same
     /// request ID is applied once. After any other error the command was not proposed and never will be.
@@ -132,7 +131,7 @@ impl Partition {
         timeout: Duration,
     ) -> Vec<CommandResult> {
         let (count, started) = (bodies.len(), Instant::now());
-        let is_large = bodies.iter().map(Bytes::len).sum::<usize>() >= ENTRY_BYTES_TARGET;
+        let is_large = large_command(&bodies).is_some();
         let queued = match self.queue(demand, term, bodies) {
             Ok(queued) => vec![(count, Ok(queued))],
             Err((error, bodies)) if bodies.len() <= 1 || (is_overloaded(&error) && !is_partly_bulk(&bodies)) => {
@@ -169,7 +168,7 @@ impl Partition {
     }
 
     /// Waits until `timeout`, or until this replica has lost its quorum. A large proposal outlasts short losses. It causes them
-    /// itself when it makes a thin link drop heartbeats, and the caller's retry would send it over that link once more.
+    /// itself when it makes a thin link drop heartbeats, and the caller's retry would upload it once more.
     async fn until_given_up(&self, timeout: Duration, is_large: bool) {
         let since = Instant::now();
         loop {
@@ -219,6 +218,10 @@ impl Partition {
         term: Option<u64>,
         bodies: Vec<Bytes>,
     ) -> Result<QueuedBatch, (ProposeError, Vec<Bytes>)> {
+        if let Some(earlier) = self.inner.proposer.resume(&bodies) {
+            return Ok(earlier);
+        }
+
         match self.check_proposal(demand, &bodies) {
             Ok(permit) => {
                 let batch = Batch { is_bulk: demand == Demand::Growth && is_bulk(&bodies), bodies, term, permit };

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::common::{Cluster, DEADLINE, body, create, within};
-use coterie_core::ErrorCode;
+use crate::common::{Client, Cluster, DEADLINE, body, create, within};
 use coterie_core::command::{Command, Condition, MapOp, Query, QueryResult};
+use coterie_core::{ErrorCode, RequestId};
 use coterie_replication::{Partition, ProposeError, Read, ReadKind, Timing};
 use tokio::time::Instant;
 
@@ -228,4 +228,28 @@ async fn a_large_write_outlasts_a_short_loss_of_the_quorum_that_ends_a_small_one
 
     assert!(small.is_err(), "{small:?}");
     assert!(large.is_ok(), "{large:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_retry_of_a_large_write_shares_the_entry_of_the_attempt_that_timed_out() {
+    let cluster = Cluster::formed(3).await;
+    let replica = cluster.replica(cluster.leader().await);
+    let revision = || replica.with_machine(|machine| machine.revision().0);
+    let put = |request: Option<RequestId>, byte: u8| {
+        let op = MapOp::Put { key: "key".into(), value: vec![byte; 256 * 1024].into(), condition: Condition::Always };
+        body(request, Command::Map { name: "map".into(), op })
+    };
+
+    let id = || Some(Client::new().request());
+    for (request, last_byte, commands) in [(id(), 7, 1), (id(), 8, 2), (None, 7, 3)] {
+        let before = revision();
+        cluster.responses().hold();
+        for _ in 0..2 {
+            assert!(replica.propose(put(request, 7), Duration::from_millis(10)).await.is_err());
+        }
+        cluster.responses().release_all();
+
+        let (_, outcome) = replica.propose(put(request, last_byte), DEADLINE).await.unwrap();
+        assert_eq!((revision() - before, outcome.is_ok()), (commands, last_byte == 7));
+    }
 }

@@ -59,6 +59,7 @@ const NAMED: &[(&str, &str)] = &[
     // Bulk
     ("1mb-value-10mbit", "rtt:members:members:2+mbit:10+wait:2+write:1:1000"),
     ("1mb-value-10mbit-rtt-80ms", "rtt:members:members:80+mbit:10+wait:2+write:1:1000"),
+    ("1mb-values-5mbit-zones-300ms", "zones:300+mbit:5+wait:2+write:5:1000"),
     ("40mib-behind-20mbit", "rtt:follower:members:2+behind:160:256:20+heal"),
     ("8mb-behind-10mbit", "rtt:follower:members:2+behind:8:1000:10+heal"),
     ("overload-10s-20mbit", "rtt:members:members:2+mbit:20+flush:members:10+overload:500:16:10"),

@@ -5,17 +5,23 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coterie_core::MemberName;
+use coterie_proto::peer::ProposeRequest;
 use coterie_proto::peer::frame::Body;
 use coterie_replication::Transport as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::Peers;
 use crate::base::limits;
-use crate::transport::link::client::{CallError, is_urgent};
+use crate::transport::link::client::{CallError, Link, is_urgent};
+use crate::transport::link::upload::as_upload;
 use crate::transport::route::{PingResult, Route};
+
+/// A peer that takes this long to answer may be so distant that TCP needs seconds for a large value.
+const SLOW_RESPONSE: Duration = Duration::from_millis(150);
 
 impl Peers {
     /// Sends one request over the link to a peer and waits for its response.
@@ -23,15 +29,47 @@ impl Peers {
         self.call_until(member, request, sleep(limit)).await
     }
 
-    /// Like [`Self::call`], but gives up early on a silent peer if the caller could try another that answers.
+    /// Forwards reads or writes like [`Self::call`], but gives up early on a silent peer if the caller could try another that answers.
     pub(crate) async fn call_unless_silent(
         &self,
         member: &MemberName,
         request: Body,
         limit: Duration,
     ) -> Result<Body, CallError> {
-        let silence = Box::pin(timeout(limit, self.silence_beside_others(member)));
-        self.call_until(member, request, silence).await
+        let is_upload = as_upload(&request).is_some();
+        if is_upload && let Some(link) = self.separate_upload_link(member) {
+            // This connection closes by itself when it is silent.
+            return Box::pin(self.observe(member, link.call(request, limit))).await;
+        }
+
+        let since = Instant::now();
+        while let Body::Propose(writes) = &request
+            && let Some(mut ended) = self.pass_uploads(member, writes)
+        {
+            if Box::pin(timeout(limit.saturating_sub(since.elapsed()), ended.changed())).await.is_err() {
+                return Err(CallError::NeverSent("an earlier write of this client is still under way".to_owned()));
+            }
+        }
+
+        let silence = Box::pin(timeout(limit.saturating_sub(since.elapsed()), self.silence_beside_others(member)));
+        let response = self.call_until(member, request, silence).await?;
+        if !is_upload && let Some(known) = self.known().get(member) {
+            known.liveness.is_slow.store(since.elapsed() >= SLOW_RESPONSE, Ordering::Relaxed);
+        }
+        Ok(response)
+    }
+
+    /// Returns the link for the next upload, unless it takes the main one. Uploads follow each other, so that no retry
+    /// arrives before its first attempt.
+    fn separate_upload_link(&self, member: &MemberName) -> Option<Link> {
+        let route = self.route(member).filter(|route| route.main.link.uploads().is_empty())?;
+        let is_in_use = route.for_uploads.get().is_some_and(|connection| !connection.link.uploads().is_empty());
+        let is_slow = self.known().get(member)?.liveness.is_slow.load(Ordering::Relaxed);
+        (is_in_use || is_slow).then(|| route.for_uploads.get_or_init(|| self.open_secondary(&route)).link.clone())
+    }
+
+    fn pass_uploads(&self, member: &MemberName, writes: &ProposeRequest) -> Option<watch::Receiver<()>> {
+        self.route(member)?.for_uploads.get()?.link.uploads().pass(writes)
     }
 
     /// Like [`Self::call`], for a request that may arrive twice. It is sent again if a route that answers replaces its own.

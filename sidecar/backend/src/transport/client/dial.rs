@@ -30,23 +30,34 @@ pub(super) enum Http2Pings {
 impl Peers {
     /// Creates a route, which connects when it is first used.
     pub(super) fn open_route(&self, destination: Destination) -> Arc<Route> {
-        let main = self.open_connection(&destination, Monitor::default(), self.usual_pings());
-        Arc::new(Route { destination, main, spare: OnceLock::new(), is_pinging: AtomicBool::new(false) })
+        let number = self.0.routes.fetch_add(1, Ordering::Relaxed);
+        let main = self.open_connection(&destination, number, Monitor::default(), self.usual_pings());
+        Arc::new(Route {
+            destination,
+            number,
+            main,
+            spare: OnceLock::new(),
+            for_uploads: OnceLock::new(),
+            is_pinging: AtomicBool::new(false),
+        })
     }
 
     /// Connects a route's spare, unless it is connected.
     pub(super) fn open_spare(&self, route: &Route) {
-        let open = || self.open_connection(&route.destination, route.main.monitor.secondary(), Http2Pings::On);
-        route.spare.get_or_init(open).link.open();
+        route.spare.get_or_init(|| self.open_secondary(route)).link.open();
+    }
+
+    pub(super) fn open_secondary(&self, route: &Route) -> PeerConnection {
+        self.open_connection(&route.destination, route.number, route.main.monitor.secondary(), Http2Pings::On)
     }
 
     fn usual_pings(&self) -> Http2Pings {
         if self.0.timers.is_quiet { Http2Pings::Off } else { Http2Pings::On }
     }
 
-    fn open_connection(&self, to: &Destination, monitor: Monitor, pings: Http2Pings) -> PeerConnection {
+    fn open_connection(&self, to: &Destination, route: u64, monitor: Monitor, pings: Http2Pings) -> PeerConnection {
         let (client, link) = (self.grpc_client(to.clone(), monitor.clone(), pings), Link::new(self.0.fork.clone()));
-        let opening = Opening { route: self.0.routes.fetch_add(1, Ordering::Relaxed), ..self.0.sender.opening() };
+        let opening = Opening { route, ..self.0.sender.opening() };
         self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening, self.0.spread.clone())));
         PeerConnection { client, link, monitor }
     }

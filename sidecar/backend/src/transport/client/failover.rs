@@ -105,7 +105,8 @@ async fn search(peers: &Peers, route: &Arc<Route>, liveness: &Liveness, timers: 
     let ping_time = || monitor.with_round_trips(timers.ping()) + spread.period() / 2 + spread.patience();
     peers.ping_in_background(route);
     // Bulk fills the queues of a slow link, where TCP then loses packets and waits.
-    sleep(ping_time() + if monitor.carries_bulk() { IDLE } else { Duration::ZERO }).await;
+    let carries_bulk = route.connections().any(|it| it.monitor.carries_bulk());
+    sleep(ping_time() + if carries_bulk { IDLE } else { Duration::ZERO }).await;
 
     // Sidecars start with different relays, which spreads the load.
     let mut first_relay = usize::from(peers.sender().run.to_le_bytes()[0]);
@@ -184,7 +185,7 @@ async fn drain(route: Arc<Route>) {
     if route.is_alive() {
         // Hellos and other unary calls do not use the link, so give them time too.
         sleep(IDLE).await;
-        while route.main.link.has_calls() && route.answers_promptly().await {
+        while route.connections().any(|it| it.link.has_calls()) && route.answers_promptly().await {
             sleep(IDLE).await;
         }
     }

@@ -29,6 +29,7 @@ use tonic::transport::Channel;
 use crate::base::limits;
 use crate::transport::fork::Fork;
 use crate::transport::link::queue::{Class, Queue, Reader};
+use crate::transport::link::upload::{Uploads, as_upload};
 use crate::transport::spread::Spread;
 
 /// Why a call has no response.
@@ -54,6 +55,8 @@ struct Shared {
     next_id: AtomicU64,
     /// The peer has answered on the current connection.
     connected: AtomicBool,
+    /// Gains and loses entries only under the lock of `pending`.
+    uploads: Mutex<Uploads>,
 }
 
 /// A call or an append stream that awaits responses.
@@ -85,6 +88,10 @@ impl Shared {
         self.pending.lock().expect("no panic while the lock is held")
     }
 
+    fn uploads(&self) -> MutexGuard<'_, Uploads> {
+        self.uploads.lock().expect("no panic while the lock is held")
+    }
+
     fn push(&self, id: u64, body: Body) -> Result<(), CallError> {
         let bytes = body.encoded_len();
         // All frames of an append stream use one class, which keeps their order.
@@ -98,7 +105,11 @@ impl Shared {
     /// Fails everything that is pending, because the connection broke or never opened.
     fn fail(&self, why: &str) {
         drop(self.queue.drain());
-        let pending = std::mem::take(&mut *self.pending());
+        let pending = {
+            let mut pending = self.pending();
+            *self.uploads() = Uploads::default();
+            std::mem::take(&mut *pending)
+        };
         for PendingRequest { recipient, taken } in pending.into_values() {
             // A dropped receiver needs no error.
             match recipient {
@@ -115,6 +126,7 @@ impl Shared {
     fn deliver(&self, frames: Vec<Frame>) {
         let mut pending = self.pending();
         for Frame { id, body } in frames {
+            self.uploads().remove(id);
             let Some(body) = body else { continue };
             match (pending.get(&id).map(|pending| &pending.recipient), body) {
                 (Some(Recipient::AppendStream(answers)), Body::RaftAnswer(peer::RaftAnswer { payload, error })) => {
@@ -146,6 +158,7 @@ impl Link {
             pending: Mutex::default(),
             next_id: AtomicU64::new(1),
             connected: AtomicBool::new(false),
+            uploads: Mutex::default(),
         }))
     }
 
@@ -158,8 +171,8 @@ impl Link {
     /// Like [`Link::call`], until `given_up` completes.
     pub(in crate::transport) async fn call_until(&self, body: Body, given_up: impl Future) -> Result<Body, CallError> {
         let (answer, answered) = oneshot::channel();
-        let entry = self.register(Recipient::Call { answer, must_notify_cancel: matches!(body, Body::Message(_)) });
-        self.0.push(entry.id, body)?;
+        let recipient = Recipient::Call { answer, must_notify_cancel: matches!(body, Body::Message(_)) };
+        let entry = self.send(recipient, body)?;
         tokio::select! {
             biased;
             result = answered => result.unwrap_or_else(|_| Err(CallError::Unanswered("the link has ended".to_owned()))),
@@ -180,15 +193,27 @@ impl Link {
     /// Opens an append stream, whose messages arrive and are answered in order.
     pub(in crate::transport) fn open_append_stream(&self, opened: peer::LaneOpened) -> Result<AppendStream, CallError> {
         let (sender, answers) = mpsc::unbounded_channel();
-        let entry = self.register(Recipient::AppendStream(sender));
-        self.0.push(entry.id, Body::LaneOpened(opened))?;
+        let entry = self.send(Recipient::AppendStream(sender), Body::LaneOpened(opened))?;
         Ok(AppendStream { entry, answers })
     }
 
-    fn register(&self, recipient: Recipient) -> PendingGuard {
-        let id = self.0.next_id.fetch_add(1, Ordering::Relaxed);
-        self.0.pending().insert(id, PendingRequest { recipient, taken: false });
-        PendingGuard { shared: self.0.clone(), id }
+    /// Queues a request. The retry of an upload that nobody awaits is not sent, and gets that upload's response.
+    fn send(&self, recipient: Recipient, body: Body) -> Result<PendingGuard, CallError> {
+        let mut pending = self.0.pending();
+        let retried = as_upload(&body).and_then(|request| self.0.uploads().retried_by(request));
+        let retried = retried.filter(|id| !pending.contains_key(id));
+        let id = retried.unwrap_or_else(|| self.0.next_id.fetch_add(1, Ordering::Relaxed));
+        pending.insert(id, PendingRequest { recipient, taken: retried.is_some() });
+        if let Some(request) = as_upload(&body).filter(|_| retried.is_none()) {
+            self.0.uploads().insert(id, request.clone());
+        }
+        drop(pending);
+
+        let entry = PendingGuard { shared: self.0.clone(), id };
+        if retried.is_none() {
+            self.0.push(id, body)?;
+        }
+        Ok(entry)
     }
 
     /// Closes the link and stops its task.
@@ -224,6 +249,10 @@ impl Link {
     /// Returns whether the link is connected, as far as this side knows.
     pub(in crate::transport) fn is_connected(&self) -> bool {
         self.0.connected.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::transport) fn uploads(&self) -> MutexGuard<'_, Uploads> {
+        self.0.uploads()
     }
 
     /// Returns whether a call awaits its response.
@@ -273,8 +302,14 @@ struct PendingGuard {
 impl PendingGuard {
     /// Cancels the call, which is never sent afterwards. Returns whether the peer may have received it.
     fn cancel(&self) -> bool {
+        let mut pending = self.shared.pending();
         // A missing entry was failed or answered just now, after a connection took it.
-        let cancelled = self.shared.pending().remove(&self.id);
+        let cancelled = pending.remove(&self.id);
+        if cancelled.as_ref().is_some_and(|request| !request.taken) {
+            self.shared.uploads().remove(self.id);
+        }
+        drop(pending);
+
         if let Some(PendingRequest { recipient: Recipient::Call { must_notify_cancel: true, .. }, taken: true }) =
             cancelled
         {

@@ -4,3 +4,4 @@ pub(super) mod client;
 pub(crate) mod failures;
 mod queue;
 pub(crate) mod server;
+pub(super) mod upload;
