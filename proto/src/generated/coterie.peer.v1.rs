@@ -350,6 +350,10 @@ pub struct Opening {
     /// Rises with each new route of the same run.
     #[prost(uint64, tag = "6")]
     pub route: u64,
+    /// A hash of the name that was dialled, or 0 from an older release. Only routes with the same value replace each other: an
+    /// outdated address may lead the route of another name to the same member.
+    #[prost(uint64, tag = "7")]
+    pub dialled: u64,
 }
 /// A call, a response, or a message of an append stream.
 #[derive(Clone, PartialEq, ::prost::Message)]

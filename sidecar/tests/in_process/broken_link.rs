@@ -4,15 +4,19 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use coterie_core::PartitionId;
+use coterie_core::command::{Command, Envelope};
 use coterie_env::mem::MemDisk;
 use coterie_env::{Env, Listener, Network, Stream};
-use coterie_proto::peer::TunnelChunk;
+use coterie_proto::peer::frame::Body;
+use coterie_proto::peer::{self, TunnelChunk};
 use coterie_proto::v1;
 use coterie_proto::v1::groups_client::GroupsClient;
 use coterie_proto::v1::maps_client::MapsClient;
 use coterie_proto::v1::messages_client::MessagesClient;
 use coterie_sidecar::node::Node;
 use tokio::sync::watch;
+use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
@@ -185,5 +189,32 @@ async fn assert_tunnels_lead_to_members_only(node: &Node, api_port: u16) {
     {
         let first = tokio_stream::once(TunnelChunk { target, ..Default::default() });
         assert_eq!(relay.tunnel(first).await.unwrap_err().code(), code);
+    }
+}
+
+#[tokio::test]
+async fn a_write_that_arrives_late_on_a_replaced_route_is_not_applied() {
+    let member = crate::common::Sidecar::start().await;
+    let (client, _) = crate::common::begin_client(coterie_env::real(), "pod", &member.node, 5_000).await;
+    let mut connection = client.context().peers().client(&"one".into()).unwrap();
+
+    let system = PartitionId::system();
+    let write = peer::ProposeRequest {
+        partition: Some(peer::Partition { group: system.group.to_string(), index: system.index }),
+        bodies: vec![Envelope { request: None, command: Command::ExpireSessions(Vec::new()) }.encode().into()],
+        timeout_ms: 20_000,
+        ..Default::default()
+    };
+    for (dialled, route, is_applied) in [(5, 1, true), (5, 2, true), (5, 1, false), (6, 3, true), (5, 2, true)] {
+        let opening = peer::Opening { version: 1, newest: u32::MAX, from_run: 7, route, dialled, ..Default::default() };
+        let frames = vec![peer::Frame { id: 1, body: Some(Body::Propose(write.clone())) }];
+        let requests = tokio_stream::once(peer::Frames { opening: Some(opening), frames, side: 0 });
+        let mut responses = connection.link(requests.chain(tokio_stream::pending())).await.unwrap().into_inner();
+
+        let response = responses.message().await.unwrap().unwrap().frames.remove(0).body;
+        assert!(
+            matches!(&response, Some(Body::Proposed(it)) if (it.answers[0].revision > 0) == is_applied),
+            "{response:?}"
+        );
     }
 }

@@ -95,7 +95,8 @@ fn seed(which: u8, message: &impl Message) -> Vec<u8> {
 
 fn seeds() -> Vec<Vec<u8>> {
     let partition = || Some(peer::Partition { group: "data".to_owned(), index: 2 });
-    let opening = || Some(peer::Opening { version: 4, newest: 5, from_node: 7, from_run: 8, side: 0, route: 0 });
+    let opening =
+        || Some(peer::Opening { version: 4, newest: 5, from_node: 7, from_run: 8, side: 0, route: 0, dialled: 0 });
     let payload = || bytes::Bytes::from_static(b"payload");
     let session = peer::SessionRef { partition: partition(), session: 3, heard: Vec::new() };
     let propose = peer::ProposeRequest {

@@ -74,7 +74,7 @@ pub const TUNNELS_MAX: usize = 1_024;
 pub const TUNNEL_CHUNK_BYTES: usize = 32 * 1024;
 /// A tunnel that moves nothing for this long closes. The connection inside has missed its HTTP/2 pings by then.
 pub const TUNNEL_STALL_MS: u64 = 5 * PEER_KEEP_ALIVE_MS;
-/// Message senders whose newest route is remembered. Beyond that all are forgotten, since most of them have stopped.
+/// Senders whose newest route is remembered. Beyond that all are forgotten, since most of them have stopped.
 pub const SENDERS_KEPT: usize = 2_048;
 /// How long a sidecar waits for its first certificate before it exits with the reason. Kubernetes would restart it
 /// after 120 s.

@@ -289,6 +289,14 @@ impl LinkHandler for Service {
                 let rejection = Rejection::new(ErrorCode::InvalidArgument, message);
                 Some(Body::Proposed(not_proposed(request.bodies.len(), &rejection)))
             }
+            // Its retry may have been answered with a rejection that is not stored, such as `lock_held`.
+            Body::Propose(request)
+                if opening.is_some_and(|it| it.dialled != 0 && !self.context.peers().write_order().admits(by, it)) =>
+            {
+                let send_again =
+                    peer::Proposed { result: Some(peer::proposed::Result::NotLeader(not_leader(None))), revision: 0 };
+                Some(Body::Proposed(peer::ProposeResponse { answers: vec![send_again; request.bodies.len()] }))
+            }
             Body::Propose(request) => {
                 let count = request.bodies.len();
                 let response = Body::Proposed(Box::pin(self.propose_here(by, request)).await);

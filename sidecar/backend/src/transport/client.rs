@@ -29,7 +29,7 @@ use crate::transport::address::PeerAddress;
 use crate::transport::fork::Fork;
 use crate::transport::link::client::{AppendStream, CallError, Link};
 use crate::transport::liveness::{Liveness, RouteTimers};
-use crate::transport::order::MessageOrder;
+use crate::transport::order::RouteOrder;
 use crate::transport::route::{Destination, Route};
 use crate::transport::shared_name;
 use crate::transport::spread::Spread;
@@ -56,7 +56,7 @@ impl Sender {
     /// Builds the first frame of a link.
     pub(crate) fn opening(self) -> peer::Opening {
         let Self { node, run, wire: WireVersions { oldest, newest } } = self;
-        peer::Opening { version: oldest, newest, from_node: node, from_run: run, side: 0, route: 0 }
+        peer::Opening { version: oldest, newest, from_node: node, from_run: run, side: 0, route: 0, dialled: 0 }
     }
 }
 
@@ -78,7 +78,8 @@ struct Inner {
     reverse_links: Mutex<BTreeMap<MemberName, Vec<(u64, Link)>>>,
     /// The number of routes opened so far, which orders them.
     routes: AtomicU64,
-    order: MessageOrder,
+    order: RouteOrder,
+    write_order: RouteOrder,
     /// Bounds the tunnels that this member relays.
     tunnels: Arc<Semaphore>,
     stopping: CancellationToken,
@@ -127,7 +128,8 @@ impl Peers {
             known: Mutex::default(),
             reverse_links: Mutex::default(),
             routes: AtomicU64::default(),
-            order: MessageOrder::default(),
+            order: RouteOrder::default(),
+            write_order: RouteOrder::default(),
             tunnels: Arc::new(Semaphore::new(limits::TUNNELS_MAX)),
             stopping: stopping.clone(),
         }))
@@ -185,8 +187,12 @@ impl Peers {
         self.0.env.spawn.spawn(name, Box::pin(async move { stopping.run_until_cancelled(task).await.unwrap_or(()) }));
     }
 
-    pub(crate) fn order(&self) -> &MessageOrder {
+    pub(crate) fn order(&self) -> &RouteOrder {
         &self.0.order
+    }
+
+    pub(crate) fn write_order(&self) -> &RouteOrder {
+        &self.0.write_order
     }
 
     fn route(&self, member: &MemberName) -> Option<Arc<Route>> {

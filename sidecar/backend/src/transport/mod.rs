@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | [`client`] | calls peers by name and carries replication; chooses a direct or relayed route |
-//! | `route`, `order` | the connections to a peer; keeps application messages in order when the route changes |
+//! | `route`, `order` | the connections to a peer; keeps messages and writes in order when the route changes |
 //! | `address` | looks up a peer's name, and remembers its IP address |
 //! | `monitor` | what a route has shown: progress, round trips and bulk |
 //! | [`liveness`] | when a route is checked |

@@ -1,5 +1,6 @@
 //! Opens routes and their connections: TCP or a tunnel, then TLS, then HTTP/2.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -57,7 +58,8 @@ impl Peers {
 
     fn open_connection(&self, to: &Destination, route: u64, monitor: Monitor, pings: Http2Pings) -> PeerConnection {
         let (client, link) = (self.grpc_client(to.clone(), monitor.clone(), pings), Link::new(self.0.fork.clone()));
-        let opening = Opening { route, ..self.0.sender.opening() };
+        let dialled = BuildHasherDefault::<DefaultHasher>::default().hash_one(&to.member);
+        let opening = Opening { route, dialled, ..self.0.sender.opening() };
         self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening, self.0.spread.clone())));
         PeerConnection { client, link, monitor }
     }
