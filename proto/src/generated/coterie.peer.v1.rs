@@ -347,11 +347,11 @@ pub struct Opening {
     /// For a snapshot, as in `Frames`.
     #[prost(uint64, tag = "5")]
     pub side: u64,
-    /// Rises with each new route of the same run.
+    /// Rises with each new route of the same run, and with each connection of its link.
     #[prost(uint64, tag = "6")]
     pub route: u64,
-    /// A hash of the name that was dialled, or 0 from an older release. Only routes with the same value replace each other: an
-    /// outdated address may lead the route of another name to the same member.
+    /// A hash of the name that was dialled and of the link's purpose, or 0 from an older release. Only links with the same value
+    /// replace each other: an outdated address may lead the route of another name to the same member.
     #[prost(uint64, tag = "7")]
     pub dialled: u64,
 }

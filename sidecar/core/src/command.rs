@@ -301,6 +301,11 @@ pub enum Reply {
     Refused(Refusal),
 }
 
+/// Returns whether an outcome is a rejection that deduplication does not store, so that a retry may still be applied.
+pub fn may_change_on_retry(outcome: &Outcome) -> bool {
+    outcome.as_ref().is_err_and(|rejection| rejection.code.retry() == crate::code::Retry::Later)
+}
+
 impl Envelope {
     /// Reads the request ID of an encoded envelope without decoding its command.
     pub fn request_of(encoded: &[u8]) -> Option<RequestId> {

@@ -177,6 +177,10 @@ pub(crate) struct QueuedBatch {
 }
 
 impl QueuedBatch {
+    pub(crate) fn is_retry(&self) -> bool {
+        self.number.is_none()
+    }
+
     /// Ensures that the batch is never proposed. Returns false if it is already in flight.
     pub(crate) fn withdraw(&self) -> bool {
         self.number.is_some_and(|number| self.proposer.lock().withdraw(number))

@@ -12,7 +12,7 @@ use crate::transport::connection::Caller;
 #[derive(Default)]
 pub(crate) struct RouteOrder(Mutex<BTreeMap<Sender, (Caller, u64)>>);
 
-/// A run, and the hash of the name that it has dialled.
+/// A run, and what it has dialled.
 type Sender = (u64, u64);
 
 impl RouteOrder {

@@ -31,8 +31,8 @@ use serde::{Deserialize, Serialize};
 
 use super::context::ApplyContext;
 use crate::chunks::ChunkedMap;
-use crate::code::{ErrorCode, Rejection, Retry};
-use crate::command::{GroupView, Outcome, Reply};
+use crate::code::{ErrorCode, Rejection};
+use crate::command::{GroupView, Outcome, Reply, may_change_on_retry};
 use crate::ids::RequestId;
 use crate::limits::{
     ACTIVE_CLIENTS_MAX, CLIENT_CLOCK_AHEAD_MS_MAX, CLIENTS_MAX, DEADLINE_MS_MAX, EXPIRIES_PER_COMMAND_MAX,
@@ -276,7 +276,7 @@ impl Dedup {
 
     /// Stores the outcome of a new request, and drops results beyond the limits.
     pub(super) fn store(&mut self, request: RequestId, fingerprint: u64, context: &ApplyContext, outcome: &Outcome) {
-        if outcome.as_ref().is_err_and(|rejection| rejection.code.retry() == Retry::Later) {
+        if may_change_on_retry(outcome) {
             return;
         }
         let client = match self.clients.get_mut(&request.client) {

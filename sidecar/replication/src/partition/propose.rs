@@ -325,6 +325,9 @@ fn resolve(queued: &QueuedBatch, result: Option<Result<BatchResult, RecvError>>,
             ErrorCode::Internal,
             "the applied entry has a different number of commands than was proposed",
         )),
+        Some(Ok(Ok(outcomes))) if queued.is_retry() && command::may_change_on_retry(&outcomes[0].1) => {
+            Err(unknown("an earlier attempt was rejected, and another may have been applied since"))
+        }
         Some(Ok(result)) => result,
         Some(Err(_)) if queued.withdraw() => Err(shutting_down()),
         Some(Err(_)) => Err(unknown("the replica stopped while the command was in flight")),

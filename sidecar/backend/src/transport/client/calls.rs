@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::Peers;
+use super::dial::Http2Pings;
 use crate::base::limits;
 use crate::transport::link::client::{CallError, Link, is_urgent};
 use crate::transport::link::upload::as_upload;
@@ -65,7 +66,8 @@ impl Peers {
         let route = self.route(member).filter(|route| route.main.link.uploads().is_empty())?;
         let is_in_use = route.for_uploads.get().is_some_and(|connection| !connection.link.uploads().is_empty());
         let is_slow = self.known().get(member)?.liveness.is_slow.load(Ordering::Relaxed);
-        (is_in_use || is_slow).then(|| route.for_uploads.get_or_init(|| self.open_secondary(&route)).link.clone())
+        let open = || self.open_secondary(&route, Http2Pings::Patient);
+        (is_in_use || is_slow).then(|| route.for_uploads.get_or_init(open).link.clone())
     }
 
     fn pass_uploads(&self, member: &MemberName, writes: &ProposeRequest) -> Option<watch::Receiver<()>> {

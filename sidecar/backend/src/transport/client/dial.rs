@@ -21,17 +21,22 @@ use crate::transport::monitor::Monitor;
 use crate::transport::route::{Destination, PeerConnection, Route};
 use crate::transport::tls;
 
+/// A link takes the next number each time that it connects, and must stay below those of the next route.
+const NUMBERS_PER_ROUTE: u64 = 1 << 32;
+
 /// Whether a connection closes by itself when it is silent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Http2Pings {
     On,
+    /// For the connection of uploads, where a ping waits behind a large value.
+    Patient,
     Off,
 }
 
 impl Peers {
     /// Creates a route, which connects when it is first used.
     pub(super) fn open_route(&self, destination: Destination) -> Arc<Route> {
-        let number = self.0.routes.fetch_add(1, Ordering::Relaxed);
+        let number = self.0.routes.fetch_add(NUMBERS_PER_ROUTE, Ordering::Relaxed);
         let main = self.open_connection(&destination, number, Monitor::default(), self.usual_pings());
         Arc::new(Route {
             destination,
@@ -45,11 +50,11 @@ impl Peers {
 
     /// Connects a route's spare, unless it is connected.
     pub(super) fn open_spare(&self, route: &Route) {
-        route.spare.get_or_init(|| self.open_secondary(route)).link.open();
+        route.spare.get_or_init(|| self.open_secondary(route, Http2Pings::On)).link.open();
     }
 
-    pub(super) fn open_secondary(&self, route: &Route) -> PeerConnection {
-        self.open_connection(&route.destination, route.number, route.main.monitor.secondary(), Http2Pings::On)
+    pub(super) fn open_secondary(&self, route: &Route, pings: Http2Pings) -> PeerConnection {
+        self.open_connection(&route.destination, route.number, route.main.monitor.secondary(), pings)
     }
 
     fn usual_pings(&self) -> Http2Pings {
@@ -58,7 +63,8 @@ impl Peers {
 
     fn open_connection(&self, to: &Destination, route: u64, monitor: Monitor, pings: Http2Pings) -> PeerConnection {
         let (client, link) = (self.grpc_client(to.clone(), monitor.clone(), pings), Link::new(self.0.fork.clone()));
-        let dialled = BuildHasherDefault::<DefaultHasher>::default().hash_one(&to.member);
+        let is_for_uploads = pings == Http2Pings::Patient;
+        let dialled = BuildHasherDefault::<DefaultHasher>::default().hash_one((&to.member, is_for_uploads));
         let opening = Opening { route, dialled, ..self.0.sender.opening() };
         self.0.env.spawn.spawn("link", Box::pin(link.clone().run(client.clone(), opening, self.0.spread.clone())));
         PeerConnection { client, link, monitor }
@@ -67,8 +73,12 @@ impl Peers {
     pub(super) fn grpc_client(&self, to: Destination, monitor: Monitor, pings: Http2Pings) -> PeerClient<Channel> {
         let peers = self.clone();
         let mut endpoint = Endpoint::from_static("http://peer.coterie.internal");
-        if pings == Http2Pings::On {
-            let interval = Duration::from_millis(limits::PEER_KEEP_ALIVE_MS);
+        let interval_ms = match pings {
+            Http2Pings::On => Some(limits::PEER_KEEP_ALIVE_MS),
+            Http2Pings::Patient => Some(limits::STALL_MS),
+            Http2Pings::Off => None,
+        };
+        if let Some(interval) = interval_ms.map(Duration::from_millis) {
             endpoint =
                 endpoint.http2_keep_alive_interval(interval).keep_alive_timeout(interval).keep_alive_while_idle(true);
         }

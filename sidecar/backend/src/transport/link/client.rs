@@ -29,7 +29,7 @@ use tonic::transport::Channel;
 use crate::base::limits;
 use crate::transport::fork::Fork;
 use crate::transport::link::queue::{Class, Queue, Reader};
-use crate::transport::link::upload::{Uploads, as_upload};
+use crate::transport::link::upload::{Uploads, as_upload, may_be_outdated};
 use crate::transport::spread::Spread;
 
 /// Why a call has no response.
@@ -175,7 +175,13 @@ impl Link {
         let entry = self.send(recipient, body)?;
         tokio::select! {
             biased;
-            result = answered => result.unwrap_or_else(|_| Err(CallError::Unanswered("the link has ended".to_owned()))),
+            result = answered => match result {
+                Ok(Ok(response)) if entry.is_retry && may_be_outdated(&response) => {
+                    Err(CallError::Unanswered("an earlier attempt was rejected".to_owned()))
+                }
+                Ok(result) => result,
+                Err(_) => Err(CallError::Unanswered("the link has ended".to_owned())),
+            },
             _ = given_up => match entry.cancel() {
                 true => Err(CallError::Unanswered("the peer did not answer in time".to_owned())),
                 false => Err(CallError::NeverSent("not connected in time".to_owned())),
@@ -209,7 +215,7 @@ impl Link {
         }
         drop(pending);
 
-        let entry = PendingGuard { shared: self.0.clone(), id };
+        let entry = PendingGuard { shared: self.0.clone(), id, is_retry: retried.is_some() };
         if retried.is_none() {
             self.0.push(id, body)?;
         }
@@ -222,7 +228,7 @@ impl Link {
     }
 
     /// Connects whenever there is something to send, until [`Link::close`].
-    pub(in crate::transport) async fn run(self, client: PeerClient<Channel>, opening: Opening, spread: Spread) {
+    pub(in crate::transport) async fn run(self, client: PeerClient<Channel>, mut opening: Opening, spread: Spread) {
         while !self.0.queue.is_closed() {
             self.0.queue.ready().await;
             let why = self.connect(client.clone(), opening, spread.stall_timeout()).await;
@@ -230,6 +236,7 @@ impl Link {
             // Replace the reader, so that the ended connection takes no more frames.
             self.0.queue.reader();
             self.0.fail(&why);
+            opening.route += 1;
         }
         self.0.fail("the route to this peer has changed");
     }
@@ -297,6 +304,8 @@ impl Link {
 struct PendingGuard {
     shared: Arc<Shared>,
     id: u64,
+    /// The call awaits the response to an earlier attempt.
+    is_retry: bool,
 }
 
 impl PendingGuard {

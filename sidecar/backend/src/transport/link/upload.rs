@@ -1,9 +1,9 @@
 //! Tracks a link's *uploads*: the large writes that its peer has not answered, even if their callers have given up.
 
-use coterie_core::command::Envelope;
+use coterie_core::command::{self, Envelope, Outcome};
 use coterie_core::limits::RESULTS_PER_CLIENT_MAX;
-use coterie_proto::peer::ProposeRequest;
 use coterie_proto::peer::frame::Body;
+use coterie_proto::peer::{ProposeRequest, proposed};
 use tokio::sync::watch;
 
 use crate::base::limits::PARTITION_BATCH_BYTES_MAX;
@@ -58,6 +58,17 @@ impl Uploads {
 pub(in crate::transport) fn as_upload(body: &Body) -> Option<&ProposeRequest> {
     let Body::Propose(request) = body else { return None };
     matches!(&request.bodies[..], [command] if command.len() >= PARTITION_BATCH_BYTES_MAX).then_some(request)
+}
+
+/// Returns whether another attempt may have had a different outcome since this response was sent.
+pub(super) fn may_be_outdated(response: &Body) -> bool {
+    let Body::Proposed(response) = response else { return false };
+    response.answers.iter().any(|answer| match &answer.result {
+        Some(proposed::Result::Outcome(bytes)) => {
+            command::decode::<Outcome>("outcome", bytes).is_ok_and(|it| command::may_change_on_retry(&it))
+        }
+        _ => false,
+    })
 }
 
 #[cfg(test)]
