@@ -13,7 +13,10 @@ turn() { # turn VARIABLE: the word of a list of the Makefile that the seed choos
 
 as_root() {
   [ "$(id -u)" != 0 ] || { "$@"; return; }
-  sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" "$@"
+  sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" "$@"; local code=$?
+  # The user's next build must be able to replace what root has built.
+  sudo chown --recursive --no-dereference --from root "$(id -u):$(id -g)" target
+  return $code
 }
 
 short_forms() { # short_forms FUNCTION: calls FUNCTION NAME COMMAND… for each, except the simulator's `make test-sim-short`

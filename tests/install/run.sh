@@ -9,7 +9,9 @@
 . "$(dirname "$0")/../../release/common.sh"
 
 short=(files installer macos archive python go java typescript crates image chart kind)
-all=("${short[@]}" rust cargo-install krew arm64 kubernetes)
+all=("${short[@]}" rust cargo-install krew kubernetes)
+# On arm64, the other cases run these programs.
+[ "$host_arch" = arm64 ] || all+=(arm64)
 case ${1:-} in
   '') set -- "${all[@]}" ;;
   --short) set -- "${short[@]}" ;;

@@ -4,7 +4,6 @@
 . "$(dirname "$0")/../case.sh"
 
 archive=$dist/coterie-$version-linux-arm64.tar.gz
-[ "$host_arch" != arm64 ] || skip 'the other cases have run these programs'
 [ -e "$archive" ] || skip 'the release has no programs for arm64'
 need qemu-aarch64-static qemu-user-static
 
