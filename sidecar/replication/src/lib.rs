@@ -66,6 +66,7 @@ pub use event_hub::{EncodedEvent, WatchItem};
 pub use key::{generation_of, storage_key};
 pub use options::{InitialState, MemoryOptions, Options, SNAPSHOT_ENTRIES};
 pub use partition::{MemoryQuota, Partition, Read, ReadKind};
+pub use proposer::large_command;
 #[cfg(feature = "sim")]
 pub use raft::LogEntry;
 pub use raft::copied::{continue_replica, discard_replica, voted_timeline};

@@ -329,7 +329,7 @@ pub(crate) fn is_partly_bulk(bodies: &[Bytes]) -> bool {
 }
 
 /// Returns the only command of a batch if it fills an entry. Such a command is never batched with others.
-pub(crate) fn large_command(bodies: &[Bytes]) -> Option<&Bytes> {
+pub fn large_command(bodies: &[Bytes]) -> Option<&Bytes> {
     bodies.first().filter(|body| bodies.len() == 1 && body.len() >= ENTRY_BYTES_TARGET)
 }
 

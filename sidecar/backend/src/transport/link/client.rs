@@ -124,9 +124,9 @@ impl Shared {
 
     /// Delivers the peer's frames to the pending calls and append streams.
     fn deliver(&self, frames: Vec<Frame>) {
-        let mut pending = self.pending();
+        let (mut pending, mut uploads) = (self.pending(), self.uploads());
         for Frame { id, body } in frames {
-            self.uploads().remove(id);
+            uploads.remove(id);
             let Some(body) = body else { continue };
             match (pending.get(&id).map(|pending| &pending.recipient), body) {
                 (Some(Recipient::AppendStream(answers)), Body::RaftAnswer(peer::RaftAnswer { payload, error })) => {
@@ -404,6 +404,8 @@ impl Stream for Outbound {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 mod tests {
+    use coterie_core::command::{self, Command, Envelope, MapOp, Outcome};
+    use coterie_core::{ErrorCode, Rejection, RequestId};
     use futures_util::StreamExt as _;
 
     use super::*;
@@ -466,6 +468,30 @@ mod tests {
             link.call(raft(), LONG)
         );
         assert_eq!(broken, Err(CallError::Unanswered("the connection ended".to_owned())));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_retry_of_an_upload_takes_only_a_final_rejection_from_the_first_attempt() {
+        let (value, condition) = (vec![0; 256 * 1024].into(), command::Condition::Always);
+        let command = Command::Map { name: "map".into(), op: MapOp::Put { key: "key".into(), value, condition } };
+        let bodies = vec![Envelope { request: Some(RequestId { client: 1, request: 1 }), command }.encode().into()];
+        let upload = Body::Propose(peer::ProposeRequest { bodies, ..Default::default() });
+
+        for (code, is_final) in [(ErrorCode::InvalidArgument, true), (ErrorCode::Overloaded, false)] {
+            let link = Link::new(Fork::default());
+            let mut outbound = connect(&link).await;
+            let (frames, _) = tokio::join!(sent(&mut outbound), link.call(upload.clone(), SOON));
+
+            let outcome: Outcome = Err(Rejection::new(code, "rejected"));
+            let result = Some(peer::proposed::Result::Outcome(command::encode(&outcome).into()));
+            let response =
+                Body::Proposed(peer::ProposeResponse { answers: vec![peer::Proposed { revision: 1, result }] });
+            let respond = async { link.0.deliver(vec![Frame { id: frames[0].id, body: Some(response.clone()) }]) };
+            let (retried, ()) = tokio::join!(biased; link.call(upload.clone(), LONG), respond);
+
+            let outdated = CallError::Unanswered("an earlier attempt was rejected".to_owned());
+            assert_eq!(retried, if is_final { Ok(response) } else { Err(outdated) });
+        }
     }
 
     #[tokio::test]

@@ -4,9 +4,8 @@ use coterie_core::command::{self, Envelope, Outcome};
 use coterie_core::limits::RESULTS_PER_CLIENT_MAX;
 use coterie_proto::peer::frame::Body;
 use coterie_proto::peer::{ProposeRequest, proposed};
+use coterie_replication::large_command;
 use tokio::sync::watch;
-
-use crate::base::limits::PARTITION_BATCH_BYTES_MAX;
 
 #[derive(Debug, Default)]
 pub(in crate::transport) struct Uploads(Vec<Upload>);
@@ -57,7 +56,7 @@ impl Uploads {
 /// Returns the request if it is one write that is too large to share a batch.
 pub(in crate::transport) fn as_upload(body: &Body) -> Option<&ProposeRequest> {
     let Body::Propose(request) = body else { return None };
-    matches!(&request.bodies[..], [command] if command.len() >= PARTITION_BATCH_BYTES_MAX).then_some(request)
+    large_command(&request.bodies).map(|_| request)
 }
 
 /// Returns whether another attempt may have had a different outcome since this response was sent.
