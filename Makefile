@@ -28,10 +28,15 @@ SHELL := /bin/bash
 BUILD := $(CARGO) build --workspace --bins --example idle_sessions \
 	--config=profile.dev.package.{openraft,coterie-replication}.opt-level=1
 TEST := $(CARGO) test --workspace
+# Lets the compiler's allocator use huge pages. See docs/design/builds.md.
+ifeq ($(shell uname),Linux)
+export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
 # Most tests wait most of their time.
 export RUST_TEST_THREADS ?= 4
-# The packages that `make test` leaves out. tests/tidy checks that this changes no dependency's features.
-TOOLS := bench e2e example-worker fuzz manual pods processes proto-generator released sdk-driver
+# The packages that `make test` leaves out: test tools and generated code. tests/tidy checks that this changes no dependency's features.
+TOOLS := bench e2e example-worker fuzz manual pods processes proto proto-generator released sdk-driver workloads
+QUICK_TEST := COTERIE_THREADS=1 COTERIE_TEST_SIDECARS=clients $(TEST) $(TOOLS:%=--exclude coterie-%)
 # The test binaries of `make test`, of `make test-snippets`, and of `make test-programs` and `make test-failures`.
 # tests/tidy checks that none is missing.
 QUICK_TESTS := core fresh reference rules store wires
@@ -61,7 +66,7 @@ DIST := CARGO="$(CARGO)" PGO="$(PGO)" COTERIE_VERSION="$(VERSION)" COTERIE_ARCHE
 
 .PHONY: help demo build kind test-kind kind-delete docs test-docs test-portable advisories pgo bench bench-scale bench-fleet bench-backup bench-tenants bench-shards bench-faults test test-s3 test-fences test-page test-monitoring test-all test-clients test-programs test-suites test-go test-python test-java test-typescript test-sdks test-openapi test-sim sim sim-mutants sim-porcupine chaos test-upgrade test-released fuzz lint fmt deny generate image e2e e2e-all needs-cargo needs-lint needs-curl needs-go \
 	needs-python needs-java needs-typescript needs-sdks needs-e2e released dist version test-install test-install-short \
-	test-release test-failures test-snippets test-sim-short bench-failover
+	test-release test-failures test-snippets test-sim-short bench-failover unit-tests integration-tests
 
 # The targets that `make help` lists first, in the order in which a contributor meets them.
 MAIN_TARGETS := demo test fmt lint generate test-clients sim e2e kind docs
@@ -138,8 +143,15 @@ bench-faults: needs-cargo needs-go ## Coterie beside etcd while disks, links and
 
 test: needs-cargo needs-curl ## the quick check: unit tests, each conformance test through client sidecars, and a killed member
 	$(CARGO) build --bin coterie-sidecar --bin coterie
-	COTERIE_THREADS=1 COTERIE_TEST_SIDECARS=clients \
-		$(TEST) $(TOOLS:%=--exclude coterie-%) --lib --bins $(QUICK_TESTS:%=--test %) -- --skip ::also_
+	$(QUICK_TEST) --no-run --lib --bins $(QUICK_TESTS:%=--test %)
+	@$(MAKE) --no-print-directory --jobs 2 --output-sync unit-tests integration-tests
+
+# The unit tests compute while the others wait.
+unit-tests:
+	$(QUICK_TEST) --lib --bins
+
+integration-tests:
+	$(QUICK_TEST) $(QUICK_TESTS:%=--test %) -- --skip ::also_
 
 test-release: needs-sdks ## every suite in full, with a table at the end; a second run resumes the first
 	tests/release.sh

@@ -83,7 +83,7 @@ impl Client {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_missing_sidecar_is_reported_as_unreachable() {
         let client = Client::connect("unix:/nonexistent/coterie.sock").expect("well formed");
         let error = client.group("workers").create(None).await.expect_err("no sidecar listens");

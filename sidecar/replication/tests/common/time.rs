@@ -9,7 +9,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
 /// Returns the environment that suits the test's runtime.
-pub fn env() -> Env {
+pub(crate) fn env() -> Env {
     if Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
         return coterie_env::real();
     }

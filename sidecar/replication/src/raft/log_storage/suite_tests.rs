@@ -18,6 +18,9 @@ use crate::raft::state_machine::{Builder, Snapshot, StateMachine};
 use crate::replica::{Change, Replica, SnapshotPolicy, State};
 use crate::types::{SnapshotMeta, StoredMembership};
 
+#[path = "../../../tests/common/time.rs"]
+mod time;
+
 /// Fills the gaps between the entries that the suite applies, because a replica rejects gaps.
 struct GapFilling {
     inner: StateMachine,
@@ -70,7 +73,7 @@ struct OnMemDisk;
 
 impl StoreBuilder<TypeConfig, LogStorage, GapFilling> for OnMemDisk {
     async fn build(&self) -> Result<((), LogStorage, GapFilling), StorageError<TypeConfig>> {
-        let env = Env { disk: Arc::new(MemDisk::new()), ..coterie_env::real::real() };
+        let env = Env { disk: Arc::new(MemDisk::new()), ..time::env() };
         let dir = Path::new("/data");
         env.disk.create_dir_all(dir).unwrap();
         let options = Options { segment_bytes: 256 * 1024, ..Options::default() };
@@ -89,7 +92,7 @@ impl StoreBuilder<TypeConfig, LogStorage, GapFilling> for OnMemDisk {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn openrafts_own_suite_passes() {
     Suite::test_all(OnMemDisk).await.unwrap();
 }

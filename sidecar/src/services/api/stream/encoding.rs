@@ -50,3 +50,28 @@ pub(super) fn encoded_size(response: &Response) -> usize {
             other => other.encoded_len(),
         }
 }
+
+#[cfg(test)]
+mod tests {
+    use coterie_proto::shared::{Result, ResultBatch};
+    use coterie_proto::v1;
+    use prost::Message as _;
+
+    #[test]
+    fn a_batch_with_shared_events_encodes_like_a_plain_batch() {
+        let event = |revision| {
+            let entry = v1::Entry { key: "k".to_owned(), value: vec![7; 300].into(), revision };
+            let kind = Some(v1::map_event::Kind::Put(entry));
+            v1::MapEvent { id: format!("{revision}.0.9f3ac07e"), revision, kind, ..v1::MapEvent::default() }
+        };
+        let put = v1::result::Response::Put(v1::PutResponse { revision: 9, previous_revision: 3 });
+        let plain = v1::Result { id: 5, response: Some(put) };
+        let unshared = |id, revision| v1::Result { id, response: Some(v1::result::Response::Event(event(revision))) };
+        let expected = v1::ResultBatch { results: vec![unshared(0, 1), plain.clone(), unshared(1 << 40, u64::MAX)] };
+        let shared = |id, revision: u64| Result::Event { id, event: event(revision).encode_to_vec().into() };
+        let results = vec![shared(0, 1), Result::Plain(plain), shared(1 << 40, u64::MAX)];
+        let encoded = ResultBatch { results }.encode_to_vec();
+        assert_eq!(v1::ResultBatch::decode(&*encoded), Ok(expected.clone()));
+        assert_eq!(encoded, expected.encode_to_vec());
+    }
+}
