@@ -22,7 +22,7 @@ mod error;
 mod files;
 mod member;
 mod plan;
-mod ports;
+pub mod ports;
 mod process;
 mod ready;
 mod reaper;

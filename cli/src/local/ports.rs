@@ -48,7 +48,7 @@ impl PortAllocator {
 }
 
 /// Returns a free port that neither this process nor another one has been given.
-pub(super) fn free() -> Result<u16, Error> {
+pub fn free() -> Result<u16, Error> {
     static ALLOCATOR: Mutex<Option<PortAllocator>> = Mutex::new(None);
     let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
     // The clients of a cluster that has just stopped may still call its ports, so each process starts elsewhere.

@@ -33,5 +33,3 @@ pub mod results;
 pub mod rounds;
 pub mod system;
 pub mod table;
-
-mod ports;

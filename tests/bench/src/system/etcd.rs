@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use async_trait::async_trait;
+use coterie_cli::local::ports;
 use tonic::transport::Channel;
 
 use super::go_binary::GoBinary;
@@ -14,7 +15,6 @@ use super::process::{Launch, Processes};
 use super::{Cluster, Connection, READY_TIMEOUT, Setup, argument};
 use crate::authority::Authority;
 use crate::load::MEMBERS;
-use crate::ports;
 
 #[allow(missing_docs, unused_qualifications, unreachable_pub, clippy::all)]
 mod wire {

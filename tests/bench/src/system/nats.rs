@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use async_nats::jetstream::{self, kv, stream};
 use async_trait::async_trait;
+use coterie_cli::local::ports;
 use serde_json::json;
 
 use super::go_binary::GoBinary;
@@ -18,7 +19,6 @@ use super::process::{Launch, Processes};
 use super::{Cluster, Connection, Setup};
 use crate::authority::Authority;
 use crate::load::{MEMBERS, TIMEOUT};
-use crate::ports;
 use connection::{BUCKET, BUCKET_STREAM, Client, TASKS, TASKS_SUBJECT};
 
 /// The release to compare with.
