@@ -56,6 +56,8 @@ const TENANTS_ONE_OF: u64 = 3;
 const TENANT_REGRESSION_SEEDS: [u64; 2] = [2, 63072];
 /// The flag that selects the slow scenario.
 const SLOW: &str = "--slow";
+/// The regression seeds for `--slow`. Their sessions take most of a timeout to open.
+const SLOW_REGRESSION_SEEDS: [u64; 2] = [61000098, 61000225];
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The interval between checks whether a child process has exited.
@@ -137,7 +139,7 @@ pub fn named_conditions(batch: Batch) -> Result<()> {
 
 /// Like [`named_conditions`], with the condition that each seed draws.
 pub fn drawn_conditions(batch: Batch) -> Result<()> {
-    let seeds = batch.from..batch.from.saturating_add(batch.seeds);
+    let seeds = SLOW_REGRESSION_SEEDS.into_iter().chain(batch.from..batch.from.saturating_add(batch.seeds));
     run_slow(batch, seeds.map(|seed| format!("{seed} {SLOW}")).collect())
 }
 

@@ -116,7 +116,7 @@ impl Session {
     /// Sends a keep-alive at once, because the tracker waits for the ack of a release.
     pub fn send_keep_alive_now(&self) {
         // This fails only when the process stops.
-        let _ = self.schedule.send(ScheduleRequest { partition: self.partition.clone(), id: self.id, is_new: false });
+        let _ = self.schedule.send(ScheduleRequest { partition: self.partition.clone(), id: self.id, age: None });
     }
 }
 
@@ -243,8 +243,10 @@ impl Sessions {
         let slot = SessionSlot { session: session.clone(), status: sender, disruptions: disrupted };
         table.sessions.insert(partition.clone(), slot);
         drop(table);
+
+        let age = is_new.then(|| Duration::from_millis(parts.env.clock.monotonic_ms().saturating_sub(sent_ms)));
         // This fails only when the process stops.
-        let _ = self.schedule.send(ScheduleRequest { partition: partition.clone(), id, is_new });
+        let _ = self.schedule.send(ScheduleRequest { partition: partition.clone(), id, age });
         Ok(session)
     }
 

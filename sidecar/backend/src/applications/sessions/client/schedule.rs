@@ -34,8 +34,8 @@ pub(super) struct ScheduleRequest {
     pub(super) partition: PartitionId,
     /// The session's ID.
     pub(super) id: SessionId,
-    /// Whether the session was just opened. If not, its keep-alive is due at once.
-    pub(super) is_new: bool,
+    /// How long ago a new session was requested; its guarantee counts from then. With `None`, a keep-alive is due at once.
+    pub(super) age: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl KeepAliveSchedule {
     /// successor `is_open`.
     pub(super) fn add(
         &mut self,
-        ScheduleRequest { partition, id, is_new }: ScheduleRequest,
+        ScheduleRequest { partition, id, age }: ScheduleRequest,
         now: Instant,
         is_open: impl Fn(&PartitionId, SessionId) -> bool,
     ) {
@@ -78,14 +78,16 @@ impl KeepAliveSchedule {
         if self.sessions.insert(partition.clone(), scheduled).is_some() {
             self.due.retain(|(_, of)| *of != partition);
         }
-        self.due.insert((if is_new { self.next_tick(now) } else { now }, partition));
+
+        let wait_max = age.map_or(Duration::ZERO, |age| self.interval.saturating_sub(age));
+        self.due.insert((self.next_tick(now).min(now + wait_max), partition));
     }
 
     /// Makes a session's keep-alive due at once if its last one has failed or is unanswered, because another member leads.
     pub(super) fn retry_at_new_leader(&mut self, partition: &PartitionId, now: Instant) {
         let is_in_flight = || self.due.iter().all(|(_, of)| of != partition);
         if let Some(session) = self.sessions.get(partition).filter(|session| session.failed > 0 || is_in_flight()) {
-            self.add(ScheduleRequest { partition: partition.clone(), id: session.id, is_new: false }, now, |_, _| true);
+            self.add(ScheduleRequest { partition: partition.clone(), id: session.id, age: None }, now, |_, _| true);
         }
     }
 
@@ -221,7 +223,7 @@ mod tests {
     }
 
     fn opened(index: u32, id: u64) -> ScheduleRequest {
-        ScheduleRequest { partition: partition(index), id: SessionId(id), is_new: true }
+        ScheduleRequest { partition: partition(index), id: SessionId(id), age: Some(Duration::ZERO) }
     }
 
     /// `a` leads the odd partitions and `b` the even ones; odd rounds try `c`.
@@ -297,10 +299,20 @@ mod tests {
     }
 
     #[test]
+    fn the_time_to_open_a_session_counts_towards_its_first_keep_alive() {
+        let mut fixture = Fixture::with(0);
+        for (age_ms, due_ms) in [(700, 100), (850, 50), (4_000, 0)] {
+            let request = ScheduleRequest { age: Some(Duration::from_millis(age_ms)), ..opened(1, 1) };
+            fixture.schedule.add(request, fixture.started, |_, _| true);
+            assert_eq!(fixture.next().0, due_ms, "opened in {age_ms} ms");
+        }
+    }
+
+    #[test]
     fn s22_a_session_that_was_opened_earlier_gets_a_keep_alive_at_once() {
         let mut fixture = Fixture::with(1);
         let now = fixture.started + Duration::from_millis(30);
-        fixture.schedule.add(ScheduleRequest { is_new: false, ..opened(2, 2) }, now, |_, _| true);
+        fixture.schedule.add(ScheduleRequest { age: None, ..opened(2, 2) }, now, |_, _| true);
         assert_eq!(fixture.next(), (30, batches([("b", &[2])])));
         fixture.record_result("b", 2, &alive(), 40);
         assert_eq!(fixture.next(), (100, batches([("a", &[1]), ("b", &[2])])), "and then with the others");
@@ -383,7 +395,7 @@ mod tests {
         let mut fixture = Fixture::with(0);
         let (now, is_open) = (fixture.started, |_: &PartitionId, id: SessionId| id.0 == 2);
         fixture.schedule.add(opened(1, 2), now, is_open);
-        fixture.schedule.add(ScheduleRequest { is_new: false, ..opened(1, 1) }, now, is_open);
+        fixture.schedule.add(ScheduleRequest { age: None, ..opened(1, 1) }, now, is_open);
         let sent = fixture.schedule.take_due(now + INTERVAL, &"own".into(), is_open, candidate);
         assert_eq!(sent, [KeepAliveBatch { member: "a".into(), sessions: vec![(partition(1), SessionId(2))] }]);
     }
