@@ -96,14 +96,18 @@ impl Driver<'_> {
             self.cluster.crash(leading_pod, CrashLoss::Unflushed);
         }
         self.cause_event(leading_pod, begin_ms)?;
+        // A large value holds up other writes until it is written, which has its own bound.
+        let recovered_ms =
+            if event == Some(Event::LargeValue) { self.history.now_ms() } else { event_ms + bounds.outage_ms };
 
         let expiry_ms = if pod_dies { bounds.expiry_ms } else { 0 };
-        let hold_ms = HOLD_MS_MIN.max(bounds.outage_ms.max(expiry_ms) + 3 * bounds.write_ms);
+        let hold_ms = HOLD_MS_MIN.max((recovered_ms - event_ms).max(expiry_ms) + 3 * bounds.write_ms);
         self.advance((event_ms + hold_ms).saturating_sub(self.history.now_ms()))?;
         self.history.observations().progress.is_inspecting = true;
         self.advance(INSPECTION_MS)?;
 
-        self.judge(Timeline { begin_ms, event_ms, end_ms: self.history.now_ms() }, pod_dies.then_some(leading_pod))
+        let timeline = Timeline { begin_ms, event_ms, recovered_ms, end_ms: self.history.now_ms() };
+        self.judge(timeline, pod_dies.then_some(leading_pod))
     }
 
     fn form_slowly(&mut self) -> Result<()> {

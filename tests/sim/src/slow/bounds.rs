@@ -107,6 +107,9 @@ impl Bounds {
         // A new leader starts every session's timeout again.
         let timeouts = 1 + u64::from(may_move_data);
         let lookup = if let Dns::Slow(ms) = dns { ms } else { 0 };
+        // A large value is the first of its map, which the pod looks up and then records in the management group. It takes a
+        // connection of its own, which needs the handshakes of TCP and of HTTP/2.
+        let before_upload = confirmation + write + 2 * pod_exchange;
 
         Self {
             write_ms: PACE_MS + write + handover + SLACK_MS,
@@ -116,8 +119,7 @@ impl Bounds {
             election_ms: election,
             expiry_ms: timeouts * (SESSION_MS + SLACK_MS) + outage + handover + confirmation + write,
             formation_ms: 2 * (lookup + reconnect + election) + FORMATION_COMMITS * (pod_exchange + commit),
-            // The value is the first of its map, which the pod looks up and then records in the management group.
-            large_value_ms: confirmation + write + transfer(LARGE_VALUE) + commit + write + handover + SLACK_MS,
+            large_value_ms: before_upload + transfer(LARGE_VALUE) + commit + write + handover + SLACK_MS,
             catch_up_ms: reconnect + transfer(BACKLOG) + write,
             terms: moves + if may_elect { CAMPAIGNS } else { 0 },
             keeps_sessions: unheard == 0 || renewal + unheard < SESSION_MS,

@@ -10,6 +10,8 @@ use crate::progress::{Guarantee, PodProgress, Progress};
 pub(super) struct Timeline {
     pub begin_ms: u64,
     pub event_ms: u64,
+    /// From when service must be normal again.
+    pub recovered_ms: u64,
     pub end_ms: u64,
 }
 
@@ -32,7 +34,7 @@ impl Verdict {
 
     /// Demands that each pod's writes and reads keep succeeding, except for the outage that the event may cause.
     pub fn demand_service(&mut self, pods: &[&PodProgress], bounds: &Bounds, timeline: Timeline) {
-        let Timeline { begin_ms, event_ms, end_ms } = timeline;
+        let Timeline { begin_ms, recovered_ms, end_ms, .. } = timeline;
         let writes: Vec<&[u64]> = pods.iter().map(|pod| &pod.writes_ms[..]).collect();
         let reads: Vec<&[u64]> = pods.iter().map(|pod| &pod.reads_ms[..]).collect();
 
@@ -40,7 +42,7 @@ impl Verdict {
             let longest = |from_ms| times.iter().map(|times| longest_gap_ms(times, from_ms, end_ms)).max();
             self.demand(what, longest(begin_ms), bound_ms + bounds.outage_ms);
             if bounds.outage_ms > 0 {
-                self.demand(&format!("later {what}"), longest(event_ms + bounds.outage_ms), bound_ms);
+                self.demand(&format!("later {what}"), longest(recovered_ms), bound_ms);
             }
         }
     }
