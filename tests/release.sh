@@ -11,23 +11,40 @@ cd "$(dirname "$0")/.." || exit
 . tests/suites.sh
 
 version=$({ git rev-parse 'HEAD^{tree}'; git diff --binary HEAD; git ls-files -z --others --exclude-standard | xargs -0r sha256sum; } | sha256sum)
-directory=$PWD/target/test-release/${RUN:-${version:0:12}} failed=0 seeds=${FRESH_SEEDS:-500}
+run=${RUN:-${version:0:12}} seeds=${FRESH_SEEDS:-500} suites=()
+[[ $run =~ ^[[:alnum:]][[:alnum:]._-]*$ ]] || { echo "RUN is '$run'; use letters, digits, dots and hyphens" >&2; exit 2; }
+[[ $seeds =~ ^[1-9][0-9]*$ ]] || { echo "FRESH_SEEDS is '$seeds'; give a number of 1 or more" >&2; exit 2; }
+
+directory=target/test-release/$run
 mkdir -p "$directory"
-trap 'print_table "interrupted; the same command resumes"; exit 130' INT TERM
+# A fix must meet the seeds that have failed.
+[ -s "$directory/seed" ] || echo "$seed" >"$directory/seed"
+seed=$(<"$directory/seed")
+
+file_of() { echo "$directory/${1//[^[:alnum:]]/-}"; } # file_of NAME
+has_passed() { grep -qs ' passed at ' "$(file_of "$1").row"; } # has_passed NAME
 
 resume() { # resume NAME COMMAND…
-  local file=$directory/${1//[^[:alnum:]]/-} commit
-  commit=$(git describe --always --dirty)
-  if [ -s "$file.passed" ]; then
-    rows+=("$(cat "$file.passed")")
-  elif [[ ! $1 =~ ${ONLY:-.} ]]; then
-    rows+=("$(printf '%-40s NOT RUN' "$1")") failed=$((failed + 1))
-  elif run_suite "$file.log" "$@"; then
-    echo "${rows[-1]} earlier, at $commit" >"$file.passed"
-  else
-    failed=$((failed + 1))
-  fi
+  suites+=("$1")
+  if has_passed "$1" || [[ ! $1 =~ ${ONLY:-.} ]]; then return; fi
+
+  local commit; commit=$(git describe --always --dirty)
+  run_suite "$(file_of "$1").log" "$@"
+  echo "${rows[-1]} at $commit" >"$(file_of "$1").row"
 }
+
+report() { # prints the latest result of each suite, and fails unless all have passed
+  local suite failed=0
+  rows=()
+  for suite in "${suites[@]}"; do
+    rows+=("$(cat "$(file_of "$suite").row" 2>/dev/null || printf '%-40s NOT RUN' "$suite")")
+    has_passed "$suite" || failed=$((failed + 1))
+  done
+
+  print_table "$failed suites have not passed; the logs are in $directory"
+  ((failed == 0))
+}
+trap 'report; echo "interrupted; the same command resumes"; exit 130' INT TERM
 
 for target in lint deny test test-failures test-programs test-snippets test-suites test-{go,java,python,typescript} test-sdks test-openapi \
   test-s3 test-fences test-page test-docs test-monitoring test-sim sim-mutants sim-porcupine fuzz; do
@@ -43,7 +60,5 @@ for commit in $(values RELEASED); do
 done
 resume 'unused names' make bench-fleet FLEET=unused-names
 for target in chaos test-install bench-failover; do resume "$target" as_root make "$target"; done
-resume e2e-all as_root make e2e-all "E2E_FLAGS=--resume target/test-release/${directory##*/}/scenarios"
-
-print_table "$failed suites did not pass; the logs are in ${directory#"$PWD/"}"
-((failed == 0))
+resume e2e-all as_root make e2e-all "E2E_FLAGS=--resume $directory/scenarios"
+report
