@@ -146,15 +146,15 @@ fn s79_s108_d14_the_voters_change_and_find_each_other_after_a_full_restart() {
 
         // One voter is retired while it runs, and one while it is down.
         retire(&cluster, "member-1", true).await.expect("retire");
-        cluster.kill(1).expect("kill");
-        retire(&cluster, "member-2", true).await.expect("retire");
-        wait_for_voters(&cluster, &[0, 2, 3, 4], &["member-3", "member-4", "member-5"]).await;
         eventually("the first member hosts no replica", || async {
             let status = client.clone().status(StatusRequest::default()).await.map_err(|status| status.to_string())?;
             let carried = hosted_partitions(&status.into_inner(), "member-1");
             if carried.is_empty() { Ok(()) } else { Err(format!("{carried:?}")) }
         })
         .await;
+        cluster.kill(1).expect("kill");
+        retire(&cluster, "member-2", true).await.expect("retire");
+        wait_for_voters(&cluster, &[0, 2, 3, 4], &["member-3", "member-4", "member-5"]).await;
         write(0).await;
         [0, 2, 3, 4].iter().for_each(|index| cluster.kill(indexes[*index]).expect("kill"));
         start(&cluster, indexes[2..].to_vec()).await;

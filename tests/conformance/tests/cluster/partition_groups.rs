@@ -346,8 +346,13 @@ async fn messages_reach_clients<Near: Wire, Far: Wire>(group: &str) {
     a_client_receives_messages(&client, &inbox, &senders(&[1, 2, far])).await;
     cluster.kill(near).expect("kill");
     for sender in [1, far] {
-        let rejected =
-            connect::<Far>(&cluster, sender).send(&inbox, Bytes::new()).await.expect_err("the sidecar is dead");
+        // Until a member has read the end of the connection, it cannot know that a message did not arrive.
+        let rejected = eventually("the connection has ended", || async {
+            let sent = connect::<Far>(&cluster, sender).send(&inbox, Bytes::new()).await;
+            let rejected = sent.expect_err("the sidecar is dead");
+            if rejected.code == "unknown" { Err(rejected.to_string()) } else { Ok(rejected) }
+        })
+        .await;
         assert_eq!(rejected.code, "member_unreachable", "{rejected}");
     }
 }
