@@ -250,7 +250,7 @@ impl EventHub {
     /// Stores the events of one revision, and queues them for their watchers. Call it under the state's write lock.
     pub(crate) fn publish(&mut self, events: Vec<Event>) {
         for event in events {
-            debug_assert!(self.ring.back().is_none_or(|last| last.id < event.id), "events are published in order");
+            assert!(self.ring.back().is_none_or(|last| last.id < event.id), "events are published in order");
             self.removals.record(&event);
             let watchers = self.watchers.get_mut(&event.primitive);
             let event = Arc::new(EncodedEvent::with_weight(event, watchers.is_some()));

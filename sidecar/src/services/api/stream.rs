@@ -464,7 +464,7 @@ impl Stream for OperationStream {
                 return Poll::Ready(Some(Ok(batch)));
             }
             let is_finished = this.incoming.is_none() && this.backlog.is_empty() && this.running.is_empty();
-            debug_assert!(this.ready.is_empty(), "all ready results were sent");
+            assert!(this.ready.is_empty(), "all ready results were sent");
             return if is_finished { Poll::Ready(None) } else { Poll::Pending };
         }
     }
