@@ -12,7 +12,7 @@ use coterie_replication::ReadKind;
 use futures_util::stream::BoxStream;
 use uuid::Uuid;
 
-use super::{Caller, OperationClass, Ops, Result, page_limit, read_kind, unexpected_reply};
+use super::{Caller, OperationClass, Ops, Result, is_unanswered, page_limit, read_kind, unexpected_reply};
 use crate::applications::tasks::{Consumer, Heartbeat, QueueAddress};
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
@@ -37,8 +37,15 @@ impl Ops {
         let (address, task, deadline, status, _permit) = found.await?;
         let backend = self.backend().clone();
         drop(self);
-        let is_settled = matches!(status, TaskStatus::Settled(_));
-        let status = if is_settled { status } else { backend.tasks.wait(&address, task, deadline).await? };
+        if matches!(status, TaskStatus::Settled(_)) {
+            return Ok(read_state(&backend, &address, task, status));
+        }
+
+        let status = match backend.tasks.wait(&address, task, deadline).await {
+            // The last read has only the end of the deadline. The first one was made during this call too.
+            Err(rejection) if is_unanswered(&rejection) => status,
+            waited => waited?,
+        };
         Ok(read_state(&backend, &address, task, status))
     }
 
