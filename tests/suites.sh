@@ -48,10 +48,11 @@ long_forms() { # long_forms FUNCTION: calls FUNCTION MINUTES NAME COMMAND… for
 
   $1 9 'simulator: fixed seeds' make test-sim
   $1 8 'simulator: fresh seeds' make sim SEEDS=8 "FROM=$seed"
-  for each in 1/3 2/3 3/3; do $1 6 "seeded bugs: $each" make sim-mutants "SHARE=$each"; done
+  $1 4 'simulator: Porcupine' make sim-porcupine SEEDS=4 "FROM=$seed"
+  for each in 1/3 2/3 3/3; do $1 10 "seeded bugs: $each" make sim-mutants "SHARE=$each"; done
 
   for each in $(values RELEASED); do
-    $1 7 "upgrade from $each" make test-upgrade SHORT=yes "RELEASED=$each"
+    $1 12 "upgrade from $each" make test-upgrade KUBERNETES=no "RELEASED=$each"
     $1 12 "interfaces of $each" make test-released "RELEASED=$each" "SDK_LANGUAGES=$(turn SDK_LANGUAGES)" SDK_SIDECARS=clients
   done
 }
