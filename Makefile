@@ -161,7 +161,7 @@ test-portable: needs-cargo ## what also runs on macOS: the unit tests of the lap
 	$(CARGO) test --lib --package coterie-env --package coterie-store --package coterie-cli --package coterie-client
 	$(CARGO) test --package coterie-conformance --test wires -- --skip ::also_
 
-test-all: needs-sdks test lint deny test-sim test-clients test-failures test-programs test-snippets test-suites ## every test that needs neither Kubernetes nor root
+test-all: needs-sdks test lint deny test-sim test-clients test-failures test-programs test-snippets test-suites ## lint, and the tests of the programs, the SDKs and the simulator
 
 test-clients: needs-sdks $(patsubst %,test-%,$(filter-out rust,$(SDK_LANGUAGES))) test-sdks ## each SDK's linter and tests, and the scenarios that all share
 

@@ -11,7 +11,7 @@ cd "$(dirname "$0")/.." || exit
 . tests/suites.sh
 
 version=$({ git rev-parse 'HEAD^{tree}'; git diff --binary HEAD; git ls-files -z --others --exclude-standard | xargs -0r sha256sum; } | sha256sum)
-run=${RUN:-${version:0:12}} seeds=${FRESH_SEEDS:-500} suites=()
+run=${RUN:-${version:0:12}} seeds=${FRESH_SEEDS:-500}
 [[ $run =~ ^[[:alnum:]][[:alnum:]._-]*$ ]] || { echo "RUN is '$run'; use letters, digits, dots and hyphens" >&2; exit 2; }
 [[ $seeds =~ ^[1-9][0-9]*$ ]] || { echo "FRESH_SEEDS is '$seeds'; give a number of 1 or more" >&2; exit 2; }
 
@@ -21,44 +21,51 @@ mkdir -p "$directory"
 [ -s "$directory/seed" ] || echo "$seed" >"$directory/seed"
 seed=$(<"$directory/seed")
 
+all_suites() { # all_suites FUNCTION: calls FUNCTION NAME COMMAND… for each
+  local target first count commit
+  for target in lint deny test test-failures test-programs test-snippets test-suites test-{go,java,python,typescript} test-sdks test-openapi \
+    test-s3 test-fences test-page test-docs test-monitoring test-sim sim-mutants sim-porcupine fuzz; do
+    $1 "$target" make "$target"
+  done
+  for ((first = 0; first < seeds; first += 100)); do
+    count=$((seeds - first < 100 ? seeds - first : 100))
+    $1 "sim, seeds $((first + 1)) to $((first + count))" make sim SEEDS=$count FROM=$((seed + first))
+  done
+  for commit in $(values RELEASED); do
+    $1 "test-released $commit" make test-released "RELEASED=$commit"
+    $1 "test-upgrade $commit" make test-upgrade "RELEASED=$commit" KUBERNETES=no
+  done
+  $1 'unused names' make bench-fleet FLEET=unused-names
+  for target in chaos test-install bench-failover; do $1 "$target" as_root make "$target"; done
+  $1 e2e-all as_root make e2e-all "E2E_FLAGS=--resume $directory/scenarios"
+}
+
 file_of() { echo "$directory/${1//[^[:alnum:]]/-}"; } # file_of NAME
 has_passed() { grep -qs ' passed at ' "$(file_of "$1").row"; } # has_passed NAME
 
 resume() { # resume NAME COMMAND…
-  suites+=("$1")
   if has_passed "$1" || [[ ! $1 =~ ${ONLY:-.} ]]; then return; fi
 
   local commit; commit=$(git describe --always --dirty)
+  printf '%-40s INTERRUPTED\n' "$1" >"$(file_of "$1").row"
   run_suite "$(file_of "$1").log" "$@"
   echo "${rows[-1]} at $commit" >"$(file_of "$1").row"
 }
 
+add_row() { # add_row NAME
+  rows+=("$(cat "$(file_of "$1").row" 2>/dev/null || printf '%-40s NOT RUN' "$1")")
+  has_passed "$1" || failed=$((failed + 1))
+}
+
 report() { # prints the latest result of each suite, and fails unless all have passed
-  local suite failed=0
+  local failed=0
   rows=()
-  for suite in "${suites[@]}"; do
-    rows+=("$(cat "$(file_of "$suite").row" 2>/dev/null || printf '%-40s NOT RUN' "$suite")")
-    has_passed "$suite" || failed=$((failed + 1))
-  done
+  all_suites add_row
 
   print_table "$failed suites have not passed; the logs are in $directory"
   ((failed == 0))
 }
 trap 'report; echo "interrupted; the same command resumes"; exit 130' INT TERM
 
-for target in lint deny test test-failures test-programs test-snippets test-suites test-{go,java,python,typescript} test-sdks test-openapi \
-  test-s3 test-fences test-page test-docs test-monitoring test-sim sim-mutants sim-porcupine fuzz; do
-  resume "$target" make "$target"
-done
-for ((first = 0; first < seeds; first += 100)); do
-  count=$((seeds - first < 100 ? seeds - first : 100))
-  resume "sim, seeds $((first + 1)) to $((first + count))" make sim SEEDS=$count FROM=$((seed + first))
-done
-for commit in $(values RELEASED); do
-  resume "test-released $commit" make test-released "RELEASED=$commit"
-  resume "test-upgrade $commit" make test-upgrade "RELEASED=$commit" KUBERNETES=no
-done
-resume 'unused names' make bench-fleet FLEET=unused-names
-for target in chaos test-install bench-failover; do resume "$target" as_root make "$target"; done
-resume e2e-all as_root make e2e-all "E2E_FLAGS=--resume $directory/scenarios"
+all_suites resume
 report

@@ -81,5 +81,5 @@ run_suite() { # run_suite LOG NAME COMMAND…
 print_table() { # print_table SENTENCE
   printf '\n##### %s\n' "$1"
   printf '%s\n' "${rows[@]}"
-  printf '%-30s %5d s\n' total $SECONDS
+  printf '%-30s %5d s\n' 'this run' $SECONDS
 }
