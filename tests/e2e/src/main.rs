@@ -64,9 +64,9 @@ struct RunOptions {
     /// Runs only one in this many scenarios of the set.
     #[arg(long, conflicts_with = "names", default_value = "1")]
     every: NonZeroUsize,
-    /// Leaves out this many scenarios at the start, modulo the size of the set.
+    /// Moves this many scenarios from the start to the end, modulo their number. The last one stays last.
     #[arg(long, default_value_t = 0)]
-    skip: usize,
+    rotate: usize,
     /// Leaves out the scenarios that are expected to end after this time. One short scenario always runs.
     #[arg(long)]
     seconds: Option<u64>,
@@ -118,8 +118,8 @@ fn select_scenarios(options: &RunOptions) -> Result<Vec<&'static Scenario>> {
 
 /// Runs the scenarios in order, and returns whether none failed.
 fn run(mut scenarios: Vec<&'static Scenario>, options: &RunOptions) -> Result<bool> {
-    let skipped = options.skip.checked_rem(scenarios.len()).context("--first selects no scenario")?;
-    scenarios.drain(..skipped);
+    let (_, others) = scenarios.split_last_mut().context("--first selects no scenario")?;
+    others.rotate_left(options.rotate % others.len().max(1));
 
     let progress = Progress::load(options.resume.as_deref())?;
     scenarios.retain(|scenario| !progress.passed.contains(scenario.name));
