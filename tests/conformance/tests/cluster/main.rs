@@ -29,6 +29,7 @@ mod shard_calls;
 mod shard_failures;
 mod snapshots;
 mod stream_batches;
+mod task_waits;
 mod tasks;
 mod tenant_rules;
 mod traces;

@@ -27,7 +27,12 @@ async fn samples(cluster: &LocalCluster, members: &[usize], series: &str) -> Vec
 }
 
 /// Waits until there are such samples, and their sum is in the range.
-async fn sums_to(cluster: &LocalCluster, members: &[usize], series: &str, range: impl RangeBounds<f64> + Debug) {
+pub(crate) async fn sums_to(
+    cluster: &LocalCluster,
+    members: &[usize],
+    series: &str,
+    range: impl RangeBounds<f64> + Debug,
+) {
     eventually(&format!("`{series}` sums to {range:?}"), || async {
         let values = samples(cluster, members, series).await;
         if !values.is_empty() && range.contains(&values.iter().sum::<f64>()) {
