@@ -220,6 +220,24 @@ tests:
               runbook_url: pages/CoterieShardsUnowned.md
       - {eval_time: 6m, alertname: CoterieShardsUnowned, exp_alerts: []}
 
+  - name: a shard that keeps failing fires; one that has moved to a healthy pod does not
+    interval: 10s
+    input_series:
+      - series: coterie_group_shards_failing{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data", group="devices"}
+        values: 1+0x35 0
+      - series: coterie_group_shards_failing{job="ops/c-sidecars", namespace="shop", coterie_cluster="orders", pod="orders-0", partition_group="data", group="mail"}
+        values: 0+0x27 4+0x4 0+0x3
+    alert_rule_test:
+      - {eval_time: 295s, alertname: CoterieShardsFailing, exp_alerts: []}
+      - eval_time: 5m
+        alertname: CoterieShardsFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, coterie_cluster: orders, partition_group: data, group: devices}
+            exp_annotations:
+              summary: The work on 1 of the shards of group devices in shop/orders keeps failing.
+              runbook_url: pages/CoterieShardsFailing.md
+      - {eval_time: 6m, alertname: CoterieShardsFailing, exp_alerts: []}
+
   - name: free space close to the reserve fires
     interval: 10s
     input_series:

@@ -32,7 +32,7 @@ def test_the_page_follows_a_cluster_through_a_failover_and_the_loss_of_its_quoru
     expect(cells(page, "groups", "workers")).to_have_text(
         ["workers", f"{b} on member-2 name=b", "2", "2", f"{c} on member-3 name=c"]
     )
-    expect(cells(page, "queues", "mail")).to_have_text(["workers/mail", "1", "0", "0", "0", "0", "0"])
+    expect(cells(page, "queues", "mail")).to_have_text(["workers/mail", "1", "0", "0", "0", "0", "0", "0"])
     expect(cells(page, "locks", "nightly")).to_have_text(["nightly", "member-1", token, "0"])
     expect(cells(page, "partitions", "data/1")).to_contain_text(["serving", "member-", "3 of 3 up"])
     expect(health).to_have_text("Healthy")
@@ -136,15 +136,15 @@ def test_owners_of_shards_and_blocked_tasks_are_shown(
 
     page.goto(sidecar.url)
     expect(page.locator("#shards td")).to_have_text(
-        [name, "8", "1", "2", f"{b} on member-1 owns 4{a} on member-1 owns 3"]
+        [name, "8", "1", "2", "0", f"{b} on member-1 owns 4{a} on member-1 owns 3"]
     )
     expect(page.get_by_title("0\N{EN DASH}2")).to_have_text(f"{a} on member-1 owns 3")
-    expect(cells(page, "queues", "mail")).to_have_text([f"{name}/mail", "1", "0", "0", "2", "0", "0"])
+    expect(cells(page, "queues", "mail")).to_have_text([f"{name}/mail", "1", "0", "0", "2", "0", "0", "0"])
     expect(page.locator("#shards")).to_be_visible()
     picture("shards")
 
     sidecar.call("DELETE", f"{group}/members/{b}")
-    expect(page.locator("#shards td")).to_have_text([name, "8", "5", "0", f"{a} on member-1 owns 3"])
+    expect(page.locator("#shards td")).to_have_text([name, "8", "5", "0", "0", f"{a} on member-1 owns 3"])
     page.get_by_label("Names that begin with").fill("plain")
     expect(page.locator("#shards")).to_be_hidden()
 

@@ -97,6 +97,16 @@ groups:
             The group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.coterie_cluster }} has no owner for
             {{ $value }} of its shards.
 
+      - alert: CoterieShardsFailing
+        expr: |
+          max by (namespace, coterie_cluster, partition_group, group) (coterie_group_shards_failing{job="coterie-sidecars"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The work on {{ $value }} of the shards of group {{ $labels.group }} in
+            {{ $labels.namespace }}/{{ $labels.coterie_cluster }} keeps failing.
+
       - alert: CoterieMemoryFillingUp
         expr: |
           max by (namespace, coterie_cluster, pod) (

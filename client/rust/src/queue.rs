@@ -248,7 +248,8 @@ impl Queue {
         let (group, partition_group, queue) = self.address();
         let member = member.map_or(0, |member| member.0);
         let tag = tag.map(String::from).unwrap_or_default();
-        let message = v1::ConsumeRequest { group, partition_group, queue, credit, member, tag };
+        let message =
+            v1::ConsumeRequest { group, partition_group, queue, credit, member, tag, confirm_timeout_ms: None };
         let client = self.group.client();
         client.response(client.tasks_api().consume(message), CallKind::Read).await
     }

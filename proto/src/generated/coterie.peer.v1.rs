@@ -541,9 +541,12 @@ pub struct Answers {
 /// The result of one query.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Queried {
-    /// The `SequenceFields` of the answer. Empty: it concerns no sequence.
+    /// The answer's `AddedFields` of machine version 12. Empty: it concerns no sequence.
     #[prost(bytes = "bytes", tag = "3")]
     pub sequences: ::prost::bytes::Bytes,
+    /// Those of machine version 13.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub fields_13: ::prost::bytes::Bytes,
     #[prost(oneof = "queried::Result", tags = "1, 2")]
     pub result: ::core::option::Option<queried::Result>,
 }
@@ -736,7 +739,7 @@ pub struct WatchRequest {
 pub struct WatchFrame {
     #[prost(bytes = "bytes", tag = "1")]
     pub frame: ::prost::bytes::Bytes,
-    /// The `SequenceFields` of the frame's event. Empty: it concerns no sequence.
+    /// The `AddedFields` of the frame's event. Empty: it concerns no sequence.
     #[prost(bytes = "bytes", tag = "2")]
     pub sequences: ::prost::bytes::Bytes,
 }

@@ -79,6 +79,9 @@ pub struct Member {
     /// Whether the member may be elected.
     #[prost(bool, tag = "9")]
     pub candidate: bool,
+    /// In the result of `Groups.Get`, why the member is suspended, and so no candidate. Empty: it is not.
+    #[prost(string, tag = "10")]
+    pub suspension: ::prost::alloc::string::String,
 }
 /// The request of `Groups.Create`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -211,6 +214,14 @@ pub struct JoinRequest {
     /// With `shards`, sets the group's rebalance delay.
     #[prost(uint64, optional, tag = "10")]
     pub rebalance_delay_ms: ::core::option::Option<u64>,
+    /// Promises that the member confirms its leadership with `Groups.Self`. A leader that is silent for this long is replaced,
+    /// and is suspended until it confirms again. 1,000 to 3,600,000, or 0 for the session timeout. An owner of shards may be
+    /// silent at least as long. Default: a leader need not confirm.
+    #[prost(uint64, optional, tag = "11")]
+    pub confirm_timeout_ms: ::core::option::Option<u64>,
+    /// Lets a member without shards join and stay while its sidecar drains, as at a barrier. It is then no candidate.
+    #[prost(bool, tag = "12")]
+    pub outlasts_drain: bool,
 }
 /// The result of a join.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -569,6 +580,14 @@ pub struct SelfRequest {
     /// Reports only this member. Default: all members of the group that joined through this sidecar.
     #[prost(uint64, tag = "3")]
     pub member: u64,
+    /// Whether the call comes from the application of `member`, and shows that it lives. Confirm at least once a second while
+    /// the member leads, is suspended or has unfinished work.
+    #[prost(bool, tag = "4")]
+    pub confirms: bool,
+    /// With `confirms`, a term whose work was cancelled and has not returned. The member is suspended until a confirmation
+    /// omits it, but keeps the time that it has been given to release.
+    #[prost(uint64, tag = "5")]
+    pub unfinished_term: u64,
 }
 /// The state of the members that joined through this sidecar.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -584,7 +603,7 @@ pub struct SelfResponse {
     pub term: u64,
 }
 /// Whether one member leads.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SelfState {
     /// The ID of the group member.
     #[prost(uint64, tag = "1")]
@@ -604,6 +623,9 @@ pub struct SelfState {
     /// Whether the member has been asked to release.
     #[prost(bool, tag = "6")]
     pub releasing: bool,
+    /// Why the member is suspended, and so no candidate. Empty: it is not.
+    #[prost(string, tag = "7")]
+    pub suspension: ::prost::alloc::string::String,
 }
 /// The request of `Groups.WaitForMembers`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -714,6 +736,9 @@ pub struct SelfShardsRequest {
     /// Lists only the changes since the message with this `cursor`. Default: all shards of the member.
     #[prost(uint64, tag = "4")]
     pub after: u64,
+    /// On how many shards work has started since the last call. Set it to get `starts`.
+    #[prost(uint32, optional, tag = "5")]
+    pub started: ::core::option::Option<u32>,
 }
 /// The shards that one member owns, or their changes.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -737,6 +762,10 @@ pub struct OwnedShards {
     /// The state of the session that holds the member.
     #[prost(enumeration = "SessionState", tag = "6")]
     pub session: i32,
+    /// On how many shards work may start, so that the application keeps time for its next call. While more are waiting, call
+    /// again after 50 ms.
+    #[prost(uint32, optional, tag = "7")]
+    pub starts: ::core::option::Option<u32>,
 }
 /// A shard as its owner sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -783,6 +812,57 @@ pub struct ShardToken {
 /// An empty result.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseShardsResponse {}
+/// The request of `Groups.FailShard`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailShardRequest {
+    /// The name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The partition group. Empty: the cluster's default.
+    #[prost(string, tag = "2")]
+    pub partition_group: ::prost::alloc::string::String,
+    /// The ID of the group member.
+    #[prost(uint64, tag = "3")]
+    pub member: u64,
+    /// The index of the shard, from 0.
+    #[prost(uint32, tag = "4")]
+    pub shard: u32,
+    /// The fencing token with which the shard was granted.
+    #[prost(uint64, tag = "5")]
+    pub token: u64,
+    /// What has failed. A long text is shortened.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
+}
+/// The response of `Groups.FailShard`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailShardResponse {
+    /// When the work should start again. 0: the member does not own the shard with this token any more.
+    #[prost(uint64, tag = "1")]
+    pub retry_ms: u64,
+}
+/// The last time that an owner gave up a shard, because its work kept failing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardFailure {
+    /// The index of the shard, from 0.
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// The member ID of that owner.
+    #[prost(uint64, tag = "2")]
+    pub member: u64,
+    /// The name of its sidecar.
+    #[prost(string, tag = "3")]
+    pub sidecar: ::prost::alloc::string::String,
+    /// The last error of its work.
+    #[prost(string, tag = "4")]
+    pub error: ::prost::alloc::string::String,
+    /// How often in a row the shard was given up.
+    #[prost(uint32, tag = "5")]
+    pub count: u32,
+    /// When, in Unix milliseconds.
+    #[prost(uint64, tag = "6")]
+    pub failed_ms: u64,
+}
 /// The request of `Groups.GetShards`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetShardsRequest {
@@ -823,6 +903,9 @@ pub struct Shards {
     /// For a stale read, how long ago the replica was last known to be current.
     #[prost(uint64, tag = "7")]
     pub stale_ms: u64,
+    /// In a read, the shards that their owners have given up lately, ordered by index.
+    #[prost(message, repeated, tag = "8")]
+    pub failures: ::prost::alloc::vec::Vec<ShardFailure>,
 }
 /// Who owns a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1207,6 +1290,22 @@ pub struct GetEntryRequest {
     /// How fresh the read must be. Default: linearizable.
     #[prost(enumeration = "Consistency", tag = "4")]
     pub consistency: i32,
+}
+/// The request of `Maps.GetFenced`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetFencedRequest {
+    /// The name of the map.
+    #[prost(string, tag = "1")]
+    pub map: ::prost::alloc::string::String,
+    /// The partition group. Empty: the cluster's default.
+    #[prost(string, tag = "2")]
+    pub partition_group: ::prost::alloc::string::String,
+    /// The key of the entry.
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
+    /// The token to record.
+    #[prost(message, optional, tag = "4")]
+    pub fence: ::core::option::Option<Fence>,
 }
 /// The result of reading an entry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1966,6 +2065,11 @@ pub struct ConsumeRequest {
     /// A UUID of the caller's choice, for Heartbeat and Drain. Several consumers may share it.
     #[prost(string, tag = "6")]
     pub tag: ::prost::alloc::string::String,
+    /// Promises that the consumer calls Start and Heartbeat while it holds tasks. If it is silent for this long, and for the hold
+    /// time of the tasks that it has started, its stream ends. 1,000 to 3,600,000, or 0 for three session timeouts and at least
+    /// 15,000. Default: it may be silent for ever.
+    #[prost(uint64, optional, tag = "7")]
+    pub confirm_timeout_ms: ::core::option::Option<u64>,
 }
 /// The request of `Tasks.Drain`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2236,6 +2340,23 @@ pub struct GetQueueRequest {
     #[prost(enumeration = "Consistency", tag = "4")]
     pub consistency: i32,
 }
+/// The request of `Tasks.ConfigureQueue`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfigureQueueRequest {
+    /// The name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The partition group. Empty: the cluster's default.
+    #[prost(string, tag = "2")]
+    pub partition_group: ::prost::alloc::string::String,
+    /// The name of the queue.
+    #[prost(string, tag = "3")]
+    pub queue: ::prost::alloc::string::String,
+    /// Whether a task that becomes a dead letter halts its sequence, until it is redriven in its place or purged. Turning it
+    /// off lets all sequences continue. A new queue has it off.
+    #[prost(bool, optional, tag = "4")]
+    pub halt_on_dead_letter: ::core::option::Option<bool>,
+}
 /// The request of `Tasks.ListQueues`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListQueuesRequest {
@@ -2307,6 +2428,12 @@ pub struct Queue {
     /// The number of tasks that wait for an earlier task of their sequence. They are not `ready`.
     #[prost(uint64, tag = "12")]
     pub blocked: u64,
+    /// Whether a task that becomes a dead letter halts its sequence.
+    #[prost(bool, tag = "13")]
+    pub halt_on_dead_letter: bool,
+    /// The number of sequences that wait at a dead letter.
+    #[prost(uint64, tag = "14")]
+    pub halted_sequences: u64,
 }
 /// The request of `Tasks.ListDead`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2358,6 +2485,9 @@ pub struct DeadLetter {
     /// The task's sequence. Empty: it has none.
     #[prost(string, tag = "6")]
     pub sequence: ::prost::alloc::string::String,
+    /// Whether the later tasks of its sequence wait for it.
+    #[prost(bool, tag = "7")]
+    pub halts_sequence: bool,
 }
 /// The request of `Tasks.Redrive` and `Tasks.Purge`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2525,6 +2655,9 @@ pub struct SetScheduleRequest {
     /// How long a consumer may hold each task without an extension, 1,000 or more. 0: no limit.
     #[prost(uint64, tag = "14")]
     pub hold_ms: u64,
+    /// Skips a due time while an earlier task waits or is held. The tasks are then in the sequence with the schedule's name.
+    #[prost(bool, tag = "15")]
+    pub forbid_overlap: bool,
 }
 /// A schedule of a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2571,6 +2704,9 @@ pub struct Schedule {
     /// The ID of that task.
     #[prost(uint64, tag = "14")]
     pub last_task: u64,
+    /// Whether a due time is skipped while an earlier task waits or is held.
+    #[prost(bool, tag = "15")]
+    pub forbid_overlap: bool,
 }
 /// The request of `Tasks.DeleteSchedule`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2651,7 +2787,7 @@ pub struct Operation {
     pub traceparent: ::prost::alloc::string::String,
     #[prost(
         oneof = "operation::Request",
-        tags = "8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76"
+        tags = "8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78, 79, 80"
     )]
     pub request: ::core::option::Option<operation::Request>,
 }
@@ -2863,6 +2999,18 @@ pub mod operation {
         /// Calls `Tasks.SubmitInSequence`. Its result is `submit`.
         #[prost(message, tag = "76")]
         SubmitInSequence(super::SubmitRequest),
+        /// Calls `Groups.FailShard`.
+        #[prost(message, tag = "77")]
+        FailShard(super::FailShardRequest),
+        /// Calls `Maps.GetFenced`. Its result is `get`.
+        #[prost(message, tag = "78")]
+        GetFenced(super::GetFencedRequest),
+        /// Calls `Tasks.ConfigureQueue`. Its result is `get_queue`.
+        #[prost(message, tag = "79")]
+        ConfigureQueue(super::ConfigureQueueRequest),
+        /// Calls `Tasks.SetExclusiveSchedule`. Its result is `set_schedule`.
+        #[prost(message, tag = "80")]
+        SetExclusiveSchedule(super::SetScheduleRequest),
     }
 }
 /// Cancels an open operation.
@@ -2883,7 +3031,7 @@ pub struct Result {
     pub id: u64,
     #[prost(
         oneof = "result::Response",
-        tags = "7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74"
+        tags = "7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 77"
     )]
     pub response: ::core::option::Option<result::Response>,
 }
@@ -3095,6 +3243,9 @@ pub mod result {
         /// The result of `Groups.WatchShards`.
         #[prost(message, tag = "74")]
         WatchShards(::prost::alloc::boxed::Box<super::ShardsEvent>),
+        /// The result of `Groups.FailShard`.
+        #[prost(message, tag = "77")]
+        FailShard(super::FailShardResponse),
     }
 }
 /// The start of a streaming operation.
@@ -4076,6 +4227,32 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("coterie.v1.Groups", "ReleaseShards"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reports that the work on a shard has failed, and has stopped. The sidecar decides whether the member tries again or
+        /// gives the shard up. Call it on the sidecar through which the member joined, which responds without asking the cluster.
+        pub async fn fail_shard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FailShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FailShardResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coterie.v1.Groups/FailShard",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("coterie.v1.Groups", "FailShard"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the owners of a group's shards, or the owner of one key. A key's shard is the CRC-32 (IEEE, as in zlib) of
         /// its UTF-8 bytes, modulo the number of shards.
         pub async fn get_shards(
@@ -4286,6 +4463,15 @@ pub mod groups_server {
             request: tonic::Request<super::ReleaseShardsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReleaseShardsResponse>,
+            tonic::Status,
+        >;
+        /// Reports that the work on a shard has failed, and has stopped. The sidecar decides whether the member tries again or
+        /// gives the shard up. Call it on the sidecar through which the member joined, which responds without asking the cluster.
+        async fn fail_shard(
+            &self,
+            request: tonic::Request<super::FailShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FailShardResponse>,
             tonic::Status,
         >;
         /// Returns the owners of a group's shards, or the owner of one key. A key's shard is the CRC-32 (IEEE, as in zlib) of
@@ -5352,6 +5538,49 @@ pub mod groups_server {
                     };
                     Box::pin(fut)
                 }
+                "/coterie.v1.Groups/FailShard" => {
+                    #[allow(non_camel_case_types)]
+                    struct FailShardSvc<T: Groups>(pub Arc<T>);
+                    impl<T: Groups> tonic::server::UnaryService<super::FailShardRequest>
+                    for FailShardSvc<T> {
+                        type Response = super::FailShardResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FailShardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Groups>::fail_shard(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FailShardSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/coterie.v1.Groups/GetShards" => {
                     #[allow(non_camel_case_types)]
                     struct GetShardsSvc<T: Groups>(pub Arc<T>);
@@ -5637,6 +5866,31 @@ pub mod maps_client {
             req.extensions_mut().insert(GrpcMethod::new("coterie.v1.Maps", "Get"));
             self.inner.unary(req, path, codec).await
         }
+        /// Records the token of a leader, a lock or a shard, and then returns the entry of a key. No write with an older token
+        /// follows the read. Fails with `stale_term` if the map has seen a newer token.
+        pub async fn get_fenced(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetFencedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetEntryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coterie.v1.Maps/GetFenced",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("coterie.v1.Maps", "GetFenced"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Deletes a key, optionally on a condition. Deleting a missing key is not an error.
         pub async fn delete(
             &mut self,
@@ -5897,6 +6151,15 @@ pub mod maps_server {
         async fn get(
             &self,
             request: tonic::Request<super::GetEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetEntryResponse>,
+            tonic::Status,
+        >;
+        /// Records the token of a leader, a lock or a shard, and then returns the entry of a key. No write with an older token
+        /// follows the read. Fails with `stale_term` if the map has seen a newer token.
+        async fn get_fenced(
+            &self,
+            request: tonic::Request<super::GetFencedRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetEntryResponse>,
             tonic::Status,
@@ -6174,6 +6437,49 @@ pub mod maps_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/coterie.v1.Maps/GetFenced" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetFencedSvc<T: Maps>(pub Arc<T>);
+                    impl<T: Maps> tonic::server::UnaryService<super::GetFencedRequest>
+                    for GetFencedSvc<T> {
+                        type Response = super::GetEntryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetFencedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Maps>::get_fenced(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetFencedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7667,6 +7973,28 @@ pub mod tasks_client {
             req.extensions_mut().insert(GrpcMethod::new("coterie.v1.Tasks", "Get"));
             self.inner.unary(req, path, codec).await
         }
+        /// Changes the settings of a queue. Fields that are not set keep their values, so every pod may call it when it starts.
+        pub async fn configure_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConfigureQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coterie.v1.Tasks/ConfigureQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("coterie.v1.Tasks", "ConfigureQueue"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists queues, ordered by partition group, group and name.
         pub async fn list_queues(
             &mut self,
@@ -7854,6 +8182,28 @@ pub mod tasks_client {
                 .insert(GrpcMethod::new("coterie.v1.Tasks", "SetSchedule"));
             self.inner.unary(req, path, codec).await
         }
+        /// The same as SetSchedule with `forbid_overlap`, except that an older sidecar rejects it instead of ignoring that field.
+        pub async fn set_exclusive_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coterie.v1.Tasks/SetExclusiveSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("coterie.v1.Tasks", "SetExclusiveSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Deletes a schedule. The tasks that it has submitted stay. Deleting a missing schedule is not an error.
         pub async fn delete_schedule(
             &mut self,
@@ -7995,6 +8345,11 @@ pub mod tasks_server {
             &self,
             request: tonic::Request<super::GetQueueRequest>,
         ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status>;
+        /// Changes the settings of a queue. Fields that are not set keep their values, so every pod may call it when it starts.
+        async fn configure_queue(
+            &self,
+            request: tonic::Request<super::ConfigureQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status>;
         /// Lists queues, ordered by partition group, group and name.
         async fn list_queues(
             &self,
@@ -8050,6 +8405,11 @@ pub mod tasks_server {
         /// Creates or replaces a schedule, which submits at most one task for each due time. Setting it again with the same
         /// times neither repeats nor skips a due time, so every pod may set it when it starts.
         async fn set_schedule(
+            &self,
+            request: tonic::Request<super::SetScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
+        /// The same as SetSchedule with `forbid_overlap`, except that an older sidecar rejects it instead of ignoring that field.
+        async fn set_exclusive_schedule(
             &self,
             request: tonic::Request<super::SetScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
@@ -8667,6 +9027,51 @@ pub mod tasks_server {
                     };
                     Box::pin(fut)
                 }
+                "/coterie.v1.Tasks/ConfigureQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConfigureQueueSvc<T: Tasks>(pub Arc<T>);
+                    impl<
+                        T: Tasks,
+                    > tonic::server::UnaryService<super::ConfigureQueueRequest>
+                    for ConfigureQueueSvc<T> {
+                        type Response = super::Queue;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ConfigureQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tasks>::configure_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConfigureQueueSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/coterie.v1.Tasks/ListQueues" => {
                     #[allow(non_camel_case_types)]
                     struct ListQueuesSvc<T: Tasks>(pub Arc<T>);
@@ -8998,6 +9403,49 @@ pub mod tasks_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetScheduleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/coterie.v1.Tasks/SetExclusiveSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetExclusiveScheduleSvc<T: Tasks>(pub Arc<T>);
+                    impl<T: Tasks> tonic::server::UnaryService<super::SetScheduleRequest>
+                    for SetExclusiveScheduleSvc<T> {
+                        type Response = super::Schedule;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Tasks>::set_exclusive_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetExclusiveScheduleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -45,7 +45,7 @@ impl Reflect for v1::GroupConfig {
         }
 impl Reflect for v1::Member {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["id", "metadata", "zone", "presence", "sidecar", "joined_revision", "joined_ms", "leader", "candidate"], alphabetical: &[8, 0, 6, 5, 7, 1, 3, 4, 2] }
+                &Descriptor { fields: &["id", "metadata", "zone", "presence", "sidecar", "joined_revision", "joined_ms", "leader", "candidate", "suspension"], alphabetical: &[8, 0, 6, 5, 7, 1, 3, 4, 9, 2] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#id)),
 1 => Some(ToValue::to_value(&self.r#metadata)),
@@ -56,6 +56,7 @@ impl Reflect for v1::Member {
 6 => Some(ToValue::to_value(&self.r#joined_ms)),
 7 => Some(ToValue::to_value(&self.r#leader)),
 8 => Some(ToValue::to_value(&self.r#candidate)),
+9 => Some(ToValue::to_value(&self.r#suspension)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("Member", index) } }
             
@@ -158,7 +159,7 @@ impl Reflect for v1::DeleteGroupResponse {
         }
 impl Reflect for v1::JoinRequest {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["group", "partition_group", "metadata", "zone", "ttl_ms", "candidate", "brief", "shards", "max_shards", "rebalance_delay_ms"], alphabetical: &[6, 5, 0, 8, 2, 1, 9, 7, 4, 3] }
+                &Descriptor { fields: &["group", "partition_group", "metadata", "zone", "ttl_ms", "candidate", "brief", "shards", "max_shards", "rebalance_delay_ms", "confirm_timeout_ms", "outlasts_drain"], alphabetical: &[6, 5, 10, 0, 8, 2, 11, 1, 9, 7, 4, 3] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
 1 => Some(ToValue::to_value(&self.r#partition_group)),
@@ -170,6 +171,8 @@ impl Reflect for v1::JoinRequest {
 7 => Some(ToValue::to_value(&self.r#shards)),
 8 => Some(ToValue::to_value(&self.r#max_shards)),
 9 => Some(ToValue::to_value(&self.r#rebalance_delay_ms)),
+10 => Some(ToValue::to_value(&self.r#confirm_timeout_ms)),
+11 => Some(ToValue::to_value(&self.r#outlasts_drain)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
 1 => ToSlot::to_slot(&mut self.r#partition_group),
@@ -181,6 +184,8 @@ impl Reflect for v1::JoinRequest {
 7 => ToSlot::to_slot(&mut self.r#shards),
 8 => ToSlot::to_slot(&mut self.r#max_shards),
 9 => ToSlot::to_slot(&mut self.r#rebalance_delay_ms),
+10 => ToSlot::to_slot(&mut self.r#confirm_timeout_ms),
+11 => ToSlot::to_slot(&mut self.r#outlasts_drain),
  _ => no_slot("JoinRequest", index) } }
             
         }
@@ -475,15 +480,19 @@ impl Reflect for v1::Connection {
         }
 impl Reflect for v1::SelfRequest {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["group", "partition_group", "member"], alphabetical: &[0, 2, 1] }
+                &Descriptor { fields: &["group", "partition_group", "member", "confirms", "unfinished_term"], alphabetical: &[3, 0, 2, 1, 4] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
 1 => Some(ToValue::to_value(&self.r#partition_group)),
 2 => Some(ToValue::to_value(&self.r#member)),
+3 => Some(ToValue::to_value(&self.r#confirms)),
+4 => Some(ToValue::to_value(&self.r#unfinished_term)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
 1 => ToSlot::to_slot(&mut self.r#partition_group),
 2 => ToSlot::to_slot(&mut self.r#member),
+3 => ToSlot::to_slot(&mut self.r#confirms),
+4 => ToSlot::to_slot(&mut self.r#unfinished_term),
  _ => no_slot("SelfRequest", index) } }
             
         }
@@ -500,7 +509,7 @@ impl Reflect for v1::SelfResponse {
         }
 impl Reflect for v1::SelfState {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["member", "leads", "term", "valid_ms", "session", "releasing"], alphabetical: &[1, 0, 5, 4, 2, 3] }
+                &Descriptor { fields: &["member", "leads", "term", "valid_ms", "session", "releasing", "suspension"], alphabetical: &[1, 0, 5, 4, 6, 2, 3] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#member)),
 1 => Some(ToValue::to_value(&self.r#leads)),
@@ -508,6 +517,7 @@ impl Reflect for v1::SelfState {
 3 => Some(ToValue::to_value(&self.r#valid_ms)),
 4 => Some(enum_value(&self.r#session, SESSION_STATE)),
 5 => Some(ToValue::to_value(&self.r#releasing)),
+6 => Some(ToValue::to_value(&self.r#suspension)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("SelfState", index) } }
             
@@ -604,23 +614,25 @@ impl Reflect for v1::TakeShardsResponse {
         }
 impl Reflect for v1::SelfShardsRequest {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["group", "partition_group", "member", "after"], alphabetical: &[3, 0, 2, 1] }
+                &Descriptor { fields: &["group", "partition_group", "member", "after", "started"], alphabetical: &[3, 0, 2, 1, 4] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
 1 => Some(ToValue::to_value(&self.r#partition_group)),
 2 => Some(ToValue::to_value(&self.r#member)),
 3 => Some(ToValue::to_value(&self.r#after)),
+4 => Some(ToValue::to_value(&self.r#started)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
 1 => ToSlot::to_slot(&mut self.r#partition_group),
 2 => ToSlot::to_slot(&mut self.r#member),
 3 => ToSlot::to_slot(&mut self.r#after),
+4 => ToSlot::to_slot(&mut self.r#started),
  _ => no_slot("SelfShardsRequest", index) } }
             
         }
 impl Reflect for v1::OwnedShards {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["cursor", "whole", "shards", "lost", "valid_ms", "session"], alphabetical: &[0, 3, 5, 2, 4, 1] }
+                &Descriptor { fields: &["cursor", "whole", "shards", "lost", "valid_ms", "session", "starts"], alphabetical: &[0, 3, 5, 2, 6, 4, 1] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#cursor)),
 1 => Some(ToValue::to_value(&self.r#whole)),
@@ -628,6 +640,7 @@ impl Reflect for v1::OwnedShards {
 3 => Some(ToValue::to_value(&self.r#lost)),
 4 => Some(ToValue::to_value(&self.r#valid_ms)),
 5 => Some(enum_value(&self.r#session, SESSION_STATE)),
+6 => Some(ToValue::to_value(&self.r#starts)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("OwnedShards", index) } }
             
@@ -680,6 +693,49 @@ impl Reflect for v1::ReleaseShardsResponse {
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("ReleaseShardsResponse", index) } }
             
         }
+impl Reflect for v1::FailShardRequest {
+            fn descriptor(&self) -> &'static Descriptor {
+                &Descriptor { fields: &["group", "partition_group", "member", "shard", "token", "error"], alphabetical: &[5, 0, 2, 1, 3, 4] }
+            }
+            fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
+1 => Some(ToValue::to_value(&self.r#partition_group)),
+2 => Some(ToValue::to_value(&self.r#member)),
+3 => Some(ToValue::to_value(&self.r#shard)),
+4 => Some(ToValue::to_value(&self.r#token)),
+5 => Some(ToValue::to_value(&self.r#error)),
+ _ => None } }
+            fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
+1 => ToSlot::to_slot(&mut self.r#partition_group),
+2 => ToSlot::to_slot(&mut self.r#member),
+3 => ToSlot::to_slot(&mut self.r#shard),
+4 => ToSlot::to_slot(&mut self.r#token),
+5 => ToSlot::to_slot(&mut self.r#error),
+ _ => no_slot("FailShardRequest", index) } }
+            
+        }
+impl Reflect for v1::FailShardResponse {
+            fn descriptor(&self) -> &'static Descriptor {
+                &Descriptor { fields: &["retry_ms"], alphabetical: &[0] }
+            }
+            fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#retry_ms)),
+ _ => None } }
+            fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("FailShardResponse", index) } }
+            
+        }
+impl Reflect for v1::ShardFailure {
+            fn descriptor(&self) -> &'static Descriptor {
+                &Descriptor { fields: &["shard", "member", "sidecar", "error", "count", "failed_ms"], alphabetical: &[4, 3, 5, 1, 0, 2] }
+            }
+            fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#shard)),
+1 => Some(ToValue::to_value(&self.r#member)),
+2 => Some(ToValue::to_value(&self.r#sidecar)),
+3 => Some(ToValue::to_value(&self.r#error)),
+4 => Some(ToValue::to_value(&self.r#count)),
+5 => Some(ToValue::to_value(&self.r#failed_ms)),
+ _ => None } }
+            fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("ShardFailure", index) } }
+            
+        }
 impl Reflect for v1::GetShardsRequest {
             fn descriptor(&self) -> &'static Descriptor {
                 &Descriptor { fields: &["group", "partition_group", "key", "consistency"], alphabetical: &[3, 0, 2, 1] }
@@ -698,7 +754,7 @@ impl Reflect for v1::GetShardsRequest {
         }
 impl Reflect for v1::Shards {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["count", "rebalance_delay_ms", "whole", "owners", "members", "revision", "stale_ms"], alphabetical: &[0, 4, 3, 1, 5, 6, 2] }
+                &Descriptor { fields: &["count", "rebalance_delay_ms", "whole", "owners", "members", "revision", "stale_ms", "failures"], alphabetical: &[0, 7, 4, 3, 1, 5, 6, 2] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#count)),
 1 => Some(ToValue::to_value(&self.r#rebalance_delay_ms)),
@@ -707,6 +763,7 @@ impl Reflect for v1::Shards {
 4 => Some(ToValue::to_value(&self.r#members)),
 5 => Some(ToValue::to_value(&self.r#revision)),
 6 => Some(ToValue::to_value(&self.r#stale_ms)),
+7 => Some(ToValue::to_value(&self.r#failures)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("Shards", index) } }
             
@@ -994,6 +1051,22 @@ impl Reflect for v1::GetEntryRequest {
 2 => ToSlot::to_slot(&mut self.r#key),
 3 => Slot::Enum(&mut self.r#consistency, CONSISTENCY),
  _ => no_slot("GetEntryRequest", index) } }
+            
+        }
+impl Reflect for v1::GetFencedRequest {
+            fn descriptor(&self) -> &'static Descriptor {
+                &Descriptor { fields: &["map", "partition_group", "key", "fence"], alphabetical: &[3, 2, 0, 1] }
+            }
+            fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#map)),
+1 => Some(ToValue::to_value(&self.r#partition_group)),
+2 => Some(ToValue::to_value(&self.r#key)),
+3 => Some(ToValue::to_value(&self.r#fence)),
+ _ => None } }
+            fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#map),
+1 => ToSlot::to_slot(&mut self.r#partition_group),
+2 => ToSlot::to_slot(&mut self.r#key),
+3 => ToSlot::to_slot(&mut self.r#fence),
+ _ => no_slot("GetFencedRequest", index) } }
             
         }
 impl Reflect for v1::GetEntryResponse {
@@ -1633,7 +1706,7 @@ impl Reflect for v1::WaitTaskRequest {
         }
 impl Reflect for v1::ConsumeRequest {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["group", "partition_group", "queue", "credit", "member", "tag"], alphabetical: &[3, 0, 4, 1, 2, 5] }
+                &Descriptor { fields: &["group", "partition_group", "queue", "credit", "member", "tag", "confirm_timeout_ms"], alphabetical: &[6, 3, 0, 4, 1, 2, 5] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
 1 => Some(ToValue::to_value(&self.r#partition_group)),
@@ -1641,6 +1714,7 @@ impl Reflect for v1::ConsumeRequest {
 3 => Some(ToValue::to_value(&self.r#credit)),
 4 => Some(ToValue::to_value(&self.r#member)),
 5 => Some(ToValue::to_value(&self.r#tag)),
+6 => Some(ToValue::to_value(&self.r#confirm_timeout_ms)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
 1 => ToSlot::to_slot(&mut self.r#partition_group),
@@ -1648,6 +1722,7 @@ impl Reflect for v1::ConsumeRequest {
 3 => ToSlot::to_slot(&mut self.r#credit),
 4 => ToSlot::to_slot(&mut self.r#member),
 5 => ToSlot::to_slot(&mut self.r#tag),
+6 => ToSlot::to_slot(&mut self.r#confirm_timeout_ms),
  _ => no_slot("ConsumeRequest", index) } }
             
         }
@@ -1885,6 +1960,22 @@ impl Reflect for v1::GetQueueRequest {
  _ => no_slot("GetQueueRequest", index) } }
             
         }
+impl Reflect for v1::ConfigureQueueRequest {
+            fn descriptor(&self) -> &'static Descriptor {
+                &Descriptor { fields: &["group", "partition_group", "queue", "halt_on_dead_letter"], alphabetical: &[0, 3, 1, 2] }
+            }
+            fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
+1 => Some(ToValue::to_value(&self.r#partition_group)),
+2 => Some(ToValue::to_value(&self.r#queue)),
+3 => Some(ToValue::to_value(&self.r#halt_on_dead_letter)),
+ _ => None } }
+            fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
+1 => ToSlot::to_slot(&mut self.r#partition_group),
+2 => ToSlot::to_slot(&mut self.r#queue),
+3 => ToSlot::to_slot(&mut self.r#halt_on_dead_letter),
+ _ => no_slot("ConfigureQueueRequest", index) } }
+            
+        }
 impl Reflect for v1::ListQueuesRequest {
             fn descriptor(&self) -> &'static Descriptor {
                 &Descriptor { fields: &["partition_group", "prefix", "after", "limit", "group"], alphabetical: &[2, 4, 3, 0, 1] }
@@ -1916,7 +2007,7 @@ impl Reflect for v1::ListQueuesResponse {
         }
 impl Reflect for v1::Queue {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["name", "group", "partition_group", "ready", "held", "dead", "consumers", "oldest_ms", "revision", "stale_ms", "delayed", "blocked"], alphabetical: &[11, 6, 5, 10, 1, 4, 0, 7, 2, 3, 8, 9] }
+                &Descriptor { fields: &["name", "group", "partition_group", "ready", "held", "dead", "consumers", "oldest_ms", "revision", "stale_ms", "delayed", "blocked", "halt_on_dead_letter", "halted_sequences"], alphabetical: &[11, 6, 5, 10, 1, 12, 13, 4, 0, 7, 2, 3, 8, 9] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#name)),
 1 => Some(ToValue::to_value(&self.r#group)),
@@ -1930,6 +2021,8 @@ impl Reflect for v1::Queue {
 9 => Some(ToValue::to_value(&self.r#stale_ms)),
 10 => Some(ToValue::to_value(&self.r#delayed)),
 11 => Some(ToValue::to_value(&self.r#blocked)),
+12 => Some(ToValue::to_value(&self.r#halt_on_dead_letter)),
+13 => Some(ToValue::to_value(&self.r#halted_sequences)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("Queue", index) } }
             
@@ -1964,7 +2057,7 @@ impl Reflect for v1::ListDeadResponse {
         }
 impl Reflect for v1::DeadLetter {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["task", "value", "attempts", "reason", "member", "sequence"], alphabetical: &[2, 4, 3, 5, 0, 1] }
+                &Descriptor { fields: &["task", "value", "attempts", "reason", "member", "sequence", "halts_sequence"], alphabetical: &[2, 6, 4, 3, 5, 0, 1] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#task)),
 1 => Some(ToValue::to_value(&self.r#value)),
@@ -1972,6 +2065,7 @@ impl Reflect for v1::DeadLetter {
 3 => Some(ToValue::to_value(&self.r#reason)),
 4 => Some(ToValue::to_value(&self.r#member)),
 5 => Some(ToValue::to_value(&self.r#sequence)),
+6 => Some(ToValue::to_value(&self.r#halts_sequence)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("DeadLetter", index) } }
             
@@ -2087,7 +2181,7 @@ impl Reflect for v1::CancelTasksResponse {
         }
 impl Reflect for v1::SetScheduleRequest {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["group", "partition_group", "queue", "schedule", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms"], alphabetical: &[4, 8, 0, 13, 6, 10, 7, 1, 11, 2, 12, 3, 5, 9] }
+                &Descriptor { fields: &["group", "partition_group", "queue", "schedule", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms", "forbid_overlap"], alphabetical: &[4, 14, 8, 0, 13, 6, 10, 7, 1, 11, 2, 12, 3, 5, 9] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#group)),
 1 => Some(ToValue::to_value(&self.r#partition_group)),
@@ -2103,6 +2197,7 @@ impl Reflect for v1::SetScheduleRequest {
 11 => Some(ToValue::to_value(&self.r#priority)),
 12 => Some(ToValue::to_value(&self.r#retention_ms)),
 13 => Some(ToValue::to_value(&self.r#hold_ms)),
+14 => Some(ToValue::to_value(&self.r#forbid_overlap)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index { 0 => ToSlot::to_slot(&mut self.r#group),
 1 => ToSlot::to_slot(&mut self.r#partition_group),
@@ -2118,12 +2213,13 @@ impl Reflect for v1::SetScheduleRequest {
 11 => ToSlot::to_slot(&mut self.r#priority),
 12 => ToSlot::to_slot(&mut self.r#retention_ms),
 13 => ToSlot::to_slot(&mut self.r#hold_ms),
+14 => ToSlot::to_slot(&mut self.r#forbid_overlap),
  _ => no_slot("SetScheduleRequest", index) } }
             
         }
 impl Reflect for v1::Schedule {
             fn descriptor(&self) -> &'static Descriptor {
-                &Descriptor { fields: &["name", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms", "next_due_ms", "last_due_ms", "last_task"], alphabetical: &[1, 5, 10, 3, 12, 13, 7, 4, 0, 11, 8, 9, 2, 6] }
+                &Descriptor { fields: &["name", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms", "next_due_ms", "last_due_ms", "last_task", "forbid_overlap"], alphabetical: &[1, 14, 5, 10, 3, 12, 13, 7, 4, 0, 11, 8, 9, 2, 6] }
             }
             fn value(&self, index: usize) -> Option<Value<'_>> { match index { 0 => Some(ToValue::to_value(&self.r#name)),
 1 => Some(ToValue::to_value(&self.r#cron)),
@@ -2139,6 +2235,7 @@ impl Reflect for v1::Schedule {
 11 => Some(ToValue::to_value(&self.r#next_due_ms)),
 12 => Some(ToValue::to_value(&self.r#last_due_ms)),
 13 => Some(ToValue::to_value(&self.r#last_task)),
+14 => Some(ToValue::to_value(&self.r#forbid_overlap)),
  _ => None } }
             fn slot(&mut self, index: usize) -> Slot<'_> { match index {  _ => no_slot("Schedule", index) } }
             

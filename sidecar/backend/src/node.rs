@@ -186,7 +186,7 @@ impl BackendNode {
         }
     }
 
-    /// Transfers the leaderships of the local applications, then those of the partitions. Returns when that is done or
+    /// Hands over the work of the local applications, then the leaderships of the partitions. Returns when that is done or
     /// after [`limits::DRAIN_MS_MAX`]. A second call waits for the first.
     pub async fn drain(&self) {
         let mut done = self.0.draining.lock().await;
@@ -202,6 +202,7 @@ impl BackendNode {
         });
         self.context().peer_monitor().announce_stop();
         let transfers_done = async {
+            self.0.tasks.drain_all();
             self.0.presences.drain().await;
             let transfers = self.transferable().map(|(id, partition)| async move {
                 let alone = self.context().peers().members().is_empty();

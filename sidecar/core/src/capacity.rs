@@ -41,7 +41,7 @@ impl WriteClass {
         match command {
             Command::Map { op, .. } | Command::FencedMap { op, .. } => match op {
                 MapOp::Put { .. } => Self::Data,
-                MapOp::Delete { .. } | MapOp::Drop => Self::Coordination,
+                MapOp::Delete { .. } | MapOp::Drop | MapOp::RecordFence => Self::Coordination,
                 MapOp::Transact(transaction) if transaction.writes() => Self::Data,
                 // A touch keeps an entry from ending, as an extension keeps a task.
                 MapOp::Transact(_) => Self::Consumption,
@@ -51,6 +51,7 @@ impl WriteClass {
                 QueueOp::Submit(_) | QueueOp::SubmitInSequence(..) => Self::Data,
                 // The reply takes more space than its task frees.
                 QueueOp::Settle { settlement: Settlement::Done(Some(_)), .. } => Self::Coordination,
+                QueueOp::Configure(_) => Self::Coordination,
                 QueueOp::Consume { .. }
                 | QueueOp::ConsumeWithDetails { .. }
                 | QueueOp::Working { .. }

@@ -18,6 +18,7 @@ use crate::primary_backup::Configuration;
 use crate::registry::{PartitionGroupRecord, PrimitiveRecord};
 use crate::version;
 
+mod added_fields;
 mod codec;
 mod entries;
 mod event;
@@ -33,17 +34,17 @@ mod registry;
 mod restore;
 mod schedule;
 mod scope;
-mod sequence;
 mod shards;
 mod terms;
 mod transaction;
 
+pub use added_fields::{AddedField, AddedFields, FieldSet};
 pub use codec::{Error, WIRE_VERSION, decode, encode};
 pub use entries::{Condition, Entries, Entry};
 pub use event::{Event, EventKind, PrimitiveView};
 pub(crate) use fence::attempt_of;
 pub use fence::{Fence, FenceSource, attempt_token};
-pub use group::{GroupConfig, GroupEvent, GroupOp, GroupView, LeaveReason, MemberView, Presence, ShardOp};
+pub use group::{FailedShard, GroupConfig, GroupEvent, GroupOp, GroupView, LeaveReason, MemberView, Presence, ShardOp};
 pub use lock::{
     LeaveReason as LockLeaveReason, LockEvent, LockHolder, LockHolders, LockOp, LockRequestState, LockRequestView,
     LockView, Share,
@@ -52,16 +53,17 @@ pub use map::{EntryPage, MapEvent, MapOp, MapView};
 pub use query::{NameUsage, Query, QueryResult};
 pub use queue::{
     Addressee, AttemptError, AwaitMode, DeadLetter, DeadLetterPage, DeadLetterSelection, Delivery, DeliveryDetails,
-    DueTime, MemberResult, QueueEvent, QueueOp, QueueStatus, QueueView, RetryPolicy, Settlement, Submission,
-    TaskResult, TaskSequence, TaskStatus, TaskTimes, WaitingTask, WaitingTaskPage,
+    DueTime, MemberResult, QueueEvent, QueueOp, QueueSettings, QueueStatus, QueueView, RetryPolicy, Settlement,
+    Submission, TaskResult, TaskSequence, TaskStatus, TaskTimes, WaitingTask, WaitingTaskPage,
 };
 pub use refusal::Refusal;
 pub use registry::{RegistryOp, ReplicaMove};
 pub use restore::{RestoreOp, RestorePlan};
 pub use schedule::{MissedPolicy, Recurrence, Schedule, ScheduleOp, SchedulePage, ScheduleSpec, ScheduleStep};
 pub use scope::WatchScope;
-pub use sequence::{SequenceField, SequenceFields};
-pub use shards::{ShardChange, ShardEvent, ShardRelease, ShardSelection, ShardView, ShardsView, shard_of};
+pub use shards::{
+    ShardChange, ShardEvent, ShardFailure, ShardRelease, ShardSelection, ShardView, ShardsView, shard_of,
+};
 pub use terms::{Absence, TermEnd, TermRecord};
 pub use transaction::{ChangeResult, EntryChange, Expectation, Lifetime, Transaction, TransactionResult, number_in};
 

@@ -54,6 +54,16 @@ pub const SHARDS_OF_PARTITION_MAX: u64 = 100_000;
 pub const REBALANCE_DELAY_MS_DEFAULT: u64 = 30_000;
 /// The longest rebalance delay. Exceeded: `invalid_argument`.
 pub const REBALANCE_DELAY_MS_MAX: u64 = 3_600_000;
+/// The backoff of a shard that its owner has given up for the first time. It doubles each time.
+pub const SHARD_BACKOFF_MS_FIRST: u64 = 1_000;
+/// The longest backoff of a failing shard. Its work resumes within this time once the cause is gone.
+pub const SHARD_BACKOFF_MS_MAX: u64 = 30_000;
+/// The shortest time without a failure after which a shard or a member counts as healthy again.
+pub const SHARD_TRIAL_MS_MIN: u64 = 30_000;
+/// For how long a member that has given up a shard gets none from other owners. It doubles with each failed trial.
+pub const PROBATION_MS_FIRST: u64 = 60_000;
+/// The longest probation of a member. Each trial interrupts one shard.
+pub const PROBATION_MS_MAX: u64 = 900_000;
 /// The tokens of shards that all maps of one partition remember. Exceeded: `limit_reached`.
 pub const SHARD_FENCES_MAX: usize = 1_000_000;
 

@@ -17,6 +17,7 @@ use crate::ids::PartitionGroupName;
 use crate::limits::{QUOTA_RESULTS_BYTES_MIN, QUOTA_UNUSED_NAMES_MIN};
 use crate::machine::{Breakdown, Footprint, Machine};
 use crate::tenancy::Quota;
+use crate::version::FENCED_READS;
 
 /// The memory of an empty map, or of an empty group with its last term.
 const UNUSED_NAME_BYTES: u64 = 1_000;
@@ -96,8 +97,8 @@ impl ChargedMemory {
     }
 }
 
-/// Returns whether a command can enlarge groups, locks or schedules. A release or a deletion cannot, even if it is
-/// repeated and finds nothing to remove.
+/// Returns whether a command can enlarge groups, locks or schedules, or add a name. A release or an unfenced deletion
+/// cannot, even if it is repeated and finds nothing to remove.
 fn adds_coordination(command: &Command, machine: &Machine) -> bool {
     match command {
         Command::Group { name, op } => match op {
@@ -113,7 +114,9 @@ fn adds_coordination(command: &Command, machine: &Machine) -> bool {
             | GroupOp::Evict { .. }
             | GroupOp::Release(_)
             | GroupOp::ReleaseTimedOut(_)
-            | GroupOp::Shards(ShardOp::Release { .. } | ShardOp::Rebalance)
+            | GroupOp::Shards(ShardOp::Release { .. } | ShardOp::GiveUp { .. } | ShardOp::Rebalance)
+            | GroupOp::Suspend { .. }
+            | GroupOp::Resume(_)
             | GroupOp::StepDown { .. }
             | GroupOp::StepDownOwn { .. }
             | GroupOp::Promote { .. }
@@ -122,7 +125,11 @@ fn adds_coordination(command: &Command, machine: &Machine) -> bool {
         Command::Lock { name: _, op } => {
             matches!(op, LockOp::Acquire { .. } | LockOp::AcquireShare { .. } | LockOp::Reserve)
         }
-        Command::Schedule { op, .. } => matches!(op, ScheduleOp::Set(_)),
+        Command::Schedule { op, .. } => matches!(op, ScheduleOp::Set(_) | ScheduleOp::SetExclusive(_)),
+        Command::Queue { id, op: QueueOp::Configure(_) } => machine.last_event(&id.into()).is_none(),
+        Command::FencedMap { name, .. } => {
+            machine.version() >= FENCED_READS && machine.last_event(&name.into()).is_none()
+        }
         _ => false,
     }
 }

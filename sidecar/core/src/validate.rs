@@ -106,6 +106,20 @@ pub fn ttl_ms(ttl_ms: u64) -> Result<(), Rejection> {
     in_range("ttl_ms", ttl_ms, SESSION_TTL_MS_MIN..=SESSION_TTL_MS_MAX, " milliseconds")
 }
 
+/// Checks for how long an application may be silent: like [`ttl_ms`], or 0 for the default.
+///
+/// # Errors
+/// `invalid_argument`, naming `confirm_timeout_ms`.
+pub fn confirm_timeout_ms(timeout_ms: Option<u64>) -> Result<(), Rejection> {
+    let Some(timeout_ms @ 1..) = timeout_ms else { return Ok(()) };
+    in_range(
+        "confirm_timeout_ms",
+        timeout_ms,
+        SESSION_TTL_MS_MIN..=SESSION_TTL_MS_MAX,
+        " milliseconds, or 0 for the default",
+    )
+}
+
 /// Checks a group member's metadata: keys and values together have up to [`METADATA_BYTES_MAX`] bytes.
 ///
 /// # Errors

@@ -17,7 +17,7 @@
 use crate::code::{ErrorCode, Rejection};
 
 /// The newest machine version that this binary supports.
-pub const MACHINE_VERSION: u32 = 12;
+pub const MACHINE_VERSION: u32 = 13;
 
 /// The version that every machine starts with.
 pub const FIRST: u32 = 1;
@@ -97,11 +97,24 @@ pub const SHARDS: u32 = 12;
 /// Tasks can name a sequence, whose tokens fence entries.
 pub const SEQUENCES: u32 = 12;
 
+/// A sidecar can suspend the candidacy of a member that cannot work.
+pub const SUSPENSIONS: u32 = 13;
+/// An owner can give up a shard whose work keeps failing.
+pub const FAILING_SHARDS: u32 = 13;
+/// An owner releases the shards that it has gained last.
+pub const STICKY_SHARDS: u32 = 13;
+/// A sequence can halt at its dead letter.
+pub const HALTED_SEQUENCES: u32 = 13;
+/// A schedule can forbid overlapping runs.
+pub const EXCLUSIVE_SCHEDULES: u32 = 13;
+/// A token is recorded without a write, and also in a map that does not exist yet.
+pub const FENCED_READS: u32 = 13;
+
 /// The oldest version of a client sidecar that members accept, up to [`OLDEST_CLIENT_ACCEPTED_UNTIL`]. It has no replica,
 /// and those versions send it nothing that it cannot read.
 pub const OLDEST_CLIENT: u32 = 7;
 /// See [`OLDEST_CLIENT`].
-const OLDEST_CLIENT_ACCEPTED_UNTIL: u32 = 12;
+const OLDEST_CLIENT_ACCEPTED_UNTIL: u32 = 13;
 
 /// The state has an active machine version that this binary does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

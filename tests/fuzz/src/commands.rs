@@ -139,7 +139,16 @@ pub fn version_7_envelopes() -> Vec<Envelope> {
     let schedule = |name: &str, op| Command::Schedule { queue: queue.clone(), name: name.into(), op };
     let set = |recurrence, missed| {
         let (value, times) = (vec![7; 9].into(), TaskTimes { delay_ms: 0, retention_ms: 0, hold_ms: 0 });
-        let spec = ScheduleSpec { recurrence, missed, grace_ms: 9, value, priority: 1, attempts_max: 1, times };
+        let spec = ScheduleSpec {
+            recurrence,
+            missed,
+            grace_ms: 9,
+            value,
+            priority: 1,
+            attempts_max: 1,
+            times,
+            forbids_overlap: false,
+        };
         ScheduleOp::Set(Box::new(spec))
     };
     let cron = Recurrence::Cron { expression: "30 2 * * MON".to_owned(), time_zone: "Europe/Berlin".to_owned() };

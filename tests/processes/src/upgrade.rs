@@ -299,8 +299,13 @@ impl Upgrade<'_> {
     }
 }
 
-/// Returns whether two responses are equal, apart from top-level fields that only the newer release sends.
+/// Returns whether two responses are equal, apart from the fields that only the newer release sends in them or their lists.
 fn agree(one: &Value, other: &Value) -> bool {
-    let mut fields = one.as_object().into_iter().flatten();
-    fields.all(|(name, value)| other.get(name).is_none_or(|other| other == value))
+    let Some(fields) = one.as_object() else { return one == other };
+    fields.iter().all(|(name, value)| match (value, other.get(name)) {
+        (Value::Array(items), Some(Value::Array(others))) => {
+            items.len() == others.len() && items.iter().zip(others).all(|(item, other)| agree(item, other))
+        }
+        (_, other) => other.is_none_or(|other| other == value),
+    })
 }

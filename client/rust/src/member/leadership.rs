@@ -57,7 +57,8 @@ pub(super) async fn query_self(group: Group, member: MemberId, timeout: Duration
     let client = group.client();
     let mut api = client.groups_api();
     let at = Deadline::now();
-    let message = v1::SelfRequest { group: name, partition_group, member: member.0 };
+    let message =
+        v1::SelfRequest { group: name, partition_group, member: member.0, confirms: false, unfinished_term: 0 };
     let call = client.read_once(|request| api.self_(request), message);
     let response = tokio::time::timeout(timeout, call).await.map_err(|_| Error::timeout(CallKind::Read))??;
     Ok(SelfReport { at, state: response.members.into_iter().find(|state| state.member == member.0) })

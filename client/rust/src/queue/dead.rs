@@ -28,7 +28,7 @@ pub struct DeadLetter {
 
 impl From<v1::DeadLetter> for DeadLetter {
     fn from(letter: v1::DeadLetter) -> Self {
-        let v1::DeadLetter { task, value, attempts, reason, member, sequence: _ } = letter;
+        let v1::DeadLetter { task, value, attempts, reason, member, sequence: _, halts_sequence: _ } = letter;
         Self { id: task, value, attempts, reason, member: MemberId::from_wire(member) }
     }
 }

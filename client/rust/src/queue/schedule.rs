@@ -175,6 +175,7 @@ impl Queue {
             priority: priority.into(),
             retention_ms: limit_ms(retention),
             hold_ms: limit_ms(hold),
+            forbid_overlap: false,
         };
         match self.write(Request::SetSchedule(request), bytes).await? {
             Response::SetSchedule(schedule) => Ok((*schedule).into()),

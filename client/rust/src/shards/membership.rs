@@ -201,7 +201,8 @@ async fn drain(member: Arc<ShardMember>) {
 /// Calls `SelfShards`, and also returns the time before the call. It bypasses the stream that the work's calls can fill.
 async fn query_shards(member: Arc<ShardMember>, after: Option<u64>) -> (Deadline, Result<v1::OwnedShards, Error>) {
     let (group, partition_group) = member.group.address();
-    let message = v1::SelfShardsRequest { group, partition_group, member: member.id.0, after: after.unwrap_or(0) };
+    let message =
+        v1::SelfShardsRequest { group, partition_group, member: member.id.0, after: after.unwrap_or(0), started: None };
     let client = member.group.client();
     let mut api = client.groups_api();
 

@@ -23,7 +23,6 @@ mod requests;
 mod tokens;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -39,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 use self::entry_turns::EntryTurns;
 use self::requests::{TrackedRequest, TrackedRequests};
 use self::tokens::HolderWatch;
+use crate::applications::liveness::Liveness;
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::{HeldClaim, Session, Sessions};
 use crate::base::deadline::Deadline;
@@ -120,9 +120,7 @@ impl TokenState {
 }
 
 struct Lease {
-    ttl_ms: u64,
-    /// Compared with the clock only while [`Locks::tokens`] is locked, so an expired lease is never extended.
-    until_ms: AtomicU64,
+    liveness: Liveness,
     ended: CancellationToken,
     /// Set if the lease ends with its streams.
     owner: Option<Weak<LeaseOwner>>,
@@ -145,10 +143,9 @@ impl Drop for LeaseOwner {
 }
 
 impl Lease {
-    /// Extends the lease to `ttl_ms` from `now_ms`. Returns false if it has expired or ended.
-    fn extend(&self, now_ms: u64, ttl_ms: u64) -> bool {
-        let extended = |until_ms: u64| (until_ms > now_ms).then(|| until_ms.max(now_ms + ttl_ms));
-        !self.ended.is_cancelled() && self.until_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, extended).is_ok()
+    /// Extends the lease for at least `ttl_ms`. Returns false if it has expired or ended.
+    fn extend(&self, ttl_ms: u64) -> bool {
+        !self.ended.is_cancelled() && self.liveness.confirm_for(ttl_ms)
     }
 }
 
@@ -377,7 +374,7 @@ impl Locks {
         let mut tokens = self.tokens();
         let now_ms = self.0.env.clock.monotonic_ms();
         let entry = tokens.get_mut(&guard.key).ok_or_else(|| guard.key.token_unknown())?;
-        if entry.lease.as_ref().is_some_and(|lease| !lease.extend(now_ms, ttl_ms)) {
+        if entry.lease.as_ref().is_some_and(|lease| !lease.extend(ttl_ms)) {
             return Err(guard.key.token_unknown());
         }
         let guaranteed_ms = entry.promise(&guard.key, ttl_ms, now_ms, self.0.promise_limit.get())?;
@@ -386,9 +383,9 @@ impl Locks {
             return Ok((guaranteed_ms, owner.transpose()?));
         }
 
-        let (ended, until_ms) = (CancellationToken::new(), AtomicU64::new(now_ms + ttl_ms));
+        let (ended, liveness) = (CancellationToken::new(), Liveness::new(&self.0.env.clock, ttl_ms));
         let owner = ends_with_stream.then(|| Arc::new(LeaseOwner(ended.clone())));
-        let lease = Arc::new(Lease { ttl_ms, until_ms, ended, owner: owner.as_ref().map(Arc::downgrade) });
+        let lease = Arc::new(Lease { liveness, ended, owner: owner.as_ref().map(Arc::downgrade) });
         entry.lease = Some(Arc::clone(&lease));
         let session = entry.session.clone();
         drop(tokens);
@@ -402,21 +399,13 @@ impl Locks {
 
     /// Keeps the guard until the lease expires or the lock is released.
     async fn hold_until_lease_expires(&self, guard: LockGuard, lease: &Lease, session: &Session) {
-        loop {
-            let left_ms = {
-                let _tokens = self.tokens();
-                lease.until_ms.load(Ordering::Relaxed).saturating_sub(self.0.env.clock.monotonic_ms())
-            };
-            if left_ms == 0 {
+        tokio::select! {
+            () = lease.liveness.wait_for_lapse() => {
                 tracing::info!(lock = %guard.key.lock, token = guard.key.token.0, "lock lease expired, releasing the lock");
-                return;
             }
-            tokio::select! {
-                () = tokio::time::sleep(Duration::from_millis(left_ms)) => {}
-                () = lease.ended.cancelled() => return,
-                _ = session.lost() => return,
-                () = self.0.stopping.cancelled() => return,
-            }
+            () = lease.ended.cancelled() => {}
+            _ = session.lost() => {}
+            () = self.0.stopping.cancelled() => {}
         }
     }
 
@@ -455,7 +444,7 @@ impl Locks {
         let now_ms = self.0.env.clock.monotonic_ms();
         let ttl_ms = match &entry.lease {
             None => u64::MAX,
-            Some(lease) if lease.extend(now_ms, lease.ttl_ms) => lease.ttl_ms,
+            Some(lease) if lease.extend(0) => lease.liveness.tolerance_ms(),
             Some(_) => return Err(key.token_unknown()),
         };
         entry.promise(key, ttl_ms, now_ms, self.0.promise_limit.get())

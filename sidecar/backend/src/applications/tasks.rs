@@ -25,11 +25,12 @@ use coterie_core::{
 use coterie_env::Env;
 use coterie_replication::ReadKind;
 use tokio::sync::{mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
 pub use self::feed::DeliveredTask;
 pub use self::starts::Heartbeat;
+use crate::applications::liveness::{Liveness, worker_tolerance_ms};
 use crate::applications::sessions::claim::{Claim, ClaimAttempt, ClaimOutcome, PromiseLimit, wait_out};
 use crate::applications::sessions::client::shutting_down;
 use crate::applications::sessions::{HeldClaim, Session, Sessions};
@@ -102,10 +103,11 @@ pub struct Consumer {
     pub tasks: mpsc::UnboundedReceiver<DeliveredTask>,
     session: Session,
     _guard: ConsumerGuard,
+    _silence_watch: Option<DropGuard>,
 }
 
 impl Consumer {
-    /// Returns the next task, or `None` once the session is lost or the queue is gone.
+    /// Returns the next task, or `None` once the session is lost, the queue is gone or the application was silent.
     pub async fn next(&mut self) -> Option<DeliveredTask> {
         tokio::select! {
             biased;
@@ -126,15 +128,7 @@ struct ConsumerGuard {
 
 impl Drop for ConsumerGuard {
     fn drop(&mut self) {
-        let departure = self.tasks.feeds().get_mut(&self.address).and_then(|feed| {
-            let started = feed.consumers.remove(&self.consumer)?.started.unreported();
-            Some(Departure { received: feed.delivered_through, started })
-        });
-        let departure = match self.tasks.is_drained(self.tag) {
-            true => Departure::default(),
-            false => departure.unwrap_or(Departure { received: Revision::MAX, started: None }),
-        };
-        self.tasks.report_departure(&self.address, self.consumer, departure);
+        self.tasks.end_consumer(&self.address, self.consumer, self.tag);
     }
 }
 
@@ -192,7 +186,7 @@ impl Tasks {
     }
 
     /// Registers a consumer that holds at most `credit` tasks at once. It also gets the tasks addressed to `member`.
-    /// `tag` names it in [`Tasks::heartbeat`] and [`Tasks::drain`].
+    /// `tag` names it in [`Tasks::heartbeat`] and [`Tasks::drain`]. A `confirm_timeout_ms` of 0 is the default.
     ///
     /// # Errors
     /// Any rejection from the partition.
@@ -202,6 +196,7 @@ impl Tasks {
         member: Option<MemberId>,
         credit: u32,
         tag: Option<Uuid>,
+        confirm_timeout_ms: Option<u64>,
         deadline: Deadline,
     ) -> Result<Consumer, Rejection> {
         loop {
@@ -212,16 +207,42 @@ impl Tasks {
             })?;
             let (sender, tasks) = mpsc::unbounded_channel();
             let consumer = guard.consumer;
-            self.with_feed(address, Revision(consumer.0), |feed| {
-                feed.consumers.insert(consumer, LocalConsumer::new(sender, session.status(), tag));
-            });
+            let mut local = LocalConsumer::new(sender, session.status(), tag);
+            let silence_watch = confirm_timeout_ms.map(|timeout_ms| self.watch_silence(&guard, &mut local, timeout_ms));
+            self.with_feed(address, Revision(consumer.0), |feed| feed.consumers.insert(consumer, local));
+
             match self.set_first_credit(&guard, credit, deadline).await {
-                Ok(()) => return Ok(Consumer { tasks, session, _guard: guard }),
+                Ok(()) => return Ok(Consumer { tasks, session, _guard: guard, _silence_watch: silence_watch }),
                 // The session ended between the two writes.
                 Err(rejection) if rejection.code == ErrorCode::ConsumerUnknown && !deadline.passed(&self.0.env) => {}
                 Err(rejection) => return Err(rejection),
             }
         }
+    }
+
+    /// Watches a consumer's confirmations until the result is dropped.
+    fn watch_silence(&self, guard: &ConsumerGuard, local: &mut LocalConsumer, timeout_ms: u64) -> DropGuard {
+        let tolerance_ms = if timeout_ms == 0 { worker_tolerance_ms(self.0.sessions.ttl_ms()) } else { timeout_ms };
+        let liveness = local.liveness.insert(Arc::new(Liveness::new(&self.0.env.clock, tolerance_ms)));
+
+        let ended = self.0.stopping.child_token();
+        let watch = self.clone().end_after_silence(guard.address.clone(), guard.consumer, Arc::clone(liveness));
+        let watch = ended.clone().run_until_cancelled_owned(watch);
+        self.spawn("consumer-silence", async move { _ = watch.await });
+        ended.drop_guard()
+    }
+
+    /// Ends a consumer's stream, and gives its tasks to others.
+    fn end_consumer(&self, address: &QueueAddress, consumer: ConsumerId, tag: Option<Uuid>) {
+        let departure = self.feeds().get_mut(address).and_then(|feed| {
+            let started = feed.consumers.remove(&consumer)?.started.unreported();
+            Some(Departure { received: feed.delivered_through, started })
+        });
+        let departure = match self.is_drained(tag) {
+            true => Departure::default(),
+            false => departure.unwrap_or(Departure { received: Revision::MAX, started: None }),
+        };
+        self.report_departure(address, consumer, departure);
     }
 
     /// Gives a new consumer its credit, unless it is drained.
@@ -326,10 +347,16 @@ impl Tasks {
         let consumers = feeds.get_mut(address).into_iter().flat_map(|feed| feed.consumers.values_mut());
         for consumer in consumers {
             let session_until_ms = consumer.session.borrow().valid_until_ms;
-            let until_ms = until_ms.min(session_until_ms).min(self.0.promise_limit.get());
+            let promised_ms = until_ms.min(session_until_ms).min(self.0.promise_limit.get());
             if let Some(delivered) = consumer.attempt_mut(task, attempt) {
-                delivered.promised_until_ms = delivered.promised_until_ms.max(until_ms);
-                return until_ms.saturating_sub(self.0.env.clock.monotonic_ms());
+                delivered.promised_until_ms = delivered.promised_until_ms.max(promised_ms);
+                let now_ms = self.0.env.clock.monotonic_ms();
+                consumer.confirm(if until_ms == u64::MAX { promised_ms } else { until_ms }.saturating_sub(now_ms));
+                return if consumer.liveness.as_ref().is_some_and(|it| it.has_lapsed()) {
+                    0
+                } else {
+                    promised_ms.saturating_sub(now_ms)
+                };
             }
         }
         0

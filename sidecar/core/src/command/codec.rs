@@ -49,7 +49,7 @@ impl Error {
 }
 
 /// The highest version byte that this binary accepts in front of an encoded value.
-pub const WIRE_VERSION: u8 = 12;
+pub const WIRE_VERSION: u8 = 13;
 
 const _: () = assert!(WIRE_VERSION as u32 == version::MACHINE_VERSION);
 

@@ -114,6 +114,17 @@ pub enum GroupOp {
     },
     /// Changes the group's shards.
     Shards(ShardOp),
+    /// Keeps a member from being elected, because its application cannot work. The reply lists no members.
+    Suspend {
+        /// The group member.
+        member: MemberId,
+        /// The cause, for people.
+        reason: String,
+        /// If the member leads in this term, it is asked to release. Its leadership of any other term ends at once.
+        working_term: Option<Term>,
+    },
+    /// Ends a member's suspension. A candidate goes to the end of the queue.
+    Resume(MemberId),
 }
 
 impl GroupOp {
@@ -121,6 +132,8 @@ impl GroupOp {
     pub(super) fn version(&self) -> u32 {
         match self {
             Self::Shards(ShardOp::Take { .. } | ShardOp::Release { .. } | ShardOp::Rebalance) => version::SHARDS,
+            Self::Shards(ShardOp::GiveUp { .. }) => version::FAILING_SHARDS,
+            Self::Suspend { .. } | Self::Resume(_) => version::SUSPENSIONS,
             Self::StepDownOwn { .. } => version::TENANTS,
             Self::LeaveAbsent { .. } => version::TERM_HISTORY,
             Self::JoinBrief { .. } => version::BRIEF_JOINS,
@@ -161,8 +174,28 @@ pub enum ShardOp {
         /// The shards, each with the token of its grant.
         shards: Vec<(u32, Token)>,
     },
-    /// Requests shards for the members whose rebalance delay has passed. The partition's leader proposes it.
+    /// Ends the rebalance delays, backoffs and probations that have passed. The partition's leader proposes it.
     Rebalance,
+    /// Like [`ShardOp::Release`], for shards whose work keeps failing. They go to other members after a backoff.
+    GiveUp {
+        /// The group member.
+        member: MemberId,
+        /// The shards.
+        shards: Vec<FailedShard>,
+    },
+}
+
+/// A shard that its owner gives up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedShard {
+    /// Its index.
+    pub shard: u32,
+    /// The token of its grant.
+    pub token: Token,
+    /// The last error of its work.
+    pub error: String,
+    /// The time from the first failure to the last. Work that is slow to fail needs a longer trial.
+    pub failing_ms: u64,
 }
 
 /// How a sidecar detects that a group member's application is alive (D20).
@@ -212,6 +245,9 @@ pub struct GroupView {
     pub revision: Revision,
     /// The group's last event; a watch resumes after it.
     pub last_event: EventId,
+    /// Why members are suspended; set only in the result of a query. It is one of the [`super::AddedFields`].
+    #[serde(skip)]
+    pub suspensions: BTreeMap<MemberId, String>,
 }
 
 /// A member of a group.

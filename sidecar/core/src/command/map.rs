@@ -34,12 +34,15 @@ pub enum MapOp {
     Drop,
     /// Changes several entries together. Creates the map if it stores a value.
     Transact(Box<Transaction>),
+    /// Changes no entry, so a fenced command only records its token.
+    RecordFence,
 }
 
 impl MapOp {
     /// Returns the machine version that introduced this operation.
     pub(super) fn version(&self) -> u32 {
         match self {
+            Self::RecordFence => version::FENCED_READS,
             Self::Transact(_) => version::TRANSACTIONS,
             Self::Put { .. } | Self::Delete { .. } | Self::Drop => version::FIRST,
         }

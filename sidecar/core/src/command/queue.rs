@@ -79,6 +79,8 @@ pub enum QueueOp {
     },
     /// Like [`QueueOp::Submit`], at the end of the sequence with this name.
     SubmitInSequence(Box<Submission>, Arc<str>),
+    /// Replaces the queue's settings.
+    Configure(QueueSettings),
 }
 
 impl QueueOp {
@@ -90,6 +92,7 @@ impl QueueOp {
             | Self::Working { .. } => version::DELIVERY_DETAILS,
             Self::Settle { settlement: Settlement::Delayed { .. }, .. } | Self::Disconnect(_) => version::BEGUN_TASKS,
             Self::SubmitInSequence(..) => version::SEQUENCES,
+            Self::Configure(_) => version::HALTED_SEQUENCES,
             Self::Cancel(_) => version::CANCELLED_TASKS,
             Self::MarkRead(_) => version::UNREAD_RESULTS,
             Self::Submit(_)
@@ -102,6 +105,20 @@ impl QueueOp {
             | Self::Extend { .. }
             | Self::AdvanceTime => version::FIRST,
         }
+    }
+}
+
+/// The settings of a queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueSettings {
+    /// Whether a task that becomes a dead letter keeps its place in its sequence.
+    pub halts_on_dead_letter: bool,
+}
+
+impl QueueSettings {
+    /// Returns whether nothing is set.
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
     }
 }
 
@@ -294,7 +311,7 @@ pub struct Delivery {
     pub attempt: u32,
     /// The payload.
     pub value: Bytes,
-    /// The task's sequence. It is one of the [`super::SequenceFields`].
+    /// The task's sequence. It is one of the [`super::AddedFields`].
     #[serde(skip)]
     pub sequence: Option<Arc<TaskSequence>>,
 }
@@ -390,9 +407,15 @@ pub struct QueueStatus {
     pub consumers: u64,
     /// When the longest-ready task was submitted, by the leader's clock, in Unix milliseconds; 0 if none is ready.
     pub oldest_ms: u64,
-    /// Tasks that wait only for an earlier task of their sequence. It is one of the [`super::SequenceFields`].
+    /// Tasks that wait only for an earlier task of their sequence. It is one of the [`super::AddedFields`].
     #[serde(skip)]
     pub blocked: u64,
+    /// Sequences that wait at a dead letter. It is one of the [`super::AddedFields`].
+    #[serde(skip)]
+    pub halted_sequences: u64,
+    /// The settings. It is one of the [`super::AddedFields`].
+    #[serde(skip)]
+    pub settings: QueueSettings,
 }
 
 /// The status of a task.
@@ -423,9 +446,12 @@ pub struct DeadLetter {
     pub reason: String,
     /// The group member that it was addressed to.
     pub member: Option<MemberId>,
-    /// The task's sequence. It is one of the [`super::SequenceFields`].
+    /// The task's sequence. It is one of the [`super::AddedFields`].
     #[serde(skip)]
     pub sequence: Option<Arc<TaskSequence>>,
+    /// Whether the later tasks of its sequence wait for it. It is one of the [`super::AddedFields`].
+    #[serde(skip)]
+    pub halts_sequence: bool,
 }
 
 /// One page of a queue's dead letters.
@@ -454,7 +480,7 @@ pub struct WaitingTask {
     pub member: Option<MemberId>,
     /// When it was submitted, by the leader's clock, in Unix milliseconds.
     pub submitted_ms: u64,
-    /// The task's sequence. It is one of the [`super::SequenceFields`].
+    /// The task's sequence. It is one of the [`super::AddedFields`].
     #[serde(skip)]
     pub sequence: Option<Arc<TaskSequence>>,
 }

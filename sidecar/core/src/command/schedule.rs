@@ -23,12 +23,15 @@ pub enum ScheduleOp {
         /// The decision.
         step: ScheduleStep,
     },
+    /// Like [`ScheduleOp::Set`], with [`ScheduleSpec::forbids_overlap`].
+    SetExclusive(Box<ScheduleSpec>),
 }
 
 impl ScheduleOp {
     /// Returns the machine version that introduced this operation.
     pub(super) fn version(&self) -> u32 {
         match self {
+            Self::SetExclusive(_) => version::EXCLUSIVE_SCHEDULES,
             Self::Set(_) | Self::Delete | Self::Advance { .. } => version::SCHEDULES,
         }
     }
@@ -51,6 +54,10 @@ pub struct ScheduleSpec {
     pub attempts_max: u32,
     /// The timers of each task.
     pub times: TaskTimes,
+    /// Whether a due time is skipped while an earlier task is unfinished. Commands and replies omit it.
+    /// It is one of the [`super::AddedFields`].
+    #[serde(skip)]
+    pub forbids_overlap: bool,
 }
 
 /// The due times of a schedule.

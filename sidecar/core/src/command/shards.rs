@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::group::MemberView;
-use crate::ids::{MemberId, Revision, Token};
+use crate::ids::{MemberId, MemberName, Revision, Token};
 
 /// Returns the shard of a key: its CRC-32 (IEEE) modulo `count`. SDKs compute it too, so it must never change.
 pub fn shard_of(key: &str, count: u32) -> u32 {
@@ -28,7 +28,7 @@ pub enum ShardSelection {
 pub struct ShardView {
     /// Its index, from 0.
     pub shard: u32,
-    /// `None` while no member has room.
+    /// `None` while no member has room, and during a backoff.
     pub owner: Option<MemberId>,
     /// The fencing token of its last grant; 0 before the first.
     pub token: Token,
@@ -56,6 +56,26 @@ pub struct ShardsView {
     pub members: Vec<MemberView>,
     /// The partition's revision at the time of the read.
     pub revision: Revision,
+    /// The failing ones among the shards, ordered by index. It is one of the [`super::AddedFields`].
+    #[serde(skip)]
+    pub failures: Vec<ShardFailure>,
+}
+
+/// The last time that an owner gave up a shard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardFailure {
+    /// The index of the shard.
+    pub shard: u32,
+    /// That owner.
+    pub member: MemberId,
+    /// Its sidecar.
+    pub sidecar: MemberName,
+    /// The last error of its work.
+    pub error: String,
+    /// How often in a row the shard was given up.
+    pub count: u32,
+    /// When, in Unix milliseconds.
+    pub failed_ms: u64,
 }
 
 impl ShardsView {

@@ -7,21 +7,26 @@
 //!    └────────────────────────────────────────┴──── the owner releases it, or leaves ─────────────┘
 //! ```
 //! A shard is free only within one command, or while no member has room. A move has no fixed target: the next owner is
-//! chosen at the release.
+//! chosen at the release. A shard that its owner [gives up](failures) becomes free only after a backoff.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use crate::command::{ShardChange, ShardRelease, ShardView};
+use super::context::ApplyContext;
+use crate::command::{FailedShard, MemberView, ShardChange, ShardFailure, ShardRelease, ShardView};
 use crate::ids::{MemberId, Token};
 use crate::limits::{REBALANCE_DELAY_MS_DEFAULT, SHARDS_MAX};
+use crate::version;
 
+mod failures;
 mod takers;
 
+use failures::FailingShards;
+pub(super) use failures::{FailingShard, Probation};
 pub(super) use takers::Taker;
-use takers::Takers;
+use takers::{FairShare, Takers};
 
 /// The shards of a group and their owners.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +40,9 @@ pub(super) struct Assignment {
     takers: Takers,
     #[serde(skip)]
     free: BTreeSet<u32>,
+    /// A snapshot stores them as separate parts.
+    #[serde(skip)]
+    failing: FailingShards,
 }
 
 /// One command's change of an [`Assignment`].
@@ -44,6 +52,8 @@ pub(super) struct Reassignment<'a> {
     token: Token,
     time_ms: u64,
     release: ShardRelease,
+    /// Whether owners release what they have gained last, so that a member that returns gets the shards that it had.
+    is_sticky: bool,
     /// The former owners of the shards that it reports.
     changed: BTreeMap<u32, Option<MemberId>>,
     have_takers_changed: bool,
@@ -57,6 +67,7 @@ impl Assignment {
             rebalancing: BTreeSet::new(),
             takers: Takers::default(),
             free: (0..count).collect(),
+            failing: FailingShards::default(),
         }
     }
 
@@ -80,6 +91,22 @@ impl Assignment {
         self.takers.releasing()
     }
 
+    pub(super) fn backing_off(&self) -> usize {
+        self.failing.backing_off()
+    }
+
+    pub(super) fn failing(&self) -> impl ExactSizeIterator<Item = &FailingShard> {
+        self.failing.all().values()
+    }
+
+    pub(super) fn failures(&self) -> impl ExactSizeIterator<Item = &ShardFailure> {
+        self.failing().map(|failing| &failing.last)
+    }
+
+    pub(super) fn failure(&self, shard: u32) -> Option<&ShardFailure> {
+        self.failing.all().get(&shard).map(|failing| &failing.last)
+    }
+
     /// Iterates over a member's shards, ordered by index.
     pub(super) fn owned_by(&self, member: MemberId) -> impl Iterator<Item = ShardView> {
         self.takers().get(&member).into_iter().flat_map(Taker::owned).map(|shard| self.shards[shard as usize])
@@ -100,14 +127,40 @@ impl Assignment {
         self.takers().get(&member).filter(|taker| taker.owned().next().is_none())?.evicted.clone()
     }
 
-    /// Returns the partition time at which the next taker settles, unless that could move nothing.
+    /// Returns the partition time of the next timer. A taker's rebalance delay has one only if its end could move a shard.
     pub(super) fn rebalance_due_ms(&self) -> Option<u64> {
-        let (since_ms, _) = self.takers.oldest_new().filter(|_| self.takers.is_uneven())?;
-        Some(since_ms.saturating_add(self.rebalance_delay_ms))
+        let settling = self.takers.oldest_new().filter(|_| self.takers.is_uneven());
+        let settled_ms = settling.map(|(since_ms, _)| since_ms.saturating_add(self.rebalance_delay_ms));
+        let probation_ms = self.takers.next_probation().map(|(due_ms, _)| due_ms);
+        [settled_ms, probation_ms, self.failing.due_ms()].into_iter().flatten().min()
     }
 
-    pub(super) fn begin(&mut self, token: Token, time_ms: u64, release: ShardRelease) -> Reassignment<'_> {
-        Reassignment { state: self, token, time_ms, release, changed: BTreeMap::new(), have_takers_changed: false }
+    pub(super) fn begin(&mut self, token: Token, context: &ApplyContext, release: ShardRelease) -> Reassignment<'_> {
+        let (time_ms, is_sticky) = (context.time_ms, context.version >= version::STICKY_SHARDS);
+        Reassignment {
+            state: self,
+            token,
+            time_ms,
+            release,
+            is_sticky,
+            changed: BTreeMap::new(),
+            have_takers_changed: false,
+        }
+    }
+
+    fn fair_share(&self) -> FairShare {
+        self.takers.fair_share(self.shards.len() - self.backing_off())
+    }
+
+    /// Restores a probation. Returns `None` if the member takes no shards, or has one.
+    pub(super) fn restore_probation(&mut self, id: MemberId, probation: Probation) -> Option<()> {
+        self.takers.update(id, |taker| taker.probation.replace(probation))?.is_none().then_some(())
+    }
+
+    /// Restores a failing shard. Returns `None` if there is no such shard, or it is repeated.
+    pub(super) fn restore_failing(&mut self, failing: FailingShard) -> Option<()> {
+        let shard = failing.last.shard;
+        (shard < self.count() && self.failure(shard).is_none()).then(|| self.failing.insert(failing))
     }
 
     /// Restores the next taker of a snapshot. Returns `None` if it is out of order.
@@ -119,14 +172,17 @@ impl Assignment {
     /// Rebuilds the indexes after the last taker of a snapshot. Returns `None` if the shards contradict the takers.
     pub(super) fn restored(&mut self) -> Option<()> {
         (1..=SHARDS_MAX).contains(&self.count()).then_some(())?;
-        for (index, &ShardView { shard, owner, token: _, release }) in (0..).zip(&self.shards) {
+        for (index, &ShardView { shard, owner, token, release }) in (0..).zip(&self.shards) {
             (shard == index).then_some(())?;
-            match (owner, release) {
-                (None, None) => self.free.insert(shard),
-                (None, Some(_)) => return None,
-                (Some(owner), None) => self.takers.update(owner, |taker| taker.kept.insert(shard))?,
-                (Some(owner), Some(_)) => self.takers.update(owner, |taker| taker.releasing.insert(shard))?,
-            };
+            match (owner, release, self.failing.is_backing_off(shard)) {
+                (None, None, true) => {}
+                (None, None, false) => _ = self.free.insert(shard),
+                (None, Some(_), _) | (Some(_), _, true) => return None,
+                (Some(owner), None, false) => self.takers.update(owner, |taker| taker.keep(shard, token))?,
+                (Some(owner), Some(_), false) => {
+                    self.takers.update(owner, |taker| _ = taker.releasing.insert(shard))?
+                }
+            }
         }
         Some(())
     }
@@ -167,6 +223,22 @@ impl Reassignment<'_> {
         }
     }
 
+    /// Takes a shard from an owner whose work keeps failing, and puts that owner on probation.
+    pub(super) fn give_up(&mut self, owner: &MemberView, failed: &FailedShard, failed_ms: u64) {
+        if !self.state.owns(owner.id, (failed.shard, failed.token)) {
+            return;
+        }
+
+        self.disown(failed.shard);
+        self.state.rebalancing.remove(&failed.shard);
+        self.state.failing.record(owner, failed, failed_ms, self.time_ms);
+
+        self.state.takers.update(owner.id, |taker| {
+            taker.probation = Some(Probation::after_failure(taker.probation, taker.kept.len(), failed, self.time_ms));
+        });
+        self.have_takers_changed = true;
+    }
+
     /// Frees the shards of a member that has left.
     pub(super) fn remove(&mut self, member: MemberId) {
         let Some(taker) = self.state.takers.remove(member) else { return };
@@ -182,6 +254,7 @@ impl Reassignment<'_> {
     /// Grants the free shards, requests the releases that balance needs, and returns all changes.
     pub(super) fn finish(mut self) -> Vec<ShardChange> {
         self.settle_takers();
+        self.advance_penalties();
         self.grant_free_shards();
         // A release amid others only carries out the last plan, so its cost does not depend on the takers.
         if (self.have_takers_changed || self.state.releasing() == 0) && !is_on(Mutant::SkipRebalance) {
@@ -206,47 +279,79 @@ impl Reassignment<'_> {
         }
     }
 
+    fn advance_penalties(&mut self) {
+        let time_ms = self.time_ms;
+        self.state.free.extend(self.state.failing.advance(time_ms));
+
+        while let Some((_, member)) = self.state.takers.next_probation().filter(|(due_ms, _)| *due_ms <= time_ms) {
+            self.state
+                .takers
+                .update(member, |taker| taker.probation = taker.probation.and_then(|it| it.advance(time_ms)));
+            self.have_takers_changed = true;
+        }
+    }
+
     fn grant_free_shards(&mut self) {
-        let (share, token) = (self.state.takers.fair_share(self.state.shards.len()), self.token);
-        while let Some(least_loaded) = self.state.takers.least_loaded()
-            && let Some(shard) = self.state.free.pop_first()
+        let (share, token) = (self.state.fair_share(), self.token);
+        while let Some(&shard) = self.state.free.first()
+            && let Some(owner) = self.next_owner(shard, share)
         {
-            let is_for_settled = self.state.rebalancing.remove(&shard);
-            let settled = self.state.takers.least_loaded_settled(share).filter(|_| is_for_settled);
-            let owner = settled.unwrap_or(least_loaded);
-            self.state.takers.update(owner, |taker| taker.kept.insert(shard));
+            self.state.free.remove(&shard);
+            self.state.rebalancing.remove(&shard);
 
             let granted = self.change(shard);
             granted.owner = Some(owner);
             if !is_on(Mutant::ReuseShardToken) || granted.token == Token(0) {
                 granted.token = token;
             }
+            let token = granted.token;
+            self.state.takers.update(owner, |taker| taker.keep(shard, token));
         }
     }
 
+    /// Returns `None` if every member has its maximum.
+    fn next_owner(&self, shard: u32, share: FairShare) -> Option<MemberId> {
+        let Assignment { takers, rebalancing, failing, .. } = &*self.state;
+        let settled = takers.least_loaded_settled(share).filter(|_| rebalancing.contains(&shard));
+        let former_owners = failing.all().get(&shard).map_or(&[][..], |failing| &failing.former_owners);
+        settled.or_else(|| takers.least_loaded()).or_else(|| takers.last_resort(former_owners))
+    }
+
     fn request_balance(&mut self) {
-        let shortfall = self.state.takers.shortfall(self.state.takers.fair_share(self.state.shards.len()));
-        for _ in self.state.releasing()..shortfall {
-            let shard = self.state.takers.most_loaded().and_then(|member| self.request_release(member));
+        for _ in self.state.releasing()..self.state.takers.shortfall(self.state.fair_share()) {
+            let takers = &self.state.takers;
+            let member = if self.is_sticky { takers.most_loaded_lately() } else { takers.most_loaded() };
+            let shard = member.and_then(|member| self.request_release(member));
             self.state.rebalancing.extend(shard);
         }
     }
 
     /// Asks a member to release one more shard, and returns it.
     fn request_release(&mut self, member: MemberId) -> Option<u32> {
-        let pick = |taker: &mut Taker| taker.kept.pop_last().inspect(|shard| _ = taker.releasing.insert(*shard));
-        let shard = self.state.takers.update(member, pick)??;
+        let taker = self.state.takers().get(&member)?;
+        let shard = if self.is_sticky { taker.grants.last()?.1 } else { *taker.kept.last()? };
+
+        let token = self.state.shards[shard as usize].token;
+        self.state.takers.update(member, |taker| {
+            taker.forget(shard, token);
+            taker.releasing.insert(shard);
+        });
         self.change(shard).release = Some(self.release);
         Some(shard)
     }
 
     fn free(&mut self, shard: u32) {
-        let freed = self.change(shard);
-        freed.release = None;
-        if let Some(owner) = freed.owner.take() {
-            self.state.takers.update(owner, |taker| taker.kept.remove(&shard) || taker.releasing.remove(&shard));
-        }
+        self.disown(shard);
         self.state.free.insert(shard);
+    }
+
+    fn disown(&mut self, shard: u32) {
+        let view = self.change(shard);
+        view.release = None;
+        let token = view.token;
+        if let Some(owner) = view.owner.take() {
+            self.state.takers.update(owner, |taker| taker.forget(shard, token));
+        }
     }
 
     fn change(&mut self, shard: u32) -> &mut ShardView {

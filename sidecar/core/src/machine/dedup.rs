@@ -449,12 +449,24 @@ fn without_members(outcome: &Outcome) -> Outcome {
 
 /// Returns a view without members. It copies none, because there may be thousands.
 fn view_without_members(view: &GroupView) -> GroupView {
-    let GroupView { name, term, leader, releasing, members: _, config, config_revision, revision, last_event } = view;
+    let GroupView {
+        name,
+        term,
+        leader,
+        releasing,
+        members: _,
+        config,
+        config_revision,
+        revision,
+        last_event,
+        suspensions,
+    } = view;
     GroupView {
         name: name.clone(),
         term: *term,
         leader: *leader,
         releasing: *releasing,
+        suspensions: suspensions.clone(),
         members: Vec::new(),
         config: *config,
         config_revision: *config_revision,

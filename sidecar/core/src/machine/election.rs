@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use coterie_mutants::{Mutant, is_on};
 
 use super::context::ApplyContext;
-use super::group::{Group, PendingRelease, ReleaseRequest, RemovedMember};
+use super::group::{Group, PendingRelease, ReleaseRequest, RemovedMember, Suspension};
 use crate::code::Rejection;
 use crate::command::{GroupEvent, LeaveReason};
 use crate::ids::{MemberId, Term};
@@ -84,6 +84,10 @@ impl Group {
 
     /// Moves a candidate to the front of the queue.
     pub(super) fn promote(&mut self, context: &mut ApplyContext, id: MemberId, reason: &str) -> Result<(), Rejection> {
+        if let Some(Suspension { reason, candidate: _ }) = self.suspensions.get(&id) {
+            return Err(validate::invalid("member", format_args!("{id} is suspended: {reason}; choose another")));
+        }
+
         let leads = self.leader == Some(id);
         let member = self.member(id)?;
         if !member.view.candidate {
@@ -122,6 +126,11 @@ impl Group {
         id: MemberId,
         candidate: bool,
     ) -> Result<(), Rejection> {
+        if let Some(suspension) = self.suspensions.get_mut(&id) {
+            suspension.candidate = candidate;
+            return Ok(());
+        }
+
         let member = self.member(id)?;
         if member.view.candidate == candidate {
             return Ok(());
@@ -137,6 +146,33 @@ impl Group {
         }
         self.elect(context);
         Ok(())
+    }
+
+    /// Applies [`crate::command::GroupOp::Suspend`]. An evicted leader is removed.
+    pub(super) fn suspend(
+        &mut self,
+        context: &mut ApplyContext,
+        id: MemberId,
+        reason: &str,
+        working_term: Option<Term>,
+    ) -> Result<Option<RemovedMember>, Rejection> {
+        validate::label("reason", reason)?;
+        let is_candidate = self.member(id)?.view.candidate;
+        let candidate = self.suspensions.remove(&id).map_or(is_candidate, |earlier| earlier.candidate);
+
+        let leads = self.leader == Some(id);
+        if leads {
+            self.step_down(context, reason);
+        }
+        self.set_candidate(context, id, false)?;
+        self.suspensions.insert(id, Suspension { reason: reason.to_owned(), candidate });
+
+        Ok(if leads && working_term != Some(self.term) { self.release(context, self.term) } else { None })
+    }
+
+    /// Ends a member's suspension, if it has one.
+    pub(super) fn resume(&mut self, context: &mut ApplyContext, id: MemberId) -> Result<(), Rejection> {
+        self.suspensions.remove(&id).map_or(Ok(()), |suspension| self.set_candidate(context, id, suspension.candidate))
     }
 
     /// Returns the leader if `term` is the current term.

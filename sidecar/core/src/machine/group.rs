@@ -45,6 +45,14 @@ pub(super) struct ReleaseRequest {
     pub(super) evicted: Option<String>,
 }
 
+/// Why a member is no candidate for the moment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Suspension {
+    pub(super) reason: String,
+    /// The candidacy that the member has afterwards.
+    pub(super) candidate: bool,
+}
+
 /// A leadership release that the partition's leader must time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingRelease {
@@ -82,6 +90,9 @@ pub(super) struct Group {
     /// Set once a member takes shards. A snapshot stores them as separate parts.
     #[serde(skip)]
     pub(super) shards: Option<Box<Assignment>>,
+    /// A snapshot stores them as separate parts.
+    #[serde(skip)]
+    pub(super) suspensions: BTreeMap<MemberId, Suspension>,
 }
 
 /// Returns `group_unknown`.
@@ -103,6 +114,7 @@ impl Group {
             candidates: ChunkedMap::default(),
             last_event: EventId { revision: context.revision, ordinal: 0 },
             shards: None,
+            suspensions: BTreeMap::new(),
         }
     }
 
@@ -158,6 +170,7 @@ impl Group {
             config_revision: self.config_revision,
             revision,
             last_event: self.last_event,
+            suspensions: BTreeMap::new(),
         }
     }
 
@@ -166,6 +179,7 @@ impl Group {
         for member in leaving {
             if let Some(removed) = self.members.remove(member) {
                 self.candidates.remove(&removed.rank());
+                self.suspensions.remove(member);
                 self.emit(context, GroupEvent::Left { member: *member, reason: reason.clone() });
             }
         }

@@ -21,7 +21,7 @@ use crate::command::{
 };
 use crate::ids::{EventId, MapName, Primitive, Revision};
 use crate::limits::{ENTRIES_BYTES_MAX, ENTRIES_MAX, FENCES_MAX, FENCES_OF_MAP_MAX, MAPS_MAX};
-use crate::validate;
+use crate::{validate, version};
 
 mod commands;
 mod lifetimes;
@@ -241,7 +241,27 @@ impl Maps {
         }
     }
 
-    /// Records a token, whether or not its write succeeded. A map that does not exist has nothing to protect.
+    /// Creates a missing map, so that it records a token even if the command stores no entry.
+    fn create_for_fence(&mut self, context: &ApplyContext, name: &MapName) -> Result<(), Rejection> {
+        if context.version < version::FENCED_READS || self.by_name.contains_key(name) {
+            return Ok(());
+        }
+        if self.fences >= FENCES_MAX {
+            return Err(limit_reached(format!(
+                "fence: the maps of the partition are guarded by {FENCES_MAX} groups and locks, which is the limit; drop a \
+                 map that is not used"
+            )));
+        }
+
+        self.make_room_for(name);
+        self.totals().check_limits(true, 0, 0, 0)?;
+        // A watch from before must resync, because it may have missed the drop of an earlier map of this name.
+        let last_event = EventId { revision: context.revision, ordinal: 0 };
+        self.by_name.insert(name.clone(), Map { last_event, ..Map::new(name) });
+        Ok(())
+    }
+
+    /// Records a token, whether or not its write succeeded.
     fn record_fence(&mut self, name: &MapName, Fence { source, token }: &Fence) {
         if let Some(map) = self.by_name.get_mut(name) {
             self.fences += usize::from(map.fences.insert(source.clone(), *token).is_none());

@@ -404,6 +404,9 @@ impl Machine {
                 GroupOp::Release(term) | GroupOp::ReleaseTimedOut(term) => {
                     group.term == *term && group.leader.is_some()
                 }
+                GroupOp::Suspend { member, .. } => {
+                    group.leader == Some(*member) && !group.suspensions.contains_key(member)
+                }
                 GroupOp::Shards(op) => group.gives_up_shards(op),
                 GroupOp::Delete => true,
                 GroupOp::Create { .. }
@@ -414,12 +417,13 @@ impl Machine {
                 | GroupOp::StepDown { .. }
                 | GroupOp::StepDownOwn { .. }
                 | GroupOp::Promote { .. }
+                | GroupOp::Resume(_)
                 | GroupOp::SetCandidate { .. } => false,
             }),
             Command::Map { name, op } | Command::FencedMap { name, fence: _, op } => match op {
                 MapOp::Delete { key, condition: _ } => self.maps.entry(name, key).is_some(),
                 MapOp::Drop => self.maps.last_event(name).is_some(),
-                MapOp::Put { .. } => false,
+                MapOp::Put { .. } | MapOp::RecordFence => false,
                 MapOp::Transact(transaction) => {
                     transaction.changes.iter().all(|(_, change)| *change == EntryChange::Delete)
                         && transaction.changes.iter().any(|(key, _)| self.maps.entry(name, key).is_some())

@@ -42,7 +42,9 @@ impl Machine {
         match query {
             Query::Group(name) => {
                 validate::name("group", name.as_str())?;
-                let view = self.group(name).ok_or_else(|| group::unknown(name))?;
+                let group = self.groups.get(name).ok_or_else(|| group::unknown(name))?;
+                let mut view = group.view(self.revision);
+                view.suspensions = group.suspensions.iter().map(|(id, it)| (*id, it.reason.clone())).collect();
                 Ok(QueryResult::Group(Box::new(view)))
             }
             Query::Shards { group, selection } => {

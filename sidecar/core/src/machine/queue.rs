@@ -32,8 +32,8 @@ use super::context::ApplyContext;
 use crate::chunks::ChunkedMap;
 use crate::code::{ErrorCode, Rejection};
 use crate::command::{
-    AwaitMode, Delivery, DeliveryDetails, DueTime, EventKind, MemberResult, QueueEvent, Settlement, TaskResult,
-    TaskStatus, TaskTimes,
+    AwaitMode, Delivery, DeliveryDetails, DueTime, EventKind, MemberResult, QueueEvent, QueueSettings, Settlement,
+    TaskResult, TaskStatus, TaskTimes,
 };
 use crate::ids::{ConsumerId, EventId, MemberId, QueueId, Revision, TaskId};
 use crate::limits::{DELIVERIES_PER_COMMAND_MAX, HELD_BYTES_MAX};
@@ -213,6 +213,8 @@ pub(super) struct Queue {
     /// The tasks that are not in `ready` only because of their sequences.
     #[serde(skip)]
     blocked: usize,
+    #[serde(skip)]
+    pub(super) settings: QueueSettings,
 }
 
 /// The sort key of a ready task: by addressee, then highest priority first, then by its [turn](Sequences::turn).
@@ -460,7 +462,12 @@ impl Queue {
     fn dead_letter(&mut self, context: &mut ApplyContext, id: &QueueId, task_id: TaskId, reason: String) {
         self.forget_last_error(task_id);
         self.set_state(task_id, TaskState::Dead(reason.clone()));
-        self.leave_sequence(context, task_id);
+        if self.settings.halts_on_dead_letter {
+            self.sequences.halt_at(task_id);
+        } else {
+            self.leave_sequence(context, task_id);
+        }
+
         let task = self.tasks.get_mut(&task_id).expect("a dead letter is kept");
         let (awaits, member) = (task.awaits, task.member);
         if task_id.is_copy() {

@@ -152,6 +152,11 @@ fn group(hash: Fingerprint, op: &GroupOp) -> Fingerprint {
             hash.words([14, member.0]).words(shards.iter().flat_map(|(shard, token)| [(*shard).into(), token.0]))
         }
         GroupOp::Shards(ShardOp::Rebalance) => hash.word(15),
+        GroupOp::Shards(ShardOp::GiveUp { member, shards }) => {
+            hash.words([16, member.0]).words(shards.iter().flat_map(|failed| [failed.shard.into(), failed.token.0]))
+        }
+        GroupOp::Suspend { member, reason: _, working_term } => hash.words([17, member.0]).term(*working_term),
+        GroupOp::Resume(member) => hash.words([18, member.0]),
     }
 }
 
@@ -160,6 +165,7 @@ fn map(hash: Fingerprint, op: &MapOp) -> Fingerprint {
         MapOp::Put { key, value, condition } => hash.word(1).text(key).bytes(value).condition(*condition),
         MapOp::Delete { key, condition } => hash.word(2).text(key).condition(*condition),
         MapOp::Drop => hash.word(3),
+        MapOp::RecordFence => hash.word(5),
         MapOp::Transact(transaction) => {
             let hash = transaction.conditions.iter().fold(hash.word(4), |hash, (key, expectation)| match expectation {
                 Expectation::Revision(condition) => hash.text(key).condition(*condition),
@@ -186,8 +192,10 @@ fn entry_change(hash: Fingerprint, change: &EntryChange) -> Fingerprint {
 
 fn schedule(hash: Fingerprint, op: &ScheduleOp) -> Fingerprint {
     match op {
-        ScheduleOp::Set(spec) => {
-            let ScheduleSpec { recurrence, missed, grace_ms, value, priority, attempts_max, times } = &**spec;
+        ScheduleOp::Set(spec) | ScheduleOp::SetExclusive(spec) => {
+            let hash = if matches!(op, ScheduleOp::SetExclusive(_)) { hash.word(5) } else { hash };
+            let ScheduleSpec { recurrence, missed, grace_ms, value, priority, attempts_max, times, forbids_overlap: _ } =
+                &**spec;
             let hash = match recurrence {
                 Recurrence::Interval(interval_ms) => hash.words([1, *interval_ms]),
                 Recurrence::Cron { expression, time_zone } => hash.word(2).text(expression).text(time_zone),
@@ -259,6 +267,7 @@ fn queue(hash: Fingerprint, op: &QueueOp) -> Fingerprint {
         QueueOp::Purge(which) => hash.word(7).dead_letters(which),
         QueueOp::Extend { task, attempt, hold_ms } => hash.word(8).word(task.0).word((*attempt).into()).word(*hold_ms),
         QueueOp::AdvanceTime => hash.word(9),
+        QueueOp::Configure(settings) => hash.words([16, settings.halts_on_dead_letter.into()]),
         QueueOp::Disconnect(leaving) => hash.word(10).words(leaving.keys().map(|consumer| consumer.0)),
         QueueOp::Cancel(which) => hash.word(11).word(which.map_or(0, |task| task.0)),
         QueueOp::MarkRead(tasks) => hash.word(12).words(tasks.iter().map(|task| task.0)),

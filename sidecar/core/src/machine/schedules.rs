@@ -83,11 +83,11 @@ impl Schedules {
         self.by_id.remove(&id).is_some_and(|schedule| self.wakes.remove(&(schedule.wake_ms, id)))
     }
 
-    fn set(&mut self, context: &ApplyContext, id: ScheduleId, spec: &ScheduleSpec) -> Outcome {
-        validate::schedule(spec)?;
+    fn set(&mut self, context: &ApplyContext, id: ScheduleId, spec: ScheduleSpec) -> Outcome {
+        validate::schedule(&spec)?;
         let previous = self.by_id.get(&id);
         let handled_ms = match previous {
-            Some(previous) if previous.spec == *spec => return Ok(Reply::Schedule(Box::new(previous.clone()))),
+            Some(previous) if previous.spec == spec => return Ok(reply(previous.clone())),
             Some(previous) if previous.spec.recurrence == spec.recurrence => previous.handled_ms,
             Some(previous) => previous.handled_ms.max(context.proposed_ms),
             None if self.by_id.len() >= SCHEDULES_MAX => {
@@ -98,9 +98,9 @@ impl Schedules {
             None => context.proposed_ms,
         };
         let last = previous.and_then(|previous| previous.last);
-        let schedule = Schedule { spec: spec.clone(), revision: context.revision, handled_ms, wake_ms: 0, last };
+        let schedule = Schedule { spec, revision: context.revision, handled_ms, wake_ms: 0, last };
         self.insert(id, schedule.clone());
-        Ok(Reply::Schedule(Box::new(schedule)))
+        Ok(reply(schedule))
     }
 }
 
@@ -123,8 +123,13 @@ impl Machine {
         validate::name("queue", queue.as_str())?;
         validate::name("schedule", name)?;
         match op {
-            ScheduleOp::Set(_) if !self.groups.contains_key(group) => Err(group::unknown(group)),
-            ScheduleOp::Set(spec) => self.schedules.set(context, id, spec),
+            ScheduleOp::Set(_) | ScheduleOp::SetExclusive(_) if !self.groups.contains_key(group) => {
+                Err(group::unknown(group))
+            }
+            ScheduleOp::Set(spec) | ScheduleOp::SetExclusive(spec) => {
+                let forbids_overlap = matches!(op, ScheduleOp::SetExclusive(_));
+                self.schedules.set(context, id, ScheduleSpec { forbids_overlap, ..(**spec).clone() })
+            }
             ScheduleOp::Delete => Ok(Reply::Count(self.schedules.remove(id).into())),
             ScheduleOp::Advance { if_revision, step } => {
                 self.advance_schedule(context, id, *if_revision, *step);
@@ -133,13 +138,22 @@ impl Machine {
         }
     }
 
+    /// The last task is outside the schedule's sequence if the schedule allowed overlap then.
+    fn has_unfinished_run(&self, (queue, name): &ScheduleId, schedule: &Schedule) -> bool {
+        let Some(queue) = self.queues.all().get(queue) else { return false };
+        queue.sequences.first(name).is_some() || schedule.last.is_some_and(|(task, _)| queue.is_unfinished(task))
+    }
+
     fn advance_schedule(&mut self, context: &mut ApplyContext, id: ScheduleId, of: Revision, step: ScheduleStep) {
         let Some(current) = self.schedules.by_id.get(&id).filter(|schedule| schedule.revision == of) else { return };
         let mut schedule = Schedule { revision: context.revision, wake_ms: step.wake_ms, ..current.clone() };
         let mut handled_ms = step.handled_ms;
-        if step.submits && step.handled_ms > schedule.handled_ms {
+        let is_skipped = schedule.spec.forbids_overlap && self.has_unfinished_run(&id, &schedule);
+        if step.submits && step.handled_ms > schedule.handled_ms && !is_skipped {
+            // The sequence also keeps a redriven task from overlapping.
+            let sequence = schedule.spec.forbids_overlap.then_some(&id.1);
             let due = DueTime { schedule: id.1.clone(), due_ms: step.handled_ms };
-            match self.submit_scheduled(context, &id.0, &submission(&schedule.spec), due) {
+            match self.submit_scheduled(context, &id.0, &submission(&schedule.spec), due, sequence) {
                 Ok(Reply::Task(task)) => schedule.last = Some((task, step.handled_ms)),
                 // The queues are full. The due time stays open, and may turn into a missed one.
                 _ => (handled_ms, schedule.wake_ms) = (0, context.proposed_ms.saturating_add(SCHEDULE_RETRY_MS)),
@@ -151,6 +165,12 @@ impl Machine {
         schedule.handled_ms = schedule.handled_ms.max(handled_ms);
         self.schedules.insert(id, schedule);
     }
+}
+
+/// Omits what the encoding of a stored reply would lose.
+fn reply(mut schedule: Schedule) -> Reply {
+    schedule.spec.forbids_overlap = false;
+    Reply::Schedule(Box::new(schedule))
 }
 
 fn submission(spec: &ScheduleSpec) -> Submission {

@@ -13,10 +13,14 @@ pub struct ShardStatus {
     pub group: GroupName,
     /// Its shards.
     pub count: usize,
-    /// Those without an owner.
+    /// Those for which no member has room.
     pub unowned: usize,
     /// Those whose owner is asked to release them.
     pub releasing: usize,
+    /// Those without an owner, because their last one has given them up.
+    pub backing_off: usize,
+    /// Those that were given up lately, with or without an owner.
+    pub failing: usize,
     /// The members that take shards.
     pub takers: usize,
 }
@@ -73,6 +77,8 @@ impl Machine {
                 count: shards.shards().len(),
                 unowned: shards.unowned(),
                 releasing: shards.releasing(),
+                backing_off: shards.backing_off(),
+                failing: shards.failures().len(),
                 takers: shards.takers().len(),
             })
         })

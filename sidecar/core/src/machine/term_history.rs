@@ -8,7 +8,7 @@ use super::Machine;
 use super::context::ApplyContext;
 use super::footprint::{Footprint, Overhead};
 use crate::chunks::ChunkedMap;
-use crate::command::{Command, EventKind, GroupEvent, GroupOp, LeaveReason, TermEnd, TermRecord};
+use crate::command::{Absence, Command, EventKind, GroupEvent, GroupOp, LeaveReason, TermEnd, TermRecord};
 use crate::ids::{GroupName, Revision};
 use crate::limits::{TERM_HISTORIES_KEPT, TERMS_KEPT};
 use crate::version;
@@ -137,6 +137,10 @@ pub(super) fn cause_of(command: &Command) -> TermEnd {
         Command::Group { name: _, op: GroupOp::Release(_) } => TermEnd::SteppedDown,
         Command::Group { name: _, op: GroupOp::ReleaseTimedOut(_) } => TermEnd::ReleaseTimedOut,
         Command::Group { name: _, op: GroupOp::LeaveAbsent { member: _, cause } } => TermEnd::Absent(*cause),
+        Command::Group { name: _, op: GroupOp::Suspend { working_term: None, .. } } => {
+            TermEnd::Absent(Absence::LeaseExpired)
+        }
+        Command::Group { name: _, op: GroupOp::Suspend { .. } } => TermEnd::SteppedDown,
         _ => TermEnd::Left,
     }
 }

@@ -33,7 +33,7 @@ impl<'a> Intent<'a> {
         let on_session = |session| Self::using(owner(ClaimRef::Session(session)), Action::ActForSidecar);
         match command {
             Command::Map { name: _, op } | Command::FencedMap { name: _, fence: _, op } => match op {
-                MapOp::Put { .. } | MapOp::Delete { .. } => Action::Write.into(),
+                MapOp::Put { .. } | MapOp::Delete { .. } | MapOp::RecordFence => Action::Write.into(),
                 MapOp::Transact(transaction) => transaction.session.map_or(Action::Write.into(), on_session),
                 MapOp::Drop => Action::DropMap.into(),
             },
@@ -44,7 +44,7 @@ impl<'a> Intent<'a> {
                 LockOp::ReserveAll => Action::Maintain.into(),
             },
             Command::Schedule { queue: _, name: _, op } => match op {
-                ScheduleOp::Set(_) => Action::Write.into(),
+                ScheduleOp::Set(_) | ScheduleOp::SetExclusive(_) => Action::Write.into(),
                 ScheduleOp::Delete => Action::DeleteSchedule.into(),
                 ScheduleOp::Advance { .. } => Action::Maintain.into(),
             },
@@ -115,8 +115,13 @@ impl<'a> Intent<'a> {
             GroupOp::StepDownOwn { term, .. } => Self::using(of_leader(Some(*term)), Action::DeposeForeignLeader),
             // Only the leader's sidecar knows that the leader has stopped acting.
             GroupOp::Release(term) => Self::ending(of_leader(Some(*term)), Action::ActForSidecar),
-            GroupOp::Shards(ShardOp::Release { member, .. }) => Self::ending(of_member(*member), Action::ActForSidecar),
-            GroupOp::Shards(ShardOp::Take { member, .. }) => Self::using(of_member(*member), Action::ActForSidecar),
+            GroupOp::Suspend { member, .. }
+            | GroupOp::Shards(ShardOp::Release { member, .. } | ShardOp::GiveUp { member, .. }) => {
+                Self::ending(of_member(*member), Action::ActForSidecar)
+            }
+            GroupOp::Resume(member) | GroupOp::Shards(ShardOp::Take { member, .. }) => {
+                Self::using(of_member(*member), Action::ActForSidecar)
+            }
             GroupOp::Delete => Action::DeleteGroup.into(),
             GroupOp::ReleaseTimedOut(_) | GroupOp::Shards(ShardOp::Rebalance) => Action::Maintain.into(),
         }
@@ -127,6 +132,7 @@ impl<'a> Intent<'a> {
         match op {
             QueueOp::Submit(_)
             | QueueOp::SubmitInSequence(..)
+            | QueueOp::Configure(_)
             | QueueOp::Redrive(_)
             | QueueOp::MarkRead(_)
             | QueueOp::Cancel(Some(_)) => Action::Write.into(),

@@ -55,7 +55,18 @@ pub fn replication(of: Replication) -> v1::Replication {
 
 /// Converts a group.
 pub fn group(view: &GroupView, partition_group: &str, freshness: Freshness) -> v1::Group {
-    let GroupView { name, term, leader, releasing, members, config, config_revision, revision, last_event: _ } = view;
+    let GroupView {
+        name,
+        term,
+        leader,
+        releasing,
+        members,
+        config,
+        config_revision,
+        revision,
+        last_event: _,
+        suspensions,
+    } = view;
     let (consistency, stale_ms) = match freshness {
         Freshness::Linearizable => (v1::Consistency::Linearizable, 0),
         Freshness::Leased => (v1::Consistency::Leased, 0),
@@ -66,7 +77,13 @@ pub fn group(view: &GroupView, partition_group: &str, freshness: Freshness) -> v
         partition_group: partition_group.to_owned(),
         term: term.0,
         leader: leader.map_or(0, |leader| leader.0),
-        members: members.iter().map(|view| member(view, *leader)).collect(),
+        members: members
+            .iter()
+            .map(|view| v1::Member {
+                suspension: suspensions.get(&view.id).cloned().unwrap_or_default(),
+                ..member(view, *leader)
+            })
+            .collect(),
         config: Some(group_config(*config)),
         config_revision: config_revision.0,
         revision: revision.0,
@@ -93,6 +110,7 @@ pub fn member(view: &MemberView, leader: Option<MemberId>) -> v1::Member {
         joined_ms: *joined_ms,
         leader: leader == Some(*id),
         candidate: *candidate,
+        suspension: String::new(),
     }
 }
 
@@ -174,7 +192,7 @@ pub fn entry(key: &str, entry: &Entry) -> v1::Entry {
 
 /// Converts a membership's state as of `now_ms`.
 pub fn self_state(state: &SelfState, now_ms: u64) -> v1::SelfState {
-    let SelfState { member, leads, term, valid_until_ms, session, releasing, elected_at: _ } = state;
+    let SelfState { member, leads, term, valid_until_ms, session, releasing, elected_at: _, suspension } = state;
     let valid_ms = valid_until_ms.saturating_sub(now_ms);
     let leads = *leads && valid_ms > 0;
     v1::SelfState {
@@ -184,6 +202,7 @@ pub fn self_state(state: &SelfState, now_ms: u64) -> v1::SelfState {
         valid_ms: if leads { valid_ms } else { 0 },
         session: session_state(*session),
         releasing: *releasing,
+        suspension: suspension.map(|cause| cause.to_string()).unwrap_or_default(),
     }
 }
 
@@ -207,7 +226,7 @@ pub fn lock(view: LockView, partition_group: String) -> v1::Lock {
 
 /// Converts a queue.
 pub fn queue(id: QueueId, status: QueueStatus, partition_group: String, revision: Revision) -> v1::Queue {
-    let QueueStatus { delayed, ready, held, dead, consumers, oldest_ms, blocked } = status;
+    let QueueStatus { delayed, ready, held, dead, consumers, oldest_ms, blocked, halted_sequences, settings } = status;
     let (name, group, revision) = (id.queue.0, id.group.0, revision.0);
     v1::Queue {
         name,
@@ -222,6 +241,8 @@ pub fn queue(id: QueueId, status: QueueStatus, partition_group: String, revision
         stale_ms: 0,
         delayed,
         blocked,
+        halt_on_dead_letter: settings.halts_on_dead_letter,
+        halted_sequences,
     }
 }
 
@@ -267,6 +288,7 @@ mod tests {
             config_revision: Revision(5),
             revision: Revision(8),
             last_event: EventId { revision: Revision(8), ordinal: 1 },
+            suspensions: [].into(),
         }
     }
 
@@ -298,6 +320,7 @@ mod tests {
             session: SessionState::Suspended,
             releasing: false,
             elected_at: EventId::default(),
+            suspension: None,
         };
         let before = self_state(&state, 60);
         assert!(before.leads && before.valid_ms == 40);

@@ -541,6 +541,7 @@ mod tests {
             config_revision: Revision(1),
             revision: Revision(revision),
             last_event: id(revision, 0),
+            suspensions: [].into(),
         }
     }
 
@@ -553,6 +554,7 @@ mod tests {
             session: SessionState::Live,
             releasing: false,
             elected_at,
+            suspension: None,
         }
     }
 

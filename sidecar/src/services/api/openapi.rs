@@ -15,7 +15,7 @@ use descriptors::{Api, Message, Rpc};
 use schemas::{Schemas, is_needed, merge, reference};
 
 /// Operations other than GET that ignore request IDs, because the partition does not deduplicate them.
-const WITHOUT_REQUEST_IDS: [&str; 9] = [
+const WITHOUT_REQUEST_IDS: [&str; 10] = [
     "renewMember",
     "renewLock",
     "startTask",
@@ -25,6 +25,7 @@ const WITHOUT_REQUEST_IDS: [&str; 9] = [
     "sendToOwner",
     "replyMessage",
     "releaseShards",
+    "failShard",
 ];
 
 /// The description of a key in a path. A key in a query has the comment of its field.
@@ -120,7 +121,7 @@ fn rpc_operation(api: &Api, schemas: &mut Schemas<'_>, route: &Route) -> Value {
     }
     operation["responses"][route.status.as_str()] = if rpc.is_streaming {
         event_stream(schemas, response)
-    } else if route.rpc == "Maps.Get" {
+    } else if matches!(route.rpc, "Maps.Get" | "Maps.GetFenced") {
         let revision =
             json!({"description": "The revision of the last change to the entry.", "schema": schemas::decimal()});
         let expires = "When the entry's time to live ends, in Unix milliseconds. Missing if it has none.";
@@ -232,7 +233,7 @@ fn every_route_has_its_own_operation_id_and_a_summary() {
 #[test]
 fn every_grpc_method_has_a_route() {
     // Over HTTP, every sidecar rejects a parameter that it does not know, so `Tasks.Submit` serves sequences too.
-    let only_grpc = ["Operations.Stream", "Tasks.SubmitInSequence"];
+    let only_grpc = ["Operations.Stream", "Tasks.SetExclusiveSchedule", "Tasks.SubmitInSequence"];
     for name in Api::load().rpcs.keys().filter(|name| !only_grpc.contains(&name.as_str())) {
         assert!(http::routes().any(|route| route.rpc == name), "add a route for {name} in services/api/http");
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use coterie_core::limits::{PAGE_ENTRIES_DEFAULT, SHARDS_MAX, WATCHES_MAX};
+use coterie_core::limits::{NAME_BYTES_MAX, PAGE_ENTRIES_DEFAULT, SHARDS_MAX, WATCHES_MAX};
 use coterie_core::{ErrorCode, PartitionId, Primitive, PrimitiveKind, Rejection, RequestId, validate};
 use coterie_env::OpaqueArc;
 use coterie_proto::v1;
@@ -110,11 +110,11 @@ pub(super) struct Caller {
 /// In which states the sidecar accepts an operation, and which limit counts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OperationClass {
-    /// Once the cluster is known, and also while draining, so that leaders can release.
+    /// Once the cluster is known, and also while draining, because the application still serves.
     Ordinary,
-    /// A join, an acquire or a new consumer: not while draining.
+    /// A request for work, which is a join, a claim of shards or a new consumer: not while draining.
     NewClaim,
-    /// A new claim that may wait for another application.
+    /// An acquire that may wait for another application.
     WaitingAcquire,
     /// An ordinary operation that keeps or ends a claim, or that another call waits for. It has a reserve.
     Upkeep,
@@ -124,11 +124,17 @@ pub(super) enum OperationClass {
     Renewal,
 }
 
+/// Turns the text of any error, such as a stack trace, into a reason that a partition accepts.
+fn one_short_line(text: &str) -> String {
+    let text = text.trim_start();
+    text[..text.floor_char_boundary(NAME_BYTES_MAX)].replace(char::is_control, " ").trim_end().to_owned()
+}
+
 /// Checks that a sidecar in this state accepts an operation of this class.
 fn admit(state: &SidecarState, class: OperationClass) -> Result<()> {
     match state {
         SidecarState::Running => Ok(()),
-        SidecarState::Draining if !matches!(class, OperationClass::NewClaim | OperationClass::WaitingAcquire) => Ok(()),
+        SidecarState::Draining if class != OperationClass::NewClaim => Ok(()),
         SidecarState::Draining => {
             Err(Rejection::new(ErrorCode::ShuttingDown, "the sidecar is draining and accepts no new members"))
         }

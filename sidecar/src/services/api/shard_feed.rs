@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use coterie_core::command::{
-    Event, EventKind, GroupEvent, MemberView, Query, QueryResult, ShardEvent, ShardSelection, ShardView, ShardsView,
+    Event, EventKind, GroupEvent, MemberView, Query, QueryResult, ShardEvent, ShardFailure, ShardSelection, ShardView,
+    ShardsView,
 };
 use coterie_core::{ErrorCode, EventId, Rejection, Revision};
 use coterie_proto::v1;
@@ -99,7 +100,7 @@ impl ReaderPosition {
     fn whole(&mut self, shards: v1::Shards) -> Option<Kind> {
         self.advance(position_of(&shards))?;
         self.count = shards.count;
-        Some(Kind::Shards(shards))
+        Some(Kind::Shards(v1::Shards { failures: Vec::new(), ..shards }))
     }
 
     fn event(&mut self, event: &Event) -> Option<Kind> {
@@ -132,7 +133,8 @@ pub(super) async fn read(
     let is_whole = selection == ShardSelection::All;
     let read = router.read(partition, Query::Shards { group: group.clone(), selection }, kind, deadline).await?;
     let QueryResult::Shards(view) = read.answer else { return Err(unexpected_reply("reading shards")) };
-    Ok(v1::Shards { whole: is_whole, stale_ms: read.stale_ms, ..whole(&view) })
+    let failures = view.failures.iter().map(shard_failure).collect();
+    Ok(v1::Shards { failures, whole: is_whole, stale_ms: read.stale_ms, ..whole(&view) })
 }
 
 /// Returns the position after all events that a whole list includes.
@@ -140,7 +142,7 @@ pub(super) fn position_of(shards: &v1::Shards) -> EventId {
     EventId { revision: Revision(shards.revision), ordinal: u32::MAX }
 }
 
-fn whole(ShardsView { count, rebalance_delay_ms, shards, members, revision }: &ShardsView) -> v1::Shards {
+fn whole(ShardsView { count, rebalance_delay_ms, shards, members, revision, failures: _ }: &ShardsView) -> v1::Shards {
     v1::Shards {
         count: *count,
         rebalance_delay_ms: *rebalance_delay_ms,
@@ -149,6 +151,7 @@ fn whole(ShardsView { count, rebalance_delay_ms, shards, members, revision }: &S
         members: members.iter().map(owning_member).collect(),
         revision: revision.0,
         stale_ms: 0,
+        failures: Vec::new(),
     }
 }
 
@@ -161,12 +164,18 @@ fn changes(ShardEvent { count, rebalance_delay_ms, changes, members }: &ShardEve
         members: members.iter().map(owning_member).collect(),
         revision: revision.0,
         stale_ms: 0,
+        failures: Vec::new(),
     }
 }
 
 fn shard_owner(&ShardView { shard, owner, token, release }: &ShardView) -> v1::ShardOwner {
     let (member, token) = owner.map_or((0, 0), |owner| (owner.0, token.0));
     v1::ShardOwner { shard, member, token, releasing: release.is_some() }
+}
+
+fn shard_failure(failure: &ShardFailure) -> v1::ShardFailure {
+    let ShardFailure { shard, member, sidecar, error, count, failed_ms } = failure.clone();
+    v1::ShardFailure { shard, member: member.0, sidecar: sidecar.0, error, count, failed_ms }
 }
 
 fn owning_member(member: &MemberView) -> v1::OwningMember {
@@ -176,7 +185,7 @@ fn owning_member(member: &MemberView) -> v1::OwningMember {
 
 /// Converts the promise of one member's shards.
 pub(super) fn owned_shards(owned: OwnedShards) -> v1::OwnedShards {
-    let OwnedShards { cursor, is_whole, shards, lost, valid_ms, session } = owned;
+    let OwnedShards { cursor, is_whole, shards, lost, valid_ms, session, starts } = owned;
     let shards = shards.into_iter().map(|OwnedShard { shard, token, release_ms }| v1::OwnedShard {
         shard,
         token: token.0,
@@ -185,7 +194,7 @@ pub(super) fn owned_shards(owned: OwnedShards) -> v1::OwnedShards {
     });
 
     let session = convert::session_state(session);
-    v1::OwnedShards { cursor, whole: is_whole, shards: shards.collect(), lost, valid_ms, session }
+    v1::OwnedShards { cursor, whole: is_whole, shards: shards.collect(), lost, valid_ms, session, starts }
 }
 
 #[cfg(test)]

@@ -125,13 +125,17 @@ metrics! {
     GROUP_LEADER_INFO = gauge "coterie_group_leader_info" ["partition_group", "group", "leader"]
         "1, with the name of the leader's sidecar as a label. Absent without a leader.";
     GROUP_SHARDS = gauge "coterie_group_shards" ["partition_group", "group", "state"]
-        "Shards of a group that are `owned`, `releasing` or `unowned`. Absent for a group without shards.";
+        "Shards of a group that are `owned`, `releasing`, `unowned`, or `backing_off` after a failure. Absent for a group without shards.";
+    GROUP_SHARDS_FAILING = gauge "coterie_group_shards_failing" ["partition_group", "group"]
+        "Shards of a group that an owner has given up lately, because their work kept failing.";
     GROUPS_OMITTED = gauge "coterie_groups_omitted" []
         "Groups that this member does not report, because it has too many.";
     QUEUE_TASKS = gauge "coterie_queue_tasks" ["partition_group", "group", "queue", "state"]
         "Tasks of a queue that are `ready`, `delayed`, `blocked` by an earlier task of their sequence, `held` or `dead`.";
     QUEUE_CONSUMERS = gauge "coterie_queue_consumers" ["partition_group", "group", "queue"]
         "Consumers of a queue.";
+    QUEUE_HALTED = gauge "coterie_queue_halted_sequences" ["partition_group", "group", "queue"]
+        "Sequences of a queue that wait at a dead letter.";
     QUEUE_OLDEST = gauge "coterie_queue_oldest_timestamp_seconds" ["partition_group", "group", "queue"]
         "When the ready task that is first in line, priorities aside, was submitted, in Unix seconds; 0 if none is ready.";
 }

@@ -206,11 +206,21 @@ impl Text {
 
     fn shards(&mut self, groups: &[(PartitionGroupName, ShardStatus)]) {
         let samples = groups.iter().flat_map(|(partition_group, it)| {
-            let owned = it.count - it.releasing - it.unowned;
-            let states = [("owned", owned), ("releasing", it.releasing), ("unowned", it.unowned)];
+            let owned = it.count - it.releasing - it.unowned - it.backing_off;
+            let states = [
+                ("owned", owned),
+                ("releasing", it.releasing),
+                ("unowned", it.unowned),
+                ("backing_off", it.backing_off),
+            ];
             states.map(|(state, shards)| ([partition_group.as_str(), it.group.as_str(), state], count(shards)))
         });
         self.family(&catalog::GROUP_SHARDS, samples);
+
+        let failing = groups
+            .iter()
+            .map(|(partition_group, it)| ([partition_group.as_str(), it.group.as_str()], count(it.failing)));
+        self.family(&catalog::GROUP_SHARDS_FAILING, failing);
     }
 
     fn queues(&mut self, queues: &[(PartitionGroupName, QueueId, QueueStatus)]) {
@@ -229,6 +239,7 @@ impl Text {
         });
         self.family(&catalog::QUEUE_TASKS, tasks);
         self.family(&catalog::QUEUE_CONSUMERS, labelled.clone().map(|(labels, it)| (labels, it.consumers)));
+        self.family(&catalog::QUEUE_HALTED, labelled.clone().map(|(labels, it)| (labels, it.halted_sequences)));
         self.family(&catalog::QUEUE_OLDEST, labelled.map(|(labels, it)| (labels, it.oldest_ms / 1_000)));
     }
 }
@@ -298,7 +309,15 @@ mod tests {
         };
         let queue = QueueStatus { ready: 4, delayed: 1, consumers: 2, oldest_ms: 17_999, ..QueueStatus::default() };
         let crew = GroupLeadership { group: "crew".into(), term: Term(7), leader: Some("member-2".into()), members: 2 };
-        let shards = ShardStatus { group: "crew".into(), count: 8, unowned: 1, releasing: 2, takers: 2 };
+        let shards = ShardStatus {
+            group: "crew".into(),
+            count: 8,
+            unowned: 1,
+            releasing: 2,
+            takers: 2,
+            backing_off: 0,
+            failing: 0,
+        };
         let requests = RequestCounters::default();
         for latency_ms in [None, Some(250), Some(500)] {
             requests.count("join", latency_ms.map(Duration::from_millis), &Ok(()));

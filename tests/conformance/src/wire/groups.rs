@@ -26,6 +26,10 @@ pub struct JoinParams {
     pub ttl_ms: u64,
     /// How the member takes shards, if it does.
     pub shards: Option<ShardParams>,
+    /// For how long the member may be silent as the leader, if it confirms.
+    pub confirm_timeout_ms: Option<u64>,
+    /// Whether the member stays in a drain.
+    pub outlasts_drain: bool,
 }
 
 impl JoinParams {
@@ -139,6 +143,8 @@ pub trait Wire: Primitives + Queues + Messaging + Sharding + Clone + 'static {
     async fn watch(&self, group: &str, after: &str) -> CallResult<Events<v1::GroupEvent>>;
     /// Reads the state of the members that joined through this sidecar.
     async fn get_self(&self, group: &str) -> CallResult<v1::SelfResponse>;
+    /// Confirms that a member lives, with the term of its unfinished work or 0.
+    async fn confirm(&self, group: &str, member: u64, unfinished_term: u64) -> CallResult<v1::SelfState>;
     /// Reads the sidecar's status.
     async fn status(&self) -> CallResult<v1::StatusResponse>;
 }

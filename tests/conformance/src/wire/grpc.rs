@@ -235,9 +235,15 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
         Ok(pump(stream, |event| event))
     }
 
+    async fn confirm(&self, group: &str, member: u64, unfinished_term: u64) -> CallResult<v1::SelfState> {
+        let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
+        let message = v1::SelfRequest { group, partition_group, member, confirms: true, unfinished_term };
+        Ok(self.groups().self_(self.unary_request(message)).await.map_err(failure)?.into_inner().members.remove(0))
+    }
+
     async fn get_self(&self, group: &str) -> CallResult<v1::SelfResponse> {
         let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
-        let message = v1::SelfRequest { group, partition_group, member: 0 };
+        let message = v1::SelfRequest { group, partition_group, ..Default::default() };
         Ok(self.groups().self_(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
@@ -248,7 +254,8 @@ impl<const STREAMED: bool> Wire for Grpc<STREAMED> {
 }
 
 impl<const STREAMED: bool> Grpc<STREAMED> {
-    fn join_request(&self, group: &str, JoinParams { metadata, zone, ttl_ms, shards }: JoinParams) -> v1::JoinRequest {
+    fn join_request(&self, group: &str, params: JoinParams) -> v1::JoinRequest {
+        let JoinParams { metadata, zone, ttl_ms, shards, confirm_timeout_ms, outlasts_drain } = params;
         let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
         let metadata = metadata.into_iter().collect();
         let shards = shards.unwrap_or_default();
@@ -263,6 +270,8 @@ impl<const STREAMED: bool> Grpc<STREAMED> {
             shards: shards.count,
             max_shards: shards.max,
             rebalance_delay_ms: shards.delay_ms,
+            confirm_timeout_ms,
+            outlasts_drain,
         }
     }
 }

@@ -273,6 +273,12 @@ impl Wire for Http {
         Ok(map(self.stream(request).await?, json::event))
     }
 
+    async fn confirm(&self, group: &str, member: u64, unfinished_term: u64) -> CallResult<v1::SelfState> {
+        let path =
+            format!("groups/{}/self?member={member}&confirms=true&unfinished-term={unfinished_term}", segment(group));
+        Ok(json::self_response(&self.call(self.request(Method::GET, &path)).await?).members.remove(0))
+    }
+
     async fn get_self(&self, group: &str) -> CallResult<v1::SelfResponse> {
         Ok(json::self_response(
             &self.call(self.request(Method::GET, &format!("groups/{}/self", segment(group)))).await?,
@@ -305,7 +311,7 @@ fn query(parameters: &[Parameter]) -> String {
     if joined.is_empty() { joined } else { format!("?{joined}") }
 }
 
-fn body(JoinParams { metadata, zone, ttl_ms, shards }: &JoinParams) -> Value {
+fn body(JoinParams { metadata, zone, ttl_ms, shards, confirm_timeout_ms, outlasts_drain }: &JoinParams) -> Value {
     let mut body = shards.map_or(json!({}), json::shards::from_params);
     body["metadata"] = json!(metadata);
     if !zone.is_empty() {
@@ -313,6 +319,12 @@ fn body(JoinParams { metadata, zone, ttl_ms, shards }: &JoinParams) -> Value {
     }
     if *ttl_ms != 0 {
         body["ttl_ms"] = json!(ttl_ms.to_string());
+    }
+    if let Some(timeout_ms) = confirm_timeout_ms {
+        body["confirm_timeout_ms"] = json!(timeout_ms);
+    }
+    if *outlasts_drain {
+        body["outlasts_drain"] = json!(true);
     }
     body
 }

@@ -94,6 +94,7 @@ pub(super) fn member(value: &Value) -> v1::Member {
         joined_ms: number(value, "joined_ms"),
         leader: flag(value, "leader"),
         candidate: flag(value, "candidate"),
+        suspension: text(value, "suspension"),
     }
 }
 
@@ -151,6 +152,7 @@ fn self_state(value: &Value) -> v1::SelfState {
         valid_ms: number(value, "valid_ms"),
         session: session(field(value, "session")).into(),
         releasing: flag(value, "releasing"),
+        suspension: text(value, "suspension"),
     }
 }
 

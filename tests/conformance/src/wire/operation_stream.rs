@@ -99,6 +99,9 @@ fn field(path: &str) -> Option<u32> {
         ("Groups", "WatchShards") => 74,
         ("Messages", "SendToOwner") => 75,
         ("Tasks", "SubmitInSequence") => 76,
+        ("Groups", "FailShard") => 77,
+        ("Maps", "GetFenced") => 78,
+        ("Tasks", "ConfigureQueue") => 79,
         _ => return None,
     })
 }

@@ -17,6 +17,8 @@ pub trait Primitives {
     async fn put(&self, request: v1::PutRequest) -> CallResult<v1::PutResponse>;
     /// Reads an entry. The HTTP response lacks the partition's revision.
     async fn entry(&self, request: v1::GetEntryRequest) -> CallResult<v1::GetEntryResponse>;
+    /// Records a token, and reads an entry.
+    async fn get_fenced(&self, request: v1::GetFencedRequest) -> CallResult<v1::GetEntryResponse>;
     /// Reads the value of an entry as text.
     async fn text(&self, map: &str, key: &str) -> CallResult<Option<String>> {
         Ok(self.entry(get(map, key)).await?.entry.map(|entry| String::from_utf8_lossy(&entry.value).into_owned()))

@@ -30,7 +30,12 @@ pub trait Queues {
         member: u64,
         credit: u32,
         tag: &str,
-    ) -> CallResult<Events<ConsumeEvent>>;
+    ) -> CallResult<Events<ConsumeEvent>> {
+        self.consume_with(target, v1::ConsumeRequest { member, credit, tag: tag.to_owned(), ..Default::default() })
+            .await
+    }
+    /// Opens a consumer. The names in `options` are ignored.
+    async fn consume_with(&self, target: &Queue, options: v1::ConsumeRequest) -> CallResult<Events<ConsumeEvent>>;
     /// Drains the consumers with a tag. Returns their number.
     async fn drain(&self, tag: &str) -> CallResult<u32>;
     /// Reports the start of a task.
@@ -59,6 +64,8 @@ pub trait Queues {
     async fn extend(&self, target: &Queue, task: &v1::Task, hold_ms: u64) -> CallResult<u64>;
     /// Reads the counters of a queue.
     async fn queue(&self, target: &Queue) -> CallResult<v1::Queue>;
+    /// Sets whether a dead letter halts its sequence.
+    async fn halt_on_dead_letter(&self, target: &Queue, halts: bool) -> CallResult<v1::Queue>;
     /// Lists dead letters.
     async fn dead(&self, target: &Queue) -> CallResult<v1::ListDeadResponse>;
     /// Turns a dead letter back into a task, or all of them if `task` is 0.

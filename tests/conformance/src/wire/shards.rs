@@ -27,6 +27,8 @@ pub trait Sharding {
     async fn self_shards(&self, group: &str, member: u64, after: u64) -> CallResult<v1::OwnedShards>;
     /// Releases shards.
     async fn release_shards(&self, group: &str, member: u64, shards: &[v1::OwnedShard]) -> CallResult<()>;
+    /// Reports a failure of the work on a shard. Returns `retry_ms`.
+    async fn fail_shard(&self, group: &str, member: u64, shard: &v1::OwnedShard, error: &str) -> CallResult<u64>;
     /// Reads the owners of all shards, or that of one key.
     async fn shards(&self, group: &str, key: Option<&str>) -> CallResult<v1::Shards>;
     /// Watches the shards of a member, or with 0 all owners.

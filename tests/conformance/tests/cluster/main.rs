@@ -28,6 +28,7 @@ mod sequences;
 mod shard_calls;
 mod shard_failures;
 mod snapshots;
+mod stopping;
 mod stream_batches;
 mod task_waits;
 mod tasks;

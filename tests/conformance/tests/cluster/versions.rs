@@ -161,3 +161,20 @@ async fn d23_shards_and_sequences_are_refused_until_every_member_supports_them(p
     })
     .await;
 }
+
+#[test]
+fn d23_a_silent_leader_leaves_its_group_while_the_cluster_has_no_suspensions() {
+    coterie_conformance::run(async {
+        let mut cluster =
+            coterie_cli::local::LocalCluster::prepare(&coterie_cli::local::Plan::new(1)).expect("prepare");
+        cluster.set_variable(CAP, "12");
+        cluster.restart(0).await.expect("start the capped member");
+        let wire = grpc(&cluster, 0);
+
+        let confirming = JoinParams { confirm_timeout_ms: Some(1_000), ..JoinParams::default() };
+        let _silent = wire.join_stream(GROUP, confirming).await.expect("join");
+        let mut next = wire.join_stream(GROUP, JoinParams::default()).await.expect("join");
+        next.leads().await;
+        assert_eq!(wire.get(GROUP).await.expect("read").members.len(), 1);
+    });
+}

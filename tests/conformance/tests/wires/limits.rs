@@ -204,7 +204,7 @@ fn http_bad_input_gets_a_problem_with_a_code_and_a_sentence() {
 }
 
 /// Every path of the HTTP API.
-const PATHS: [&str; 63] = [
+const PATHS: [&str; 66] = [
     "/v1/maps",
     "/v1/locks",
     "/v1/queues",
@@ -223,6 +223,7 @@ const PATHS: [&str; 63] = [
     "/v1/groups/{group}/members/{member}/promote",
     "/v1/groups/{group}/members/{member}/renew",
     "/v1/groups/{group}/members/{member}/shards",
+    "/v1/groups/{group}/members/{member}/shards/fail",
     "/v1/groups/{group}/members/{member}/shards/release",
     "/v1/groups/{group}/queues/{queue}",
     "/v1/groups/{group}/queues/{queue}/dead",
@@ -257,9 +258,11 @@ const PATHS: [&str; 63] = [
     "/v1/maps/{map}/entries",
     "/v1/maps/{map}/entries/{key}",
     "/v1/maps/{map}/entries/{key}/add",
+    "/v1/maps/{map}/entries/{key}/get",
     "/v1/maps/{map}/entries/{key}/touch",
     "/v1/maps/{map}/entry",
     "/v1/maps/{map}/entry/add",
+    "/v1/maps/{map}/entry/get",
     "/v1/maps/{map}/entry/take",
     "/v1/maps/{map}/entry/touch",
     "/v1/maps/{map}/entry/wait",

@@ -3,6 +3,7 @@
 //! `cargo test --test wires -- --skip ::also_` runs each test on one wire only.
 
 mod additions;
+mod confirmations;
 mod decisions;
 mod drain;
 mod election;

@@ -149,4 +149,24 @@ all_wires! {
         failure.assert_rejects("too_large", "value", &["has 65537 bytes", "keep it within 65536"]);
         assert_eq!(names(&a, &queue, "", 0).await, (Vec::new(), false), "nothing was applied");
     }
+
+    async fn s187_a_schedule_that_forbids_overlap_skips_the_due_times_of_an_unfinished_run<W: Wire>() {
+        const INTERVAL_MS: u64 = 100;
+        let ([a, b, _], queue) = create_queue::<W>().await;
+        let request = SetScheduleRequest { forbid_overlap: true, ..patient(queue.every("report", INTERVAL_MS)) };
+        assert!(a.set_schedule(request).await.expect("set").forbid_overlap);
+        let mut tasks = b.consume(&queue, 9).await.expect("consume");
+        let first = tasks.task().await;
+
+        let schedule = eventually("due times pass", || async {
+            let schedule = a.schedules(&queue, "", 0).await.expect("list").schedules.remove(0);
+            if schedule.next_due_ms > first.due_ms + 3 * INTERVAL_MS { Ok(schedule) } else { Err(format!("{schedule:?}")) }
+        })
+        .await;
+        assert_eq!((schedule.last_task, schedule.forbid_overlap), (first.task, true));
+
+        b.ack(&queue, &first, None).await.expect("ack");
+        assert!(tasks.task().await.due_ms >= schedule.next_due_ms);
+        a.delete_schedule(&queue, "report").await.expect("delete");
+    }
 }

@@ -128,4 +128,23 @@ all_wires! {
         wire.submit(named(&"x".repeat(253))).await.expect("the longest name");
         assert_eq!(wire.queue(&queue).await.expect("get").ready, 1);
     }
+
+    async fn s186_a_dead_letter_halts_its_sequence_until_it_is_redriven_in_its_place<W: Wire>() {
+        let ([a, b, _], queue) = create_queue::<W>().await;
+        assert!(a.halt_on_dead_letter(&queue, true).await.expect("configure").halt_on_dead_letter);
+        let ids = submit_all(&a, &queue, &["a: order", "a: pay"]).await;
+        let mut tasks = b.consume(&queue, 9).await.expect("consume");
+        b.fail(&queue, &tasks.task().await, "no database").await.expect("fail");
+
+        let status = a.queue(&queue).await.expect("read");
+        assert_eq!((status.halted_sequences, status.blocked, status.held), (1, 1, 0));
+        assert!(a.dead(&queue).await.expect("list").letters[0].halts_sequence);
+
+        a.redrive(&queue, ids[0]).await.expect("redrive");
+        for id in ids {
+            let task = tasks.task().await;
+            assert_eq!(task.task, id);
+            b.ack(&queue, &task, None).await.expect("ack");
+        }
+    }
 }

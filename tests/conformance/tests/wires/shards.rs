@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coterie_conformance::harness::clients;
 use coterie_conformance::wire::messages::{Inbox, ReceiveEvent};
-use coterie_conformance::wire::primitives::put;
+use coterie_conformance::wire::primitives::{delete, put};
 use coterie_conformance::wire::shards::{ShardsEvent, fence};
 use coterie_conformance::wire::{Events, JoinEvent, JoinParams, ShardParams, StreamMembership, ids};
 use coterie_conformance::{Wire, all_wires, eventually, unique_name};
@@ -397,5 +397,48 @@ all_wires! {
         leader.keeps(2).await;
         assert_eq!(ids(&a.get(&group).await.expect("get")), [leader.id]);
         owner.release(&asked).await;
+    }
+
+    async fn s193_an_owner_gives_up_a_shard_at_its_third_failure_and_keeps_the_others<W: Wire>() {
+        let (owner, successor, observer) = owner_and_successor::<W>(2, NEVER_MS).await;
+        let (group, shards) = (&owner.group, owner.keeps(2).await);
+        for expected_ms in [1_000, 1_000, 0, 0] {
+            let retry_ms = owner.wire.fail_shard(group, owner.id, &shards[0], "disk full\nat save()").await;
+            assert_eq!(retry_ms.expect("report"), expected_ms);
+        }
+
+        assert!(successor.keeps(1).await[0].token > shards[0].token);
+        assert_eq!(owner.keeps(1).await, shards[1..]);
+        let [failure] = &observer.shards(group, None).await.expect("read").failures[..] else { panic!("one fails") };
+        assert_eq!((failure.shard, failure.member, &*failure.error), (0, owner.id, "disk full at save()"));
+    }
+
+    async fn s172_one_call_releases_as_many_shards_as_a_group_can_have<W: Wire>() {
+        let (owner, successor, _) = owner_and_successor::<W>(4_096, NEVER_MS).await;
+        owner.set_max(0).await;
+        owner.release(&owner.is_asked_for(4_096).await).await;
+        successor.keeps(4_096).await;
+    }
+
+    async fn s178_a_fenced_read_or_delete_records_its_token_even_in_a_new_map<W: Wire>() {
+        let ([a, b, _], group) = (clients::<W>().await, unique_name("sharded"));
+        let with = |token| fence(&group, &v1::OwnedShard { token, ..Default::default() });
+        let read = |map: &str, fence| v1::GetFencedRequest { map: map.into(), key: "k".into(), fence, ..Default::default() };
+        let write = |map: &str, fence| v1::PutRequest { fence, ..put(map, "k", "row 120") };
+
+        let maps = [unique_name("read"), unique_name("deleted")];
+        assert_eq!(a.get_fenced(read(&maps[0], with(5))).await.expect("read").entry, None);
+        a.remove(v1::DeleteEntryRequest { fence: with(5), ..delete(&maps[1], "k") }).await.expect("delete");
+        for map in &maps {
+            assert_eq!(b.put(write(map, with(4))).await.expect_err("it is fenced").code, "stale_term");
+            let written = a.put(write(map, with(5))).await.expect("put");
+
+            let entry = b.get_fenced(read(map, with(6))).await.expect("read").entry.expect("it exists");
+            assert_eq!((&entry.value[..], entry.revision), (&b"row 120"[..], written.revision));
+            assert_eq!(a.get_fenced(read(map, with(5))).await.expect_err("it is fenced").code, "stale_term");
+        }
+
+        let refusal = a.get_fenced(read(&maps[0], None)).await.expect_err("it has no fence");
+        refusal.assert_rejects("invalid_argument", "fence", &["is missing"]);
     }
 }

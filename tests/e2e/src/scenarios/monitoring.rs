@@ -17,7 +17,7 @@ use crate::process;
 use crate::prometheus::{self, Prometheus, items, text};
 
 /// The alerts that wait for minutes. They wait 10 s here, and tests/monitoring checks their defaults.
-const SHORTENED: [&str; 11] = [
+const SHORTENED: [&str; 12] = [
     "CoterieBackupFailing",
     "CoterieClusterUnavailable",
     "CoterieClusterDegraded",
@@ -25,6 +25,7 @@ const SHORTENED: [&str; 11] = [
     "CoterieMemberSlow",
     "CoterieMemoryFillingUp",
     "CoterieQuotaFillingUp",
+    "CoterieShardsFailing",
     "CoterieShardsUnowned",
     "CoterieVolumeFillingUp",
     "CoterieCertificatesExpiring",
@@ -62,6 +63,14 @@ fn cause_everything(context: &Context<'_>) -> Result<()> {
     query_dashboard(context, &prometheus)?;
     let mut alerts = AlertWatch { context, prometheus, fired: BTreeSet::new() };
     alerts.wait_firing("CoterieShardsUnowned", CLUSTER)?;
+
+    context.step("its work on a shard fails three times");
+    let owner = api.request("GET", "/v1/groups/devices/shards", None)?.ok()?["owners"][0].take();
+    let path = format!("/v1/groups/devices/members/{}/shards/fail", owner["member"].as_str().unwrap_or_default());
+    for _ in 0..3 {
+        api.request("POST", &path, Some(&json!({"shard": 0, "token": owner["token"], "error": "disk full"})))?.ok()?;
+    }
+    alerts.wait_firing("CoterieShardsFailing", CLUSTER)?;
     api.request("DELETE", "/v1/groups/devices", None)?.ok()?;
     alerts.wait_only(&[])?;
 

@@ -180,7 +180,7 @@ impl Owner {
         let message =
             v1::SelfShardsRequest { group: GROUP.to_owned(), member, after: self.cursor, ..Default::default() };
         let call = self.groups.self_shards(request(message, TIMEOUT));
-        let v1::OwnedShards { cursor, whole, shards, lost, valid_ms, session: _ } =
+        let v1::OwnedShards { cursor, whole, shards, lost, valid_ms, session: _, starts: _ } =
             self.actor.call("self shards", TIMEOUT, call).await?;
         self.actor.note(&format!("owns member={member} for {valid_ms} ms {shards:?} lost={lost:?}"));
 

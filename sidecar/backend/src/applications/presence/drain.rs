@@ -24,7 +24,12 @@ impl Presences {
         self.table().is_closed = true;
         self.0.probing.cancel();
         let has_work = |membership: &Arc<Membership>| membership.elected().0 || membership.shards.initialized();
-        let (working, others): (Vec<_>, Vec<_>) = self.all_memberships().into_iter().partition(has_work);
+        let stays =
+            |membership: &Arc<Membership>| membership.options.outlasts_drain && !membership.shards.initialized();
+        let (staying, leaving): (Vec<_>, Vec<_>) = self.all_memberships().into_iter().partition(stays);
+        let (working, others): (Vec<_>, Vec<_>) = leaving.into_iter().partition(has_work);
+
+        staying.iter().for_each(|membership| self.end_candidacy(membership));
         join_all(others.iter().map(|membership| self.leave_gracefully(membership))).await;
         join_all(working.iter().map(|membership| self.step_down(membership))).await;
     }
@@ -33,6 +38,17 @@ impl Presences {
     /// stop needs it because it closes the sessions, and a drain may end before a leader has released.
     pub async fn wait_out(&self) {
         join_all(self.all_memberships().iter().map(|membership| membership.withdraw_and_wait())).await;
+    }
+
+    /// Keeps a member that stays from being elected. A leader is asked to release.
+    fn end_candidacy(&self, membership: &Membership) {
+        let (this, partition) = (self.clone(), membership.partition.clone());
+        let op = GroupOp::SetCandidate { member: membership.id, candidate: false };
+        let command = Command::Group { name: membership.group.clone(), op };
+        // After a rejection, the member is gone or leaves with its application.
+        self.spawn("presence-decline", async move {
+            _ = this.0.router.write_until_done(&partition, &command, &this.0.stopping).await
+        });
     }
 
     async fn leave_gracefully(&self, membership: &Arc<Membership>) {

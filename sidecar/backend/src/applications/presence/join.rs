@@ -129,10 +129,13 @@ impl Presences {
         receiver.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
-    async fn join_uncancellable(&self, join: JoinParams) -> Result<(MembershipGuard, GroupView), Rejection> {
+    async fn join_uncancellable(&self, mut join: JoinParams) -> Result<(MembershipGuard, GroupView), Rejection> {
         let inner = &self.0;
         if self.table().is_closed {
-            return Err(shutting_down());
+            if !join.options.outlasts_drain {
+                return Err(shutting_down());
+            }
+            join.candidate = false;
         }
         if !join.location.is_recorded && join.location.is_settled {
             // The partition is certain, so its session can be opened while the management group records the group.

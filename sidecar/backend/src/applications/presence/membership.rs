@@ -10,8 +10,9 @@ use tokio::sync::{Notify, SetOnce, watch};
 
 use super::reflector::GroupReflector;
 use super::shard_ledger::{OwnedShards, ShardLedger, ShardValidity};
-use super::shard_watchdog::ShardWatchdog;
-use super::state::{MembershipControl, SelfState, SessionLimits, decide};
+use super::start_pacer::StartPacer;
+use super::state::{MembershipControl, SelfState, SessionLimits, Suspension, decide};
+use crate::applications::liveness::Liveness;
 use crate::applications::sessions::claim::wait_out;
 use crate::applications::sessions::{HeldClaim, Session, SessionStatus};
 use crate::base::session_state::SessionState;
@@ -46,6 +47,15 @@ impl PresenceKind {
     }
 }
 
+/// What an application has asked of its membership.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MemberOptions {
+    /// For how long it may be silent as the leader. `None`: it need not confirm.
+    pub confirm_timeout_ms: Option<u64>,
+    /// Whether it stays in a drain, as no candidate.
+    pub outlasts_drain: bool,
+}
+
 /// Why a membership ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MembershipEnd {
@@ -65,6 +75,9 @@ pub(super) struct Membership {
     pub(super) partition: PartitionId,
     pub(super) group: GroupName,
     pub(super) kind: PresenceKind,
+    pub(super) options: MemberOptions,
+    lease: Option<Liveness>,
+    pub(super) confirmations: Option<Box<Confirmations>>,
     env: Env,
     session: Session,
     held: HeldClaim,
@@ -77,6 +90,13 @@ pub(super) struct Membership {
     pub(super) shards: SetOnce<Box<MemberShards>>,
 }
 
+/// The confirmations of a member's leadership.
+pub(super) struct Confirmations {
+    pub(super) liveness: Liveness,
+    /// Sent with each confirmation.
+    pub(super) unfinished_term: watch::Sender<Option<Term>>,
+}
+
 /// The shards of a membership.
 pub(super) struct MemberShards {
     /// Locked after the membership's control, never before.
@@ -85,7 +105,9 @@ pub(super) struct MemberShards {
     pub(super) count: OnceLock<u32>,
     /// The result of the last command of releases. Thousands of calls may wait for it, and no other change wakes them.
     pub(super) commits: watch::Sender<Result<(), Rejection>>,
-    pub(super) watchdog: ShardWatchdog,
+    /// Set from the first confirmation on, or at once if the application has promised them.
+    pub(super) liveness: SetOnce<Liveness>,
+    pub(super) pacer: Mutex<StartPacer>,
 }
 
 impl MemberShards {
@@ -93,7 +115,13 @@ impl MemberShards {
         // Random, so that the cursor of an earlier member gets all shards. Small enough for a number of JavaScript.
         let first_cursor = (env.random.next_u64() >> 12) + 1;
         let ledger = watch::Sender::new(ShardLedger::new(member, first_cursor));
-        Self { ledger, count: OnceLock::new(), commits: watch::Sender::new(Ok(())), watchdog: ShardWatchdog::default() }
+        Self {
+            ledger,
+            count: OnceLock::new(),
+            commits: watch::Sender::new(Ok(())),
+            liveness: SetOnce::new(),
+            pacer: Mutex::default(),
+        }
     }
 
     /// Waits until all releases so far are committed, or the partition refuses one.
@@ -116,8 +144,6 @@ impl MemberShards {
 enum NextAction {
     /// Check again after a change, or at this time.
     Wait(Option<u64>),
-    /// The lease has expired.
-    Expired,
     /// The membership has ended.
     Ended(MembershipEnd),
 }
@@ -128,15 +154,23 @@ impl Membership {
         (partition, group): GroupAddress,
         id: MemberId,
         kind: PresenceKind,
+        options: MemberOptions,
         session: Session,
         reflector: Arc<GroupReflector>,
     ) -> Self {
         let now_ms = env.clock.monotonic_ms();
-        let lease_until_ms = (kind.presence() == Presence::Lease).then(|| now_ms.saturating_add(kind.ttl_ms()));
-        let control = MembershipControl { lease_until_ms, ..MembershipControl::default() };
+        let lease = (kind.presence() == Presence::Lease).then(|| Liveness::new(&env.clock, kind.ttl_ms()));
+        let confirmations = options.confirm_timeout_ms.map(|timeout_ms| {
+            Box::new(Confirmations {
+                liveness: Liveness::new(&env.clock, timeout_ms),
+                unfinished_term: watch::Sender::new(None),
+            })
+        });
+
+        let control = MembershipControl::default();
         let status = *session.status().borrow();
         // This state is not a promise.
-        let limits = SessionLimits { status, release_until_ms: None, is_removed: false };
+        let limits = SessionLimits { status, release_until_ms: None, is_removed: false, confirmed_until_ms: u64::MAX };
         let state = watch::Sender::new(reflector.with(|group_state| decide(id, group_state, limits, &control, now_ms)));
         Self {
             held: session.hold((&group).into()),
@@ -144,6 +178,9 @@ impl Membership {
             partition,
             group,
             kind,
+            options,
+            lease,
+            confirmations,
             env: env.clone(),
             session,
             reflector,
@@ -228,7 +265,7 @@ impl Membership {
             || self.reflector.with(|group_state| group_state.is_gone(self.id));
         let until_ms = match control.withdrawn || is_removed || end.is_some() {
             true => 0,
-            false => status.valid_until_ms.min(control.lease_until_ms.unwrap_or(u64::MAX)),
+            false => status.valid_until_ms.min(self.lease_until_ms()),
         };
         ShardValidity { session: status.at(self.env.clock.monotonic_ms()), until_ms }
     }
@@ -252,17 +289,48 @@ impl Membership {
 
     /// Renews the membership's lease. Fails if it has none, or the lease has expired.
     pub(super) fn renew_lease(&self) -> Result<(), Rejection> {
-        let now_ms = self.env.clock.monotonic_ms();
-        let mut control = self.lock();
-        let running = control.lease_until_ms.is_some_and(|until_ms| now_ms < until_ms);
-        if !running || control.withdrawn {
+        if self.lock().withdrawn || !self.lease.as_ref().is_some_and(Liveness::confirm) {
             return Err(no_local_lease(self.id, &self.group));
         }
-        control.lease_until_ms = Some(now_ms.saturating_add(self.kind.ttl_ms()));
-        drop(control);
         self.control_changed.notify_one();
         self.notify_shards();
         Ok(())
+    }
+
+    fn lease_until_ms(&self) -> u64 {
+        self.lease.as_ref().map_or(u64::MAX, Liveness::until_ms)
+    }
+
+    /// Waits until the lease has expired; forever without one.
+    async fn wait_lease_expired(&self) {
+        match &self.lease {
+            Some(lease) => lease.wait_for_lapse().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Records that the application lives, if it has promised to say so.
+    pub(super) fn confirm(&self, unfinished_term: Option<Term>) {
+        if let Some(confirmations) = &self.confirmations {
+            confirmations.liveness.confirm();
+            confirmations.unfinished_term.send_replace(unfinished_term);
+        }
+    }
+
+    /// Starts or stops timing the leader's silence.
+    pub(super) fn expect_confirmations(&self, are_expected: bool) {
+        self.change(|control| {
+            control.expects_confirmations = are_expected;
+            self.confirmations.iter().for_each(|confirmations| confirmations.liveness.restart());
+        });
+    }
+
+    pub(super) fn set_suspension(&self, suspension: Option<Suspension>) {
+        self.change(|control| (control.suspension, control.expects_confirmations) = (suspension, false));
+    }
+
+    pub(super) fn has_given_up(&self, term: Term) -> bool {
+        self.lock().has_given_up(term)
     }
 
     /// Stops promising leadership and shards.
@@ -293,17 +361,22 @@ impl Membership {
         self.change(|control| control.last_term = Some(term));
     }
 
-    /// Stops promising, and waits until the application may not act on any promise.
-    pub(super) async fn withdraw_and_wait(&self) {
-        self.withdraw();
-        let leadership_ended = wait_out(|| {
+    /// Waits until the application may not act on a promise of leadership.
+    pub(super) async fn wait_out_leadership(&self) {
+        wait_out(|| {
             let mut group_state = self.reflector.watch_state();
             let (now_ms, control) = (self.env.clock.monotonic_ms(), self.lock());
             let left_ms = self.reflector.with(|group_state| control.promise_left_ms(self.id, group_state, now_ms));
             (left_ms, async move { group_state.changed().await })
-        });
+        })
+        .await;
+    }
+
+    /// Stops promising, and waits until the application may not act on any promise.
+    pub(super) async fn withdraw_and_wait(&self) {
+        self.withdraw();
         let promises_ended = async {
-            leadership_ended.await;
+            self.wait_out_leadership().await;
             let Some(shards) = self.shards.get() else { return };
             wait_out(|| {
                 let mut ledger = shards.ledger.subscribe();
@@ -386,21 +459,16 @@ impl Membership {
             disruptions.mark_unchanged();
             let wake_ms = match self.step() {
                 NextAction::Ended(end) => return end,
-                NextAction::Expired => {
-                    if let Some(expired) = expired.take() {
-                        self.withdraw();
-                        expired();
-                    }
-                    None
-                }
                 NextAction::Wait(wake_ms) => wake_ms,
             };
             // An extension of a live session changes nothing for a member that is not elected.
             let is_idle = !self.elected().0 && self.state.borrow().session == SessionState::Live;
             let session = if is_idle { &mut disruptions } else { &mut session };
+            let may_expire = expired.is_some() && !self.lock().withdrawn;
             tokio::select! {
                 _ = group_state.changed() => {}
                 changed = session.changed() => if changed.is_err() { self.end(MembershipEnd::Stopped) },
+                () = self.wait_lease_expired(), if may_expire => expired.take().expect("it was just checked")(),
                 () = departure.reported() => {}
                 () = self.control_changed.notified() => {}
                 _ = ended.wait_for(Option::is_some) => {}
@@ -410,7 +478,6 @@ impl Membership {
     }
 
     fn step(&self) -> NextAction {
-        let now_ms = self.env.clock.monotonic_ms();
         let control = self.lock().clone();
         let next = self.decide(&control, |_| None);
         let wake_ms = next.leads.then_some(next.valid_until_ms);
@@ -428,14 +495,7 @@ impl Membership {
             *state = next;
             changed
         });
-        if let Some(end) = *self.ended.borrow() {
-            return NextAction::Ended(end);
-        }
-        match control.lease_until_ms.filter(|_| !control.withdrawn) {
-            Some(until_ms) if until_ms <= now_ms => NextAction::Expired,
-            Some(until_ms) => NextAction::Wait(Some(wake_ms.unwrap_or(until_ms).min(until_ms))),
-            None => NextAction::Wait(wake_ms),
-        }
+        self.ended.borrow().map_or(NextAction::Wait(wake_ms), NextAction::Ended)
     }
 
     /// Computes the current state. `promised` returns the part of it that is promised to the application.
@@ -447,10 +507,20 @@ impl Membership {
         let status = *self.session.status().borrow();
         let now_ms = self.env.clock.monotonic_ms();
         let is_removed = self.session.listed_claims().has_ended(self.id.0, Revision(self.id.0));
+        let confirmed_until_ms = self.lease_until_ms().min(match &self.confirmations {
+            None => u64::MAX,
+            Some(confirmations) if control.expects_confirmations => confirmations.liveness.until_ms(),
+            Some(confirmations) => now_ms + confirmations.liveness.tolerance_ms(),
+        });
+
         let decide = |release_until_ms: &dyn Fn(Term) -> Option<u64>| {
             self.reflector.with(|group_state| {
-                let session =
-                    SessionLimits { status, release_until_ms: release_until_ms(group_state.term), is_removed };
+                let session = SessionLimits {
+                    status,
+                    release_until_ms: release_until_ms(group_state.term),
+                    is_removed,
+                    confirmed_until_ms,
+                };
                 decide(self.id, group_state, session, control, now_ms)
             })
         };

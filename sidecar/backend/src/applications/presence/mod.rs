@@ -18,7 +18,8 @@
 //! promised past the session's deadline, whatever the watch shows.
 //!
 //! A member that takes `shards` also has a `shard_ledger`, which decides what is promised of them, and a `shard_keeper`.
-//! If a stream holds it, it also leaves when its `shard_watchdog` finds the application silent.
+//! If a stream holds it, it also leaves when its application stops confirming them. A leader that stops confirming loses
+//! only its `candidacy`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -27,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use coterie_core::command::{Absence, Command, GroupOp, GroupView, Presence};
 use coterie_core::machine::ClaimRef;
 use coterie_core::rights::Action;
-use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, version};
+use coterie_core::{ErrorCode, MemberId, PartitionId, Rejection, RequestId, Revision, Term, version};
 use coterie_env::{Env, OpaqueArc};
 use futures_util::stream::{self, Stream};
 use tokio::sync::watch;
@@ -39,6 +40,7 @@ use crate::base::session_state::SessionState;
 use crate::routing::location::{GroupAddress, PrimitiveLocation};
 use crate::routing::router::Router;
 
+mod candidacy;
 mod drain;
 mod join;
 mod membership;
@@ -47,14 +49,14 @@ mod reflector;
 mod release;
 mod shard_keeper;
 mod shard_ledger;
-mod shard_watchdog;
 mod shards;
+mod start_pacer;
 pub mod state;
 #[cfg(test)]
 mod tests;
 
+pub use membership::{MemberOptions, MembershipEnd, PresenceKind};
 use membership::{Membership, no_local_lease};
-pub use membership::{MembershipEnd, PresenceKind};
 use reflector::GroupReflector;
 pub use shard_ledger::{OwnedShard, OwnedShards};
 pub use shards::{ShardClaim, ShardCounts};
@@ -74,6 +76,7 @@ struct Inner {
     table: Mutex<MembershipTable>,
     /// The number of shards that their owners have not released in time.
     timed_out_releases: AtomicU64,
+    start_caution: Mutex<start_pacer::Caution>,
 }
 
 #[derive(Default)]
@@ -82,7 +85,7 @@ struct MembershipTable {
     reflectors: BTreeMap<GroupAddress, Weak<GroupReflector>>,
     /// The number of joins in flight, whose members may exist without a membership yet.
     joining: BTreeMap<GroupAddress, usize>,
-    /// The sidecar is draining and adds no membership.
+    /// The sidecar is draining and adds no membership that could be given work.
     is_closed: bool,
 }
 
@@ -99,6 +102,8 @@ pub struct JoinParams {
     pub candidate: bool,
     /// What keeps the member in the group.
     pub kind: PresenceKind,
+    /// What else the application asks for.
+    pub options: MemberOptions,
     /// Whether the reply and the stream omit the other members.
     pub is_brief: bool,
     /// The request ID (D11).
@@ -176,8 +181,17 @@ impl Presences {
     /// Creates an empty table. `stopping` ends all background tasks.
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
         let (env, stopping, probing) = (env.clone(), stopping.clone(), stopping.child_token());
-        let (table, timed_out_releases) = Default::default();
-        Self(OpaqueArc::new(Inner { env, router, sessions, stopping, probing, table, timed_out_releases }))
+        let (table, timed_out_releases, start_caution) = Default::default();
+        Self(OpaqueArc::new(Inner {
+            env,
+            router,
+            sessions,
+            stopping,
+            probing,
+            table,
+            timed_out_releases,
+            start_caution,
+        }))
     }
 
     /// Creates the membership for a member that a join returned at `reply_revision`, or returns the existing one.
@@ -196,14 +210,22 @@ impl Presences {
         let left = state::has_left(view, reply_revision);
         let mut table = self.table();
         let existing = table.memberships.get(&address).and_then(|members| members.get(&id)).cloned();
-        if existing.is_none() && table.is_closed {
+        if existing.is_none() && table.is_closed && (join.candidate || !join.options.outlasts_drain) {
             drop(table);
             self.remove_unowned_member(join, id, self.0.router.mint(), session);
             return Err(shutting_down());
         }
         let membership = existing.unwrap_or_else(|| {
             let reflector = self.reflector_for(&mut table, &address, id, view);
-            let membership = Arc::new(Membership::new(&self.0.env, address.clone(), id, join.kind, session, reflector));
+            let membership = Arc::new(Membership::new(
+                &self.0.env,
+                address.clone(),
+                id,
+                join.kind,
+                join.options,
+                session,
+                reflector,
+            ));
             table.memberships.entry(address.clone()).or_default().insert(id, Arc::clone(&membership));
             self.spawn_membership(Arc::clone(&membership));
             membership
@@ -238,6 +260,11 @@ impl Presences {
 
     /// Runs a membership's task, and removes the membership when it ends.
     fn spawn_membership(&self, membership: Arc<Membership>) {
+        if membership.confirmations.is_some() {
+            let (this, membership) = (self.clone(), Arc::clone(&membership));
+            self.spawn("presence-candidacy", async move { this.keep_candidacy(&membership).await });
+        }
+
         let this = self.clone();
         self.spawn("presence-membership", async move {
             let expired = || {
@@ -270,6 +297,13 @@ impl Presences {
         let membership = self.find(address, member).ok_or_else(|| no_local_lease(member, &address.1))?;
         membership.renew_lease()?;
         Ok((membership.kind.ttl_ms(), membership.session_state()))
+    }
+
+    /// Records that the application of a local member lives, and which cancelled work it still waits for.
+    pub fn confirm(&self, address: &GroupAddress, member: MemberId, unfinished_term: Option<Term>) {
+        if let Some(membership) = self.find(address, member) {
+            membership.confirm(unfinished_term);
+        }
     }
 
     /// Removes a member at an application's request. The member may belong to another sidecar.

@@ -8,7 +8,7 @@ use coterie_core::config::{Application, Probe};
 use coterie_env::{Env, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{JoinParams, MembershipGuard, PresenceKind, Presences};
+use super::{JoinParams, MemberOptions, MembershipGuard, PresenceKind, Presences};
 use crate::base::deadline::Deadline;
 
 /// The result of one probe.
@@ -117,6 +117,7 @@ impl Presences {
             zone: String::new(),
             candidate: true,
             kind: PresenceKind::Probe,
+            options: MemberOptions::default(),
             is_brief: true,
             request: self.0.router.mint(),
             minted: true,

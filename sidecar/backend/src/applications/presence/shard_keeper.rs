@@ -7,15 +7,15 @@
 use std::sync::atomic::Ordering;
 
 use coterie_core::command::{
-    Absence, Command, EventKind, GroupOp, Query, QueryResult, ShardOp, ShardSelection, ShardView, ShardsView,
-    WatchScope,
+    Absence, Command, EventKind, GroupOp, Query, QueryResult, ShardSelection, ShardView, ShardsView, WatchScope,
 };
-use coterie_core::limits::SHARDS_MAX;
 use coterie_core::{GroupName, MemberId, PartitionId, Rejection};
 use coterie_replication::ReadKind;
 
 use super::Presences;
 use super::membership::{MemberShards, Membership, PresenceKind, sleep_until};
+use super::start_pacer::{Caution, StartPacer};
+use crate::applications::liveness::{Liveness, worker_tolerance_ms};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::unexpected_reply;
 use crate::base::retry::Backoff;
@@ -66,9 +66,33 @@ impl ShardKeeper<'_> {
         }
     }
 
+    /// Records that the application lives. From the first time on, it must keep showing that.
+    pub(super) fn confirm(&self) {
+        if let Some(liveness) = self.shards.liveness.get() {
+            liveness.confirm();
+            return;
+        }
+
+        let (inner, requested_ms) = (&self.presences.0, self.membership.options.confirm_timeout_ms.unwrap_or(0));
+        let tolerance_ms = worker_tolerance_ms(inner.sessions.ttl_ms()).max(requested_ms);
+        let _ = self.shards.liveness.set(Liveness::new(&inner.env.clock, tolerance_ms));
+    }
+
+    /// Calls the member's pacer with the sidecar's caution and the time.
+    pub(super) fn pace<T>(&self, call: impl FnOnce(&mut StartPacer, &mut Caution, u64) -> T) -> T {
+        let inner = &self.presences.0;
+        let mut pacer = self.shards.pacer.lock().expect("no panic while the lock is held");
+        let mut caution = inner.start_caution.lock().expect("no panic while the lock is held");
+        call(&mut pacer, &mut caution, inner.env.clock.monotonic_ms())
+    }
+
     /// Ends the membership of an application that has stopped asking for its shards. Its calls are its lease.
     async fn leave_after_silence(&self) {
-        let silent_ms = self.shards.watchdog.wait_for_silence(self.presences.0.sessions.ttl_ms()).await;
+        let liveness = self.shards.liveness.wait().await;
+        liveness.wait_for_lapse().await;
+        self.pace(StartPacer::record_silence);
+
+        let silent_ms = liveness.tolerance_ms();
         let (group, member) = (&self.membership.group, self.membership.id.0);
         let shards = self.shards.ledger.borrow().owned_count();
         tracing::warn!(%group, member, shards, silent_ms, "application stopped asking for its shards, leaving group");
@@ -179,10 +203,8 @@ impl ShardKeeper<'_> {
         let (Membership { partition, group, id, .. }, inner) = (self.membership, &self.presences.0);
         let (mut changes, mut backoff) = (self.shards.ledger.subscribe(), Backoff::default());
         while changes.wait_for(|ledger| !ledger.uncommitted().is_empty()).await.is_ok() {
-            let shards: Vec<_> = changes.borrow().uncommitted().iter().copied().take(SHARDS_MAX as usize).collect();
-            let count = shards.len();
-            let op = GroupOp::Shards(ShardOp::Release { member: *id, shards });
-            let command = Command::Group { name: group.clone(), op };
+            let (op, count) = changes.borrow().next_release();
+            let command = Command::Group { name: group.clone(), op: GroupOp::Shards(op) };
 
             let Some(result) = inner.router.write_until_done(partition, &command, &inner.stopping).await else {
                 return;

@@ -10,7 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_core::command::ShardView;
+use coterie_core::command::{FailedShard, ShardOp, ShardView};
+use coterie_core::limits::SHARDS_MAX;
 use coterie_core::{MemberId, Token};
 use coterie_mutants::{Mutant, is_on};
 
@@ -19,6 +20,15 @@ use crate::base::session_state::SessionState;
 
 #[cfg(test)]
 mod tests;
+
+/// The pause before work that has failed starts again.
+const RETRY_MS: u64 = 1_000;
+/// The failures in a row after which a member gives a shard up.
+const FAILURES_MAX: u32 = 3;
+/// A failure after so long a time is the first in a row. It exceeds the usual timeouts of connections.
+const FAILURES_APART_MS: u64 = 300_000;
+/// The shards of one command that gives them up. Each has the text of an error.
+const GIVE_UPS_PER_COMMAND_MAX: usize = 512;
 
 /// The shards that a member owns, or their changes. Durations count from when it was made.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,12 +45,14 @@ pub struct OwnedShards {
     pub valid_ms: u64,
     /// The state of the member's session.
     pub session: SessionState,
+    /// On how many shards work may start, if the application has asked.
+    pub starts: Option<u32>,
 }
 
 impl OwnedShards {
     /// Returns the report for a member that takes no shards, or has left.
     pub(super) fn none(session: SessionState) -> Self {
-        Self { cursor: 0, is_whole: true, shards: Vec::new(), lost: Vec::new(), valid_ms: 0, session }
+        Self { cursor: 0, is_whole: true, shards: Vec::new(), lost: Vec::new(), valid_ms: 0, session, starts: None }
     }
 }
 
@@ -82,6 +94,14 @@ struct Grant {
     cursor: u64,
 }
 
+/// The failures in a row under one grant.
+#[derive(Clone, Copy, Debug)]
+struct FailureStreak {
+    count: u32,
+    first_ms: u64,
+    last_ms: u64,
+}
+
 /// The shards of one local member. It has at most one entry for each shard of the group.
 #[derive(Debug)]
 pub(super) struct ShardLedger {
@@ -98,6 +118,9 @@ pub(super) struct ShardLedger {
     /// The releases that the partition has yet to commit, oldest first.
     uncommitted: Vec<(u32, Token)>,
     committed_count: usize,
+    streaks: BTreeMap<u32, FailureStreak>,
+    /// Those of `uncommitted` that the member gives up.
+    given_up: BTreeMap<(u32, Token), FailedShard>,
 }
 
 impl ShardLedger {
@@ -114,6 +137,8 @@ impl ShardLedger {
             promised_until_ms: 0,
             uncommitted: Vec::new(),
             committed_count: 0,
+            streaks: BTreeMap::new(),
+            given_up: BTreeMap::new(),
         }
     }
 
@@ -145,6 +170,32 @@ impl ShardLedger {
             self.set(shard, token, phase);
             self.uncommitted.push((shard, token));
         }
+    }
+
+    /// Records that the work on a shard has failed and stopped. Returns when it should start again, unless the ownership is over.
+    pub(super) fn fail(
+        &mut self,
+        (shard, token): (u32, Token),
+        error: &str,
+        may_give_up: bool,
+        now_ms: u64,
+    ) -> Option<u64> {
+        if self.working_token(shard) != Some(token) {
+            self.release(shard, token);
+            return None;
+        }
+
+        let earlier = self.streaks.get(&shard).filter(|streak| now_ms < streak.last_ms + FAILURES_APART_MS);
+        let (count, first_ms) = earlier.map_or((1, now_ms), |streak| (streak.count + 1, streak.first_ms));
+        if count < FAILURES_MAX {
+            self.streaks.insert(shard, FailureStreak { count, first_ms, last_ms: now_ms });
+        } else if may_give_up {
+            let failed = FailedShard { shard, token, error: error.to_owned(), failing_ms: now_ms - first_ms };
+            self.given_up.insert((shard, token), failed);
+            self.release(shard, token);
+            return None;
+        }
+        Some(RETRY_MS)
     }
 
     /// Releases the shards whose time is up, and returns them.
@@ -184,7 +235,7 @@ impl ShardLedger {
         }
 
         let valid_ms = validity.until_ms.saturating_sub(now_ms);
-        OwnedShards { cursor: self.cursor, is_whole, shards, lost, valid_ms, session: validity.session }
+        OwnedShards { cursor: self.cursor, is_whole, shards, lost, valid_ms, session: validity.session, starts: None }
     }
 
     /// Returns for how many milliseconds the application may still work on a shard.
@@ -216,9 +267,24 @@ impl ShardLedger {
         &self.uncommitted
     }
 
+    /// Returns the operation for the oldest of those releases, and their number.
+    pub(super) fn next_release(&self) -> (ShardOp, usize) {
+        let (member, uncommitted) = (self.member, self.uncommitted.iter());
+        let given_up = uncommitted.clone().map_while(|grant| self.given_up.get(grant).cloned());
+        let shards: Vec<_> = given_up.take(GIVE_UPS_PER_COMMAND_MAX).collect();
+        if let count @ 1.. = shards.len() {
+            return (ShardOp::GiveUp { member, shards }, count);
+        }
+
+        let released = uncommitted.take_while(|grant| !self.given_up.contains_key(grant));
+        let shards: Vec<_> = released.copied().take(SHARDS_MAX as usize).collect();
+        let count = shards.len();
+        (ShardOp::Release { member, shards }, count)
+    }
+
     /// Records that the oldest `count` of those releases are committed.
     pub(super) fn commit(&mut self, count: usize) {
-        self.uncommitted.drain(..count);
+        self.uncommitted.drain(..count).for_each(|grant| _ = self.given_up.remove(&grant));
         self.committed_count += count;
     }
 
@@ -232,6 +298,7 @@ impl ShardLedger {
     }
 
     fn set(&mut self, shard: u32, token: Token, phase: GrantPhase) {
+        self.streaks.remove(&shard);
         self.cursor += 1;
         if let Some(before) = self.grants.insert(shard, Grant { token, phase, cursor: self.cursor }) {
             self.changes.remove(&before.cursor);

@@ -63,6 +63,9 @@ impl Presences {
         let keeper = self.shard_keeper(&membership).expect("it was started above");
         keeper.try_refresh(deadline).await;
         keeper.shards.count.get_or_init(|| count);
+        if membership.confirmations.is_some() {
+            keeper.confirm();
+        }
         membership.notify_shards();
         Ok(revision)
     }
@@ -80,12 +83,49 @@ impl Presences {
     ///
     /// # Errors
     /// `member_unknown`.
-    pub fn own_shards(&self, address: &GroupAddress, member: MemberId, after: u64) -> Result<OwnedShards, Rejection> {
+    pub fn own_shards(
+        &self,
+        address: &GroupAddress,
+        member: MemberId,
+        after: u64,
+        started: Option<u32>,
+    ) -> Result<OwnedShards, Rejection> {
         let membership = self.find(address, member).ok_or_else(|| not_local(member, &address.1))?;
-        if let Some(shards) = membership.shards.get().filter(|shards| shards.count.get().is_some()) {
-            shards.watchdog.record_call();
+        let mut owned = membership.promise_shards(after);
+        if let Some(keeper) = self.shard_keeper(&membership).filter(|keeper| keeper.shards.count.get().is_some()) {
+            keeper.confirm();
+            owned.starts = started.map(|started| {
+                keeper.pace(|pacer, caution, now_ms| pacer.allow(caution, started, owned.valid_ms, now_ms))
+            });
         }
-        Ok(membership.promise_shards(after))
+        Ok(owned)
+    }
+
+    /// Records that a local member's work on a shard has failed. Returns when it should start again, unless the ownership is over.
+    ///
+    /// # Errors
+    /// `member_unknown`.
+    pub fn fail_shard(
+        &self,
+        address @ (_, group): &GroupAddress,
+        member: MemberId,
+        grant @ (shard, token): (u32, Token),
+        error: &str,
+    ) -> Result<Option<u64>, Rejection> {
+        let membership = self.find(address, member).ok_or_else(|| not_local(member, group))?;
+        let Some(shards) = membership.shards.get() else { return Ok(None) };
+        let may_give_up = self.0.router.machine_version() >= version::FAILING_SHARDS;
+
+        let (mut was_working, mut retry_ms) = (false, None);
+        shards.ledger.send_modify(|ledger| {
+            was_working = ledger.working_token(shard) == Some(token);
+            retry_ms = ledger.fail(grant, error, may_give_up, self.0.env.clock.monotonic_ms());
+        });
+
+        if was_working && retry_ms.is_none() {
+            tracing::warn!(%group, member = member.0, shard, error, "shard work keeps failing, giving the shard up");
+        }
+        Ok(retry_ms)
     }
 
     /// Like [`MembershipGuard::shard_updates`], for any local member.

@@ -3,12 +3,13 @@
 //! | input | says |
 //! |---|---|
 //! | [`GroupState`] | which member leads, as far as the group's watch has come |
-//! | [`SessionLimits`] | until when the session is guaranteed, and a pending release allows |
-//! | [`MembershipControl`] | what the application or this sidecar has given up, and when a lease expires |
+//! | [`SessionLimits`] | until when the session is guaranteed, the application is known to live, and a pending release allows |
+//! | [`MembershipControl`] | what the application or this sidecar has given up |
 //!
 //! A membership leads only while all three agree, and never past the earliest of their deadlines.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use coterie_core::command::{Event, EventKind, GroupEvent, GroupView};
 use coterie_core::{EventId, MemberId, Revision, Term};
@@ -169,6 +170,24 @@ impl GroupState {
     }
 }
 
+/// Why a member's application cannot lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Suspension {
+    /// It has stopped confirming its leadership.
+    Silent,
+    /// Its work of this term was cancelled, and has not returned.
+    UnfinishedWork(Term),
+}
+
+impl fmt::Display for Suspension {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent => formatter.write_str("the application stopped confirming its leadership"),
+            Self::UnfinishedWork(term) => write!(formatter, "the work of term {term} has not returned"),
+        }
+    }
+}
+
 /// The local limits on a membership's leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembershipControl {
@@ -180,13 +199,23 @@ pub struct MembershipControl {
     pub released_in_background: Option<Term>,
     /// No later term is promised, because the sidecar is draining.
     pub last_term: Option<Term>,
-    /// When the lease expires, in monotonic milliseconds. `None` for other presences.
-    pub lease_until_ms: Option<u64>,
+    /// Set while the application cannot lead.
+    pub suspension: Option<Suspension>,
+    /// Whether the leader's silence is being timed.
+    pub expects_confirmations: bool,
     /// The latest promise to the application: a term, and until when it leads.
     pub promised: Option<(Term, u64)>,
 }
 
 impl MembershipControl {
+    /// Returns whether a term must not be promised.
+    pub fn has_given_up(&self, term: Term) -> bool {
+        self.withdrawn
+            || self.suspension.is_some()
+            || self.released >= Some(term)
+            || self.last_term.is_some_and(|last| term > last)
+    }
+
     /// Returns for how many milliseconds the application may still act on its promise.
     pub fn promise_left_ms(&self, member: MemberId, group_state: &GroupState, now_ms: u64) -> u64 {
         match self.promised {
@@ -217,6 +246,8 @@ pub struct SelfState {
     pub releasing: bool,
     /// The event that elected it, if any. A join stream sends that event before this state.
     pub elected_at: EventId,
+    /// Why it is no candidate for the moment.
+    pub suspension: Option<Suspension>,
 }
 
 impl SelfState {
@@ -238,6 +269,8 @@ pub struct SessionLimits {
     pub release_until_ms: Option<u64>,
     /// Whether that response has omitted the member.
     pub is_removed: bool,
+    /// Until when the application may be silent.
+    pub confirmed_until_ms: u64,
 }
 
 /// Returns a membership's state at `now_ms`.
@@ -248,14 +281,12 @@ pub fn decide(
     control: &MembershipControl,
     now_ms: u64,
 ) -> SelfState {
-    let SessionLimits { status: session, release_until_ms, is_removed } = session;
+    let SessionLimits { status: session, release_until_ms, is_removed, confirmed_until_ms } = session;
     let elected = group_state.leader == Some(member) && !is_removed;
-    let given_up = control.withdrawn
-        || control.released >= Some(group_state.term)
-        || control.last_term.is_some_and(|last| group_state.term > last);
+    let given_up = control.has_given_up(group_state.term);
     let until_ms = session
         .valid_until_ms
-        .min(control.lease_until_ms.unwrap_or(u64::MAX))
+        .min(confirmed_until_ms)
         .min(group_state.release_until_ms.unwrap_or(u64::MAX))
         .min(release_until_ms.unwrap_or(u64::MAX));
     let leads = elected && !given_up && session.state != SessionState::Lost && now_ms < until_ms;
@@ -267,5 +298,6 @@ pub fn decide(
         session: session.at(now_ms),
         releasing: elected && group_state.release_until_ms.is_some() && session.state != SessionState::Lost,
         elected_at: if elected { group_state.elected_at } else { EventId::default() },
+        suspension: control.suspension,
     }
 }

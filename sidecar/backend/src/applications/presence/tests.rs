@@ -45,6 +45,7 @@ fn view(revision: u64, leader: Option<MemberId>, members: &[MemberId]) -> GroupV
         config_revision: Revision(1),
         revision: Revision(revision),
         last_event: id(revision, 2),
+        suspensions: [].into(),
     }
 }
 
@@ -61,7 +62,7 @@ fn live_until(valid_until_ms: u64) -> SessionStatus {
 }
 
 fn limits(status: SessionStatus) -> SessionLimits {
-    SessionLimits { status, release_until_ms: None, is_removed: false }
+    SessionLimits { status, release_until_ms: None, is_removed: false, confirmed_until_ms: u64::MAX }
 }
 
 fn leads(group_state: &GroupState, session: SessionStatus, control: &MembershipControl, now_ms: u64) -> Option<u64> {
@@ -101,9 +102,9 @@ fn s22_a_member_that_does_not_lead_gets_no_promise() {
 
 #[test]
 fn d20_nothing_is_promised_beyond_a_lease() {
-    let control = MembershipControl { lease_until_ms: Some(40), ..MembershipControl::default() };
-    assert_eq!(leads(&led_by_own(), live_until(100), &control, 39), Some(40));
-    assert_eq!(leads(&led_by_own(), live_until(100), &control, 40), None);
+    let limits = SessionLimits { confirmed_until_ms: 40, ..limits(live_until(100)) };
+    let states = [39, 40].map(|now_ms| decide(OWN, &led_by_own(), limits, &MembershipControl::default(), now_ms));
+    assert_eq!(states.map(|state| (state.leads, state.valid_until_ms)), [(true, 40), (false, 0)]);
 }
 
 #[test]

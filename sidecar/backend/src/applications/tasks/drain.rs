@@ -21,15 +21,19 @@ use crate::base::limits::DRAINED_TAGS_KEPT;
 
 /// The tags that were drained last, oldest first.
 #[derive(Default)]
-pub(super) struct DrainedTags(VecDeque<Uuid>);
+pub(super) struct DrainedTags {
+    tags: VecDeque<Uuid>,
+    /// Whether the whole sidecar drains.
+    includes_all: bool,
+}
 
 impl DrainedTags {
     fn insert(&mut self, tag: Uuid) {
-        self.0.retain(|known| *known != tag);
-        if self.0.len() == DRAINED_TAGS_KEPT {
-            self.0.pop_front();
+        self.tags.retain(|known| *known != tag);
+        if self.tags.len() == DRAINED_TAGS_KEPT {
+            self.tags.pop_front();
         }
-        self.0.push_back(tag);
+        self.tags.push_back(tag);
     }
 }
 
@@ -42,9 +46,25 @@ impl Tasks {
     pub async fn drain(&self, tag: Uuid, deadline: Deadline) -> Result<usize, Rejection> {
         // Before the search, so that a consumer which registers meanwhile finds the tag.
         self.drained().insert(tag);
+        let finished = tokio::time::timeout(deadline.remaining(&self.0.env), self.withdraw_credit(Some(tag))).await;
+        finished.ok().and_then(Result::ok).ok_or_else(|| {
+            let message =
+                "the consumers are drained, but their partition has not confirmed it, so tasks may still arrive";
+            Rejection::new(ErrorCode::Unknown, message)
+        })
+    }
+
+    /// Drains all consumers of this sidecar, in the background.
+    pub fn drain_all(&self) {
+        self.drained().includes_all = true;
+        drop(self.withdraw_credit(None));
+    }
+
+    /// Stops the deliveries to the consumers with a tag, or to all. The result yields their number once that is committed.
+    fn withdraw_credit(&self, tag: Option<Uuid>) -> oneshot::Receiver<usize> {
         let mut commands = Vec::new();
         for (address, feed) in self.feeds().iter() {
-            for (&consumer, _) in feed.consumers.iter().filter(|(_, local)| local.tag == Some(tag)) {
+            for (&consumer, _) in feed.consumers.iter().filter(|(_, local)| tag.is_none() || local.tag == tag) {
                 commands.push((address.partition.clone(), address.command(QueueOp::Credit { consumer, credit: 0 })));
             }
         }
@@ -57,16 +77,12 @@ impl Tasks {
                 .await;
             let _ = finished.send(commands.len());
         });
-        let finished = tokio::time::timeout(deadline.remaining(&self.0.env), has_finished).await;
-        finished.ok().and_then(Result::ok).ok_or_else(|| {
-            let message =
-                "the consumers are drained, but their partition has not confirmed it, so tasks may still arrive";
-            Rejection::new(ErrorCode::Unknown, message)
-        })
+        has_finished
     }
 
     pub(super) fn is_drained(&self, tag: Option<Uuid>) -> bool {
-        tag.is_some_and(|tag| self.drained().0.contains(&tag))
+        let drained = self.drained();
+        drained.includes_all || tag.is_some_and(|tag| drained.tags.contains(&tag))
     }
 
     fn drained(&self) -> MutexGuard<'_, DrainedTags> {
@@ -83,6 +99,6 @@ mod tests {
         let mut tags = DrainedTags::default();
         let last = DRAINED_TAGS_KEPT as u128 + 1;
         (1..last).chain([1, last]).for_each(|tag| tags.insert(Uuid::from_u128(tag)));
-        assert_eq!([1, 2, 3, last].map(|tag| tags.0.contains(&Uuid::from_u128(tag))), [true, false, true, true]);
+        assert_eq!([1, 2, 3, last].map(|tag| tags.tags.contains(&Uuid::from_u128(tag))), [true, false, true, true]);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use coterie_core::command::{Delivery, DeliveryDetails, TaskResult};
 use coterie_core::{ConsumerId, Revision, TaskId};
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::started_attempts::StartedAttempts;
+use crate::applications::liveness::Liveness;
 use crate::applications::sessions::SessionStatus;
 use crate::base::limits::{DELIVERIES_KEPT, FEED_OUTCOMES_BYTES_MAX, FEED_OUTCOMES_KEPT};
 
@@ -44,6 +46,8 @@ pub(super) struct LocalConsumer {
     /// The settled ones among them.
     settled: BTreeSet<TaskId>,
     pub(super) started: StartedAttempts,
+    /// Set if the application has promised to confirm its tasks.
+    pub(super) liveness: Option<Arc<Liveness>>,
 }
 
 /// The latest attempt of a task that was delivered to a consumer.
@@ -70,10 +74,26 @@ impl LocalConsumer {
             delivered: BTreeMap::new(),
             settled: BTreeSet::new(),
             started: StartedAttempts::default(),
+            liveness: None,
+        }
+    }
+
+    pub(super) fn open_count(&self) -> usize {
+        self.delivered.len() - self.settled.len()
+    }
+
+    /// Records a sign of life, after which the application may be silent for at least `hold_ms`.
+    pub(super) fn confirm(&self, hold_ms: u64) {
+        if let Some(liveness) = &self.liveness {
+            liveness.confirm_for(hold_ms);
         }
     }
 
     pub(super) fn deliver(&mut self, delivery: Delivery, details: DeliveryDetails) {
+        if let Some(liveness) = self.liveness.as_ref().filter(|_| self.open_count() == 0) {
+            liveness.restart();
+        }
+
         let hold_ms = (details.attempts_max > 0).then_some(details.hold_ms);
         let delivered =
             DeliveredAttempt { attempt: delivery.attempt, hold_ms, delivered_at: Instant::now(), promised_until_ms: 0 };
@@ -109,6 +129,7 @@ impl LocalConsumer {
         if let Some(delivered) = self.attempt_mut(task, attempt) {
             delivered.promised_until_ms = 0;
             self.settled.insert(task);
+            self.confirm(0);
         }
     }
 }

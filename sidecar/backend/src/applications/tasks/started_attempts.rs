@@ -96,6 +96,10 @@ impl StartedAttempts {
         }
     }
 
+    pub(super) fn longest_hold_ms(&self) -> u64 {
+        self.attempts.values().map(|started| started.hold_ms).max().unwrap_or(0)
+    }
+
     pub(super) fn lost(&self) -> impl Iterator<Item = Attempt> {
         self.with(Standing::Lost).map(|(attempt, _)| attempt)
     }

@@ -2,6 +2,7 @@
 //! [they are due](super::started_attempts).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_core::command::{QueueOp, Reply};
@@ -11,6 +12,7 @@ use uuid::Uuid;
 
 use super::started_attempts::{Attempt, StartedAttempts};
 use super::{QueueAddress, Tasks};
+use crate::applications::liveness::Liveness;
 use crate::base::deadline::Deadline;
 use crate::base::limits::{HEARTBEAT_WAIT_MS_MAX, START_REPORT_DELAY_MS};
 use crate::base::rejections::unexpected_reply;
@@ -69,6 +71,7 @@ impl Tasks {
             Rejection::new(ErrorCode::NotInThisVersion, message)
         })?;
 
+        local.confirm(hold_ms);
         local.started.start((task, attempt), hold_ms, self.0.env.clock.monotonic_ms());
         if !std::mem::replace(&mut local.started.has_reporter, true) {
             let (tasks, address) = (self.clone(), address.clone());
@@ -103,6 +106,7 @@ impl Tasks {
         let mut tagged = Vec::new();
         for (address, feed) in self.feeds().iter() {
             for (consumer, local) in feed.consumers.iter().filter(|(_, local)| local.tag == Some(tag)) {
+                local.confirm(local.started.longest_hold_ms());
                 tagged.push((address.clone(), *consumer, local.started.due_at_heartbeat(now_ms)));
             }
         }
@@ -125,6 +129,24 @@ impl Tasks {
             });
         }
         heartbeat
+    }
+
+    /// Ends a consumer that holds tasks and stops confirming them.
+    pub(super) async fn end_after_silence(self, address: QueueAddress, consumer: ConsumerId, liveness: Arc<Liveness>) {
+        let (tasks, tag) = loop {
+            liveness.wait_for_lapse().await;
+            let feeds = self.feeds();
+            let Some(local) = feeds.get(&address).and_then(|feed| feed.consumers.get(&consumer)) else { return };
+            match local.open_count() {
+                0 => liveness.restart(),
+                tasks if liveness.has_lapsed() => break (tasks, local.tag),
+                _ => {}
+            }
+        };
+
+        let (queue, silent_ms) = (&address.queue, liveness.tolerance_ms());
+        tracing::warn!(%queue, %consumer, tasks, silent_ms, "application stopped confirming its tasks, ending its consumer");
+        self.end_consumer(&address, consumer, tag);
     }
 
     /// Makes a report that stays due if it fails.

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_core::command::{self, Outcome, Query, QueryResult, SequenceFields as _};
+use coterie_core::command::{self, AddedFields as _, FieldSet, Outcome, Query, QueryResult};
 use coterie_core::{ErrorCode, MemberName, PartitionId, Rejection, Revision};
 use coterie_mutants::{Mutant, is_on};
 use coterie_proto::peer;
@@ -369,12 +369,14 @@ impl Router {
         let peer::QueryResponse { result, revision, stale_ms } = response;
         match result {
             Some(peer::query_response::Result::Answers(peer::Answers { answers })) => {
-                let decode = |bytes: &[u8], sequences: &[u8]| match decode_answer(bytes, sequences) {
+                let decode = |bytes: &[u8], fields: [&[u8]; 2]| match decode_answer(bytes, fields) {
                     Ok(answer) => AttemptResult::Done(Read { answer, revision: Revision(revision), stale_ms }),
                     Err(error) => AttemptResult::Rejected(Rejection::new(ErrorCode::Internal, error.to_string())),
                 };
                 let results = answers.into_iter().map(|answer| match answer.result {
-                    Some(peer::queried::Result::Answer(bytes)) => decode(&bytes, &answer.sequences),
+                    Some(peer::queried::Result::Answer(bytes)) => {
+                        decode(&bytes, [&answer.sequences, &answer.fields_13])
+                    }
                     Some(peer::queried::Result::Failure(failure)) => as_read_result(failed(failure)),
                     None => AttemptResult::NotLeader(None),
                 });
@@ -430,9 +432,11 @@ fn rejected<T>(rejection: Rejection) -> AttemptResult<T> {
     }
 }
 
-fn decode_answer(bytes: &[u8], sequences: &[u8]) -> Result<QueryResult, command::Error> {
+fn decode_answer(bytes: &[u8], [fields_12, fields_13]: [&[u8]; 2]) -> Result<QueryResult, command::Error> {
     let mut answer: QueryResult = command::decode("answer", bytes)?;
-    answer.decode_sequence_fields(sequences).map(|()| answer)
+    answer.decode_added_fields(FieldSet::Version12, fields_12)?;
+    answer.decode_added_fields(FieldSet::Version13, fields_13)?;
+    Ok(answer)
 }
 
 /// Turns an unknown outcome into a plain retry, because a read changes nothing.

@@ -2,7 +2,9 @@
 //! is the view itself.
 
 use coterie_core::Revision;
-use coterie_core::command::{self, Entries, EntryPage, Event, MapView, PrimitiveView, SequenceFields as _, WatchScope};
+use coterie_core::command::{
+    self, AddedFields as _, Entries, EntryPage, Event, FieldSet, MapView, PrimitiveView, WatchScope,
+};
 use coterie_core::limits::PAGE_BYTES_MAX;
 use coterie_proto::peer;
 use coterie_replication::WatchItem;
@@ -29,7 +31,11 @@ pub enum PeerWatchFrame {
 impl PeerWatchFrame {
     /// Encodes the frame.
     pub fn encode(mut self) -> peer::WatchFrame {
-        let sequences = if let Self::Event(event) = &mut self { event.encode_sequence_fields() } else { Vec::new() };
+        let sequences = if let Self::Event(event) = &mut self {
+            event.encode_added_fields(FieldSet::Version12)
+        } else {
+            Vec::new()
+        };
         peer::WatchFrame { frame: command::encode(&self).into(), sequences: sequences.into() }
     }
 
@@ -40,7 +46,7 @@ impl PeerWatchFrame {
     pub fn decode(message: &peer::WatchFrame) -> Result<Self, command::Error> {
         let mut frame = command::decode("watch frame", &message.frame)?;
         if let Self::Event(event) = &mut frame {
-            event.decode_sequence_fields(&message.sequences)?;
+            event.decode_added_fields(FieldSet::Version12, &message.sequences)?;
         }
         Ok(frame)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_core::command::{self, Query, QueryResult, SequenceFields as _};
+use coterie_core::command::{self, AddedFields as _, FieldSet, Query, QueryResult};
 use coterie_core::rights::{Intent, query_target};
 use coterie_core::{ErrorCode, Rejection};
 use coterie_proto::peer;
@@ -84,11 +84,14 @@ fn take_refused_queries(rights: &Rights<'_>, queries: &mut Vec<Query>) -> Vec<(u
 }
 
 fn queried(answer: Result<QueryResult, Rejection>) -> peer::Queried {
-    let (result, sequences) = match answer {
-        Ok(mut answer) => {
-            (peer::queried::Result::Answer(command::encode(&answer).into()), answer.encode_sequence_fields())
+    match answer {
+        Ok(mut answer) => peer::Queried {
+            result: Some(peer::queried::Result::Answer(command::encode(&answer).into())),
+            sequences: answer.encode_added_fields(FieldSet::Version12).into(),
+            fields_13: answer.encode_added_fields(FieldSet::Version13).into(),
+        },
+        Err(rejection) => {
+            peer::Queried { result: Some(peer::queried::Result::Failure(failure(&rejection))), ..Default::default() }
         }
-        Err(rejection) => (peer::queried::Result::Failure(failure(&rejection)), Vec::new()),
-    };
-    peer::Queried { result: Some(result), sequences: sequences.into() }
+    }
 }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::MemberId;
+use super::failures::Probation;
+use crate::ids::{MemberId, Token};
 
 /// A group member that takes shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,8 +20,14 @@ pub(in crate::machine) struct Taker {
     /// The shards that it is not asked to release. Their number is its *load*.
     #[serde(skip)]
     pub(super) kept: BTreeSet<u32>,
+    /// The same shards, in the order of their grants.
+    #[serde(skip)]
+    pub(super) grants: BTreeSet<(Token, u32)>,
     #[serde(skip)]
     pub(super) releasing: BTreeSet<u32>,
+    /// A snapshot stores it as a separate part.
+    #[serde(skip)]
+    pub(in crate::machine) probation: Option<Probation>,
 }
 
 impl Taker {
@@ -28,8 +35,35 @@ impl Taker {
         self.kept.union(&self.releasing).copied()
     }
 
+    pub(super) fn keep(&mut self, shard: u32, token: Token) {
+        self.kept.insert(shard);
+        self.grants.insert((token, shard));
+        if let Some(probation) = &mut self.probation {
+            probation.load_max = probation.load_max.max(self.kept.len());
+        }
+    }
+
+    pub(super) fn forget(&mut self, shard: u32, token: Token) {
+        self.kept.remove(&shard);
+        self.grants.remove(&(token, shard));
+        self.releasing.remove(&shard);
+    }
+
+    /// Returns the maximum that counts for balance.
+    fn limit(&self) -> usize {
+        self.probation.map_or(self.max, |probation| probation.load_max.min(self.max))
+    }
+
     fn has_room(&self) -> bool {
+        self.kept.len() + self.releasing.len() < self.limit()
+    }
+
+    fn is_below_max(&self) -> bool {
         self.kept.len() + self.releasing.len() < self.max
+    }
+
+    fn last_grant_rank(&self, id: MemberId) -> (usize, Option<Token>, Reverse<MemberId>) {
+        (self.kept.len(), self.grants.last().map(|(token, _)| *token), Reverse(id))
     }
 }
 
@@ -50,6 +84,9 @@ pub(super) struct FairShare {
 pub(super) struct Takers {
     by_id: BTreeMap<MemberId, Taker>,
     by_load: BTreeSet<LoadRank>,
+    by_load_and_last_grant: BTreeSet<(usize, Option<Token>, Reverse<MemberId>)>,
+    on_probation_below_max: BTreeSet<LoadRank>,
+    probations_by_due_time: BTreeSet<(u64, MemberId)>,
     with_room: BTreeSet<LoadRank>,
     settled_with_room: BTreeSet<LoadRank>,
     new_by_age: BTreeSet<(u64, MemberId)>,
@@ -71,13 +108,18 @@ impl Takers {
     pub(super) fn insert(&mut self, id: MemberId, taker: Taker) {
         let rank = (taker.kept.len(), Reverse(id));
         self.by_load.insert(rank);
+        self.by_load_and_last_grant.insert(taker.last_grant_rank(id));
         self.with_room.extend(taker.has_room().then_some(rank));
         match taker.new_since_ms {
             Some(since_ms) => _ = self.new_by_age.insert((since_ms, id)),
             None => self.settled_with_room.extend(taker.has_room().then_some(rank)),
         }
+        if let Some(probation) = taker.probation {
+            self.on_probation_below_max.extend(taker.is_below_max().then_some(rank));
+            self.probations_by_due_time.insert((probation.penalty.due_ms, id));
+        }
 
-        *self.maxima.entry(taker.max).or_default() += 1;
+        *self.maxima.entry(taker.limit()).or_default() += 1;
         self.releasing += taker.releasing.len();
         self.by_id.insert(id, taker);
     }
@@ -86,14 +128,19 @@ impl Takers {
         let taker = self.by_id.remove(&id)?;
         let rank = (taker.kept.len(), Reverse(id));
         self.by_load.remove(&rank);
+        self.by_load_and_last_grant.remove(&taker.last_grant_rank(id));
         self.with_room.remove(&rank);
         match taker.new_since_ms {
             Some(since_ms) => self.new_by_age.remove(&(since_ms, id)),
             None => self.settled_with_room.remove(&rank),
         };
+        if let Some(probation) = taker.probation {
+            self.on_probation_below_max.remove(&rank);
+            self.probations_by_due_time.remove(&(probation.penalty.due_ms, id));
+        }
 
-        if let Some(count @ 2..) = self.maxima.remove(&taker.max) {
-            self.maxima.insert(taker.max, count - 1);
+        if let Some(count @ 2..) = self.maxima.remove(&taker.limit()) {
+            self.maxima.insert(taker.limit(), count - 1);
         }
         self.releasing -= taker.releasing.len();
         Some(taker)
@@ -114,6 +161,22 @@ impl Takers {
 
     pub(super) fn most_loaded(&self) -> Option<MemberId> {
         self.by_load.last().map(|(_, id)| id.0)
+    }
+
+    /// Like [`Takers::most_loaded`]. On a tie, returns the taker that has gained a shard last.
+    pub(super) fn most_loaded_lately(&self) -> Option<MemberId> {
+        self.by_load_and_last_grant.last().map(|(.., id)| id.0)
+    }
+
+    /// Returns the next probation that is due, and when.
+    pub(super) fn next_probation(&self) -> Option<(u64, MemberId)> {
+        self.probations_by_due_time.first().copied()
+    }
+
+    /// Returns the least loaded taker on probation that is not avoided, or else the first avoided one.
+    pub(super) fn last_resort(&self, avoided: &[MemberId]) -> Option<MemberId> {
+        let other = self.on_probation_below_max.iter().map(|(_, id)| id.0).find(|id| !avoided.contains(id));
+        other.or_else(|| avoided.iter().copied().find(|id| self.by_id.get(id).is_some_and(Taker::is_below_max)))
     }
 
     /// Returns the least loaded taker that has room.
@@ -156,7 +219,7 @@ impl Takers {
             return 0;
         }
 
-        let settled = || self.settled_with_room.iter().map(|(load, id)| (*load, self.by_id[&id.0].max));
+        let settled = || self.settled_with_room.iter().map(|(load, id)| (*load, self.by_id[&id.0].limit()));
         let below_share = settled().take_while(|(load, _)| *load < share);
         let up_to_share: usize = below_share.map(|(load, max)| max.min(share) - load).sum();
 

@@ -41,7 +41,9 @@ fn measure_group(group: &Group, total: &mut Footprint) {
         total.add(Overhead::COLLECTION, 2, 0);
         total.add(Overhead::SHARD, shards.shards().len(), 0);
         total.add(Overhead::RECORD, group.members.len(), 0);
+        shards.failures().for_each(|it| total.add(Overhead::RECORD, 1, it.error.len() + it.sidecar.as_str().len()));
     }
+    group.suspensions.values().for_each(|suspension| total.add(Overhead::ENTRY, 1, suspension.reason.len()));
     for view in group.members.values().map(|member| &member.view) {
         total.add(Overhead::COLLECTION, 1, view.sidecar.as_str().len() + view.zone.len());
         view.metadata.iter().for_each(|(key, value)| total.add(Overhead::ENTRY, 1, key.len() + value.len()));

@@ -96,10 +96,22 @@ impl Machine {
                 validate::label("reason", reason)?;
                 group.evict_after_shards(context, *member, reason)
             }),
+            GroupOp::Suspend { member, reason, working_term } => {
+                let group = self.existing_group(name)?;
+                let evicted = group.suspend(context, *member, reason, *working_term)?;
+                let election = group.view_of(None, context.revision);
+                self.forget_member(name, evicted);
+                Ok(Reply::Group(Box::new(election)))
+            }
+            GroupOp::Resume(member) => self.existing_group(name)?.resume(context, *member).map(|()| Reply::Done),
             GroupOp::SetCandidate { member, candidate } => {
                 self.with_group(context, name, |group, context| group.set_candidate(context, *member, *candidate))
             }
         }
+    }
+
+    fn existing_group(&mut self, name: &GroupName) -> Result<&mut Group, Rejection> {
+        self.groups.get_mut(name).map(Arc::make_mut).ok_or_else(|| unknown(name))
     }
 
     /// Acts like [`Machine::with_group`], for a change that may remove a member and returns it.
@@ -135,8 +147,12 @@ impl Machine {
                 let evicted = group.release_shards(context, *member, shards)?;
                 self.forget_member(name, evicted);
             }
+            (ShardOp::GiveUp { member, shards }, Some(group)) => {
+                let evicted = group.give_up_shards(context, *member, shards)?;
+                self.forget_member(name, evicted);
+            }
             (ShardOp::Rebalance, Some(group)) => group.reassign(context, |_| ()),
-            (ShardOp::Release { .. } | ShardOp::Rebalance, None) => {}
+            (ShardOp::Release { .. } | ShardOp::GiveUp { .. } | ShardOp::Rebalance, None) => {}
         }
         Ok(Reply::Done)
     }
@@ -148,7 +164,7 @@ impl Machine {
         name: &GroupName,
         change: impl FnOnce(&mut Group, &mut ApplyContext) -> Result<(), Rejection>,
     ) -> Outcome {
-        let group = Arc::make_mut(self.groups.get_mut(name).ok_or_else(|| unknown(name))?);
+        let group = self.existing_group(name)?;
         change(group, context)?;
         Ok(Reply::Group(Box::new(group.view(context.revision))))
     }
@@ -218,7 +234,7 @@ impl Machine {
     }
 
     fn leave(&mut self, context: &mut ApplyContext, name: &GroupName, id: MemberId) -> Outcome {
-        let group = Arc::make_mut(self.groups.get_mut(name).ok_or_else(|| unknown(name))?);
+        let group = self.existing_group(name)?;
         let session = group.member(id)?.view.session;
         group.remove(context, &BTreeSet::from([id]), &LeaveReason::Left);
         self.sessions.detach(session, SessionResource::Member(name.clone(), id));

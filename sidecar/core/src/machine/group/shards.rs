@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{Group, RemovedMember};
 use crate::code::{Rejection, limit_reached};
 use crate::command::{
-    EventKind, MemberView, Outcome, Refusal, Reply, ShardEvent, ShardOp, ShardRelease, ShardSelection, ShardView,
-    ShardsView, shard_of,
+    EventKind, FailedShard, MemberView, Outcome, Refusal, Reply, ShardEvent, ShardOp, ShardRelease, ShardSelection,
+    ShardView, ShardsView, shard_of,
 };
 use crate::ids::{MemberId, Revision, Token};
 use crate::limits::{REBALANCE_DELAY_MS_DEFAULT, SHARDS_OF_PARTITION_MAX};
@@ -60,6 +60,29 @@ impl Group {
         released: &[(u32, Token)],
     ) -> Result<Option<RemovedMember>, Rejection> {
         self.reassign(context, |shards| released.iter().for_each(|shard| shards.release(member, *shard)));
+        self.continue_eviction(context, member)
+    }
+
+    /// Like [`Group::release_shards`], for shards whose work keeps failing.
+    pub(super) fn give_up_shards(
+        &mut self,
+        context: &mut ApplyContext,
+        member: MemberId,
+        failed: &[FailedShard],
+    ) -> Result<Option<RemovedMember>, Rejection> {
+        failed.iter().try_for_each(|shard| validate::label("error", &shard.error))?;
+        let Some(owner) = self.members.get(&member).map(|owner| owner.view.clone()) else { return Ok(None) };
+
+        let failed_ms = context.proposed_ms;
+        self.reassign(context, |shards| failed.iter().for_each(|shard| shards.give_up(&owner, shard, failed_ms)));
+        self.continue_eviction(context, member)
+    }
+
+    fn continue_eviction(
+        &mut self,
+        context: &mut ApplyContext,
+        member: MemberId,
+    ) -> Result<Option<RemovedMember>, Rejection> {
         match self.shards.as_ref().and_then(|shards| shards.due_eviction(member)) {
             Some(reason) => self.evict(context, member, &reason),
             None => Ok(None),
@@ -97,7 +120,7 @@ impl Group {
         let Some(shards) = &mut self.shards else { return };
         let former_delay_ms = shards.rebalance_delay_ms;
         let release = ShardRelease { timeout_ms: self.config.release_timeout_ms };
-        let mut reassignment = shards.begin(lock::token(self.terms_from, context.revision), context.time_ms, release);
+        let mut reassignment = shards.begin(lock::token(self.terms_from, context.revision), context, release);
         change(&mut reassignment);
         let changes = reassignment.finish();
 
@@ -121,6 +144,9 @@ impl Group {
                 (*count, *max) == (shards.count(), Some(0)) && shards.accepts_shards(*member)
             }
             ShardOp::Release { member, shards: released } => released.iter().any(|shard| shards.owns(*member, *shard)),
+            ShardOp::GiveUp { member, shards: failed } => {
+                failed.iter().any(|it| shards.owns(*member, (it.shard, it.token)))
+            }
             ShardOp::Rebalance => false,
         })
     }
@@ -129,7 +155,8 @@ impl Group {
     pub(in crate::machine) fn shards_view(&self, selection: &ShardSelection, revision: Revision) -> ShardsView {
         let Some(all) = &self.shards else {
             let rebalance_delay_ms = REBALANCE_DELAY_MS_DEFAULT;
-            return ShardsView { count: 0, rebalance_delay_ms, shards: Vec::new(), members: Vec::new(), revision };
+            let (shards, members, failures) = Default::default();
+            return ShardsView { count: 0, rebalance_delay_ms, shards, members, revision, failures };
         };
 
         let count = all.count();
@@ -142,7 +169,8 @@ impl Group {
         if matches!(selection, ShardSelection::Route(_)) {
             members.iter_mut().for_each(|member| member.metadata.clear());
         }
-        ShardsView { count, rebalance_delay_ms: all.rebalance_delay_ms, shards, members, revision }
+        let failures = shards.iter().filter_map(|view| all.failure(view.shard)).cloned().collect();
+        ShardsView { count, rebalance_delay_ms: all.rebalance_delay_ms, shards, members, revision, failures }
     }
 
     fn owners<'a>(&self, shards: impl Iterator<Item = &'a ShardView>) -> Vec<MemberView> {

@@ -48,6 +48,7 @@ impl Machine {
             return self.change_map(context, name, op, Some(fence));
         }
         self.maps.check_fence(name, fence)?;
+        self.maps.create_for_fence(context, name)?;
         let outcome = self.change_map_keeping_fences(context, name, op);
         self.maps.record_fence(name, fence);
         outcome
@@ -61,6 +62,7 @@ impl Machine {
     ) -> Outcome {
         match op {
             MapOp::Drop => self.maps.clear(context, name),
+            MapOp::RecordFence => Ok(Reply::Done),
             MapOp::Put { .. } | MapOp::Delete { .. } | MapOp::Transact(_) => self.change_map(context, name, op, None),
         }
     }
@@ -75,7 +77,7 @@ impl Machine {
         match op {
             MapOp::Put { key, .. } => refuse(key),
             MapOp::Transact(transaction) => transaction.changes.iter().find_map(|(key, _)| refuse(key)),
-            MapOp::Delete { .. } | MapOp::Drop => None,
+            MapOp::Delete { .. } | MapOp::Drop | MapOp::RecordFence => None,
         }
     }
 
@@ -107,6 +109,7 @@ impl Machine {
             MapOp::Put { key, value, condition } => self.maps.put(context, name, (key, value), *condition, task),
             MapOp::Delete { key, condition } => self.maps.delete(context, name, key, *condition),
             MapOp::Drop => self.maps.drop(context, name),
+            MapOp::RecordFence => Ok(Reply::Done),
             MapOp::Transact(transaction) => {
                 if transaction.needs_session() {
                     self.sessions.get(transaction.session.unwrap_or_default())?;
@@ -127,7 +130,7 @@ impl Machine {
 /// Returns the refusal of a write with a task's fence, if the write deletes anything.
 fn refuse_deletion(op: &MapOp) -> Option<Refusal> {
     let key = match op {
-        MapOp::Put { .. } => return None,
+        MapOp::Put { .. } | MapOp::RecordFence => return None,
         MapOp::Drop => None,
         MapOp::Delete { key, condition: _ } => Some(key),
         MapOp::Transact(transaction) => {

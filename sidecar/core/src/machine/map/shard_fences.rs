@@ -42,6 +42,7 @@ impl Machine {
             None => self.maps.check_fence(name, &Fence { source: source.clone(), token: u64::MAX })?,
         }
 
+        self.maps.create_for_fence(context, name)?;
         let outcome = self.change_map_keeping_fences(context, name, op);
         self.maps.record_shard_fence(name, source, shard, token);
         outcome

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::{Consumer, ConsumerLosses, ConsumerMode, Queue, Task, TaskState, addressed, after, unknown};
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{
-    Addressee, AwaitMode, DeadLetterSelection, DueTime, Event, EventKind, Outcome, QueueEvent, QueueOp, Refusal, Reply,
-    Settlement, Submission, TaskTimes,
+    Addressee, AwaitMode, DeadLetterSelection, DueTime, Event, EventKind, Outcome, QueueEvent, QueueOp, QueueSettings,
+    Refusal, Reply, Settlement, Submission, TaskTimes,
 };
 use crate::ids::{ConsumerId, EventId, GroupName, MemberId, MemberName, QueueId, Revision, SessionId, TaskId};
 use crate::limits::{CONSUMERS_MAX, CREDIT_MAX, DEAD_LETTERS_PER_COMMAND_MAX, QUEUES_MAX};
@@ -40,9 +40,10 @@ impl Machine {
         id: &QueueId,
         submission: &Submission,
         due: DueTime,
+        sequence: Option<&Arc<str>>,
     ) -> Outcome {
         let before = self.queues.usage(id);
-        let outcome = self.submit(context, id, submission, Some(due), None);
+        let outcome = self.submit(context, id, submission, Some(due), sequence);
         self.queues.update_usage(before, self.queues.usage(id));
         outcome
     }
@@ -113,7 +114,8 @@ impl Machine {
                 }
             }
             QueueOp::Redrive(which) => Ok(Reply::Count(self.redrive(context, id, which))),
-            QueueOp::Purge(which) => Ok(Reply::Count(self.purge(id, which))),
+            QueueOp::Purge(which) => Ok(Reply::Count(self.purge(context, id, which))),
+            QueueOp::Configure(settings) => self.configure_queue(context, id, *settings),
             QueueOp::Extend { task, attempt, hold_ms } => {
                 validate::times(&TaskTimes { hold_ms: *hold_ms, ..TaskTimes::default() })?;
                 let queue = self.queue(id).ok_or_else(|| unknown(*task, *attempt))?;
@@ -155,11 +157,12 @@ impl Machine {
         Ok(Arc::make_mut(self.queues.by_id.get_or_insert_with(id, new)))
     }
 
-    /// Evicts the longest-idle queue that has no tasks and no consumers. Its results go with it, so queues with unread
+    /// Evicts the longest-idle queue that has no tasks, consumers and settings. Its results go with it, so queues with unread
     /// results come last.
     fn drop_unused_queue(&mut self, context: &mut ApplyContext) -> Result<(), Rejection> {
         let unused = self.queues.by_id.iter().filter(|(_, queue)| queue.tasks.is_empty() && queue.consumers.is_empty());
-        let unused = unused.filter(|(_, queue)| queue.results.may_be_dropped(context.time_ms));
+        let unused =
+            unused.filter(|(_, queue)| queue.settings.is_default() && queue.results.may_be_dropped(context.time_ms));
         let oldest =
             unused.min_by_key(|(_, queue)| (queue.results.has_unread(), queue.last_event)).map(|(id, _)| id.clone());
         let oldest = oldest.ok_or_else(|| {
@@ -366,7 +369,9 @@ impl Machine {
             task.expires_ms = after(context.time_ms, task.times.retention_ms);
             task.requeued_by = None;
             task.losses = ConsumerLosses::default();
-            queue.sequences.enter(context, *task_id);
+            if !queue.sequences.end_halt_at(*task_id) {
+                queue.sequences.enter(context, *task_id);
+            }
             queue.set_state(*task_id, TaskState::Ready);
             queue.results.remove(*task_id);
         }
@@ -374,13 +379,32 @@ impl Machine {
         selected.len() as u64
     }
 
-    fn purge(&mut self, id: &QueueId, which: &DeadLetterSelection) -> u64 {
+    fn purge(&mut self, context: &mut ApplyContext, id: &QueueId, which: &DeadLetterSelection) -> u64 {
         let Some(queue) = self.queue(id) else { return 0 };
         let selected = queue.selected(which, |_| true);
+        let mut was_halted = false;
         for task_id in &selected {
+            was_halted |= queue.pass_dead_letter(context, *task_id);
             queue.discard(*task_id);
         }
+
+        if was_halted {
+            queue.deliver_ready(context, id);
+        }
         selected.len() as u64
+    }
+
+    fn configure_queue(&mut self, context: &mut ApplyContext, id: &QueueId, settings: QueueSettings) -> Outcome {
+        let queue = self.queue_or_new(context, id)?;
+        queue.settings = settings;
+
+        if !settings.halts_on_dead_letter {
+            for task_id in queue.sequences.halting().collect::<Vec<_>>() {
+                queue.pass_dead_letter(context, task_id);
+            }
+            queue.deliver_ready(context, id);
+        }
+        Ok(Reply::Done)
     }
 
     /// Deletes the queues of a group, and their schedules.
@@ -397,9 +421,17 @@ impl Machine {
 }
 
 impl Queue {
-    /// Returns whether the queue has no task, result or consumer.
+    /// Returns whether the queue has no task, result, consumer or setting.
     pub(in crate::machine) fn is_unused(&self) -> bool {
-        self.tasks.is_empty() && self.consumers.is_empty() && self.results.iter().next().is_none()
+        self.tasks.is_empty()
+            && self.consumers.is_empty()
+            && self.results.iter().next().is_none()
+            && self.settings.is_default()
+    }
+
+    /// Returns whether a task waits or is held.
+    pub(in crate::machine) fn is_unfinished(&self, task: TaskId) -> bool {
+        self.tasks.contains_key(&task) && !self.dead.contains_key(&task)
     }
 
     /// Returns the selected dead letters that pass the filter, up to the limit of one command.

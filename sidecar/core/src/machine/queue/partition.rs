@@ -51,6 +51,8 @@ impl Queue {
             ready: count(self.ready.len()),
             delayed: count(self.delayed),
             blocked: count(self.blocked),
+            halted_sequences: count(self.sequences.halted_count()),
+            settings: self.settings,
             held: count(self.tasks.len() - self.ready.len() - self.dead.len() - self.delayed - self.blocked),
             dead: count(self.dead.len()),
             consumers: count(self.consumers.len()),
@@ -172,6 +174,7 @@ impl Queues {
             | QueueOp::ConsumeWithDetails { .. }
             | QueueOp::Working { .. }
             | QueueOp::Credit { .. }
+            | QueueOp::Configure(_)
             | QueueOp::Redrive(_)
             | QueueOp::Extend { .. } => false,
         })
@@ -219,7 +222,16 @@ impl Queues {
                 return None;
             };
             let (value, reason, sequence) = (value.clone(), reason.clone(), queue.sequences.view(*task_id));
-            Some(DeadLetter { task: *task_id, value, attempts: *attempts, reason, member: *member, sequence })
+            let halts_sequence = queue.sequences.is_halted_at(*task_id);
+            Some(DeadLetter {
+                task: *task_id,
+                value,
+                attempts: *attempts,
+                reason,
+                member: *member,
+                sequence,
+                halts_sequence,
+            })
         });
         let (letters, more) = page(letters, limit, |letter| letter.value.len() + letter.reason.len());
         DeadLetterPage { letters, more }

@@ -6,6 +6,8 @@
 //! A blocked task has the state and the timers of any other, but is missing from the index of ready tasks. The first task
 //! stays first through delays and retries. A sequence has no state beside that of its tasks.
 //!
+//! In a queue that halts on dead letters, a dead letter keeps its place until it is purged. A redrive leaves it there.
+//!
 //! The token of a delivery is built from its revision, like a lock's. A command delivers only after it has ended tasks, so
 //! it delivers at most one of each sequence, and the tokens of a sequence never repeat.
 
@@ -38,8 +40,12 @@ pub(in crate::machine) struct SequencePosition {
 pub(in crate::machine) struct Sequences {
     /// With dead letters, which a redrive returns to their sequences.
     by_task: ChunkedMap<TaskId, SequencePosition>,
-    /// The tasks of each sequence in order, without dead letters.
+    /// The tasks of each sequence in order. Of the dead letters, it has those in `halting`.
     order: ChunkedMap<(Arc<str>, Revision, TaskId), ()>,
+    /// The dead letters that keep their places.
+    halting: ChunkedMap<TaskId, ()>,
+    /// Their number in each sequence.
+    halted: ChunkedMap<Arc<str>, usize>,
 }
 
 impl Sequences {
@@ -80,7 +86,35 @@ impl Sequences {
         self.order.insert((name, context.revision, task), ());
     }
 
-    fn first(&self, name: &Arc<str>) -> Option<TaskId> {
+    pub(in crate::machine) fn halting(&self) -> impl Iterator<Item = TaskId> {
+        self.halting.keys().copied()
+    }
+
+    pub(super) fn is_halted_at(&self, task: TaskId) -> bool {
+        self.halting.contains_key(&task)
+    }
+
+    pub(super) fn halted_count(&self) -> usize {
+        self.halted.len()
+    }
+
+    /// Keeps a new dead letter in its sequence, if it has one.
+    pub(super) fn halt_at(&mut self, task: TaskId) {
+        let Some(position) = self.by_task.get(&task) else { return };
+        self.halting.insert(task, ());
+        *self.halted.get_or_insert_with(&position.name, || 0) += 1;
+    }
+
+    /// Returns whether the task was a dead letter that has kept its place.
+    pub(super) fn end_halt_at(&mut self, task: TaskId) -> bool {
+        let Some(position) = self.halting.remove(&task).and_then(|()| self.by_task.get(&task)) else { return false };
+        if let Some(count @ 2..) = self.halted.remove(&position.name) {
+            self.halted.insert(position.name.clone(), count - 1);
+        }
+        true
+    }
+
+    pub(in crate::machine) fn first(&self, name: &Arc<str>) -> Option<TaskId> {
         let ((of, _, task), ()) = self.order.iter_from(&(name.clone(), Revision(0), TaskId(0))).next()?;
         (of == name).then_some(*task)
     }
@@ -124,5 +158,21 @@ impl Queue {
         self.sequences.by_task.push(id, position).then_some(())?;
         self.index_task(id);
         Some(())
+    }
+
+    /// Restores a dead letter's place. Returns `None` if it is no dead letter of a sequence, or is repeated.
+    pub(in crate::machine) fn restore_halt(&mut self, id: TaskId) -> Option<()> {
+        let position = self.sequences.by_task.get(&id).filter(|_| self.dead.contains_key(&id))?;
+        let is_new = self.sequences.order.insert((position.name.clone(), position.entered, id), ()).is_none();
+        is_new.then(|| self.sequences.halt_at(id))
+    }
+
+    /// Lets a sequence continue behind a dead letter. Returns whether it was halted there.
+    pub(super) fn pass_dead_letter(&mut self, context: &ApplyContext, task: TaskId) -> bool {
+        let was_halted = self.sequences.end_halt_at(task);
+        if was_halted {
+            self.leave_sequence(context, task);
+        }
+        was_halted
     }
 }

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{DueTime, Entry, FenceSource, Lifetime, Schedule, Share, TaskResult};
+use crate::command::{DueTime, Entry, FenceSource, Lifetime, QueueSettings, Schedule, Share, TaskResult};
 use crate::ids::{
     ConsumerId, GroupName, LockName, MapName, MemberId, MemberName, PartitionGroupName, QueueId, Revision, SessionId,
     TaskId, Term,
 };
 use crate::machine::Role;
-use crate::machine::assignment::{Assignment, Taker};
+use crate::machine::assignment::{Assignment, FailingShard, Probation, Taker};
 use crate::machine::dedup::{Client, StoredOutcome};
-use crate::machine::group::{Group, Member};
+use crate::machine::group::{Group, Member, Suspension};
 use crate::machine::lock::LockRequest;
 use crate::machine::map::{Map, ShardTokens};
 use crate::machine::queue::{Broadcast, ConsumerLosses, ConsumerMode, Deliveries, Queue, SequencePosition, Task};
@@ -92,6 +92,15 @@ pub(super) enum Part<'a> {
     ShardFences(Cow<'a, FenceSource>, Cow<'a, ShardTokens>),
     /// Follows the tasks of its queue. Machine version 12.
     Sequence(TaskId, Cow<'a, SequencePosition>),
+    /// This part and all later ones are of machine version 13.
+    Suspension(MemberId, Cow<'a, Suspension>),
+    Probation(MemberId, Probation),
+    FailingShard(Cow<'a, FailingShard>),
+    QueueSettings(QueueSettings),
+    /// Follows the sequences of its queue.
+    HaltingDeadLetter(TaskId),
+    /// In place of `Schedule`, for one that forbids overlap.
+    ExclusiveSchedule(Cow<'a, ScheduleId>, Box<Cow<'a, Schedule>>),
 }
 
 /// The scalar state of the machine.

@@ -14,14 +14,14 @@
 //! |---|---|
 //! | head | |
 //! | sessions | |
-//! | groups | members, shards and their takers |
+//! | groups | members, shards and their takers, probations, failing shards, suspensions |
 //! | clients | results |
 //! | the registry's members, partition groups, primitives, default partition group and unfinished restore | |
 //! | its tenancies, held defaults and identities of client sidecars | |
 //! | maps | entries, tokens of shards |
 //! | locks | requests |
 //! | lock reservations | |
-//! | task queues | broadcast tasks, tasks, results, keys, consumer losses, deliveries, due times, sequences |
+//! | task queues | broadcast tasks, tasks, results, keys, consumer losses, deliveries, due times, sequences, settings, halts |
 //! | schedules | |
 //! | the recent terms of groups | |
 //! | end: the number of parts | |
@@ -167,9 +167,13 @@ impl MachineImage {
             let members = group.members.values().map(|member| Part::Member(Ref(member)));
             let shards = group.shards.iter().flat_map(|shards| {
                 let takers = shards.takers().iter().map(|(id, taker)| Part::ShardTaker(*id, Ref(taker)));
-                std::iter::once(Part::Shards(Box::new(Ref(shards)))).chain(takers)
+                let probations =
+                    shards.takers().iter().filter_map(|(id, taker)| Some(Part::Probation(*id, taker.probation?)));
+                let failing = shards.failing().map(|failing| Part::FailingShard(Ref(failing)));
+                std::iter::once(Part::Shards(Box::new(Ref(shards)))).chain(takers).chain(probations).chain(failing)
             });
-            std::iter::once(Part::Group(Ref(group))).chain(members).chain(shards)
+            let suspensions = group.suspensions.iter().map(|(id, suspension)| Part::Suspension(*id, Ref(suspension)));
+            std::iter::once(Part::Group(Ref(group))).chain(members).chain(shards).chain(suspensions)
         });
         let clients = self.clients.iter().flat_map(|(id, client)| {
             let results = client.results().map(|(request, stored)| Part::Result(*request, Ref(stored)));
@@ -218,13 +222,18 @@ impl MachineImage {
             let modes = queue.modes().map(|(id, mode)| Part::ConsumerMode(id, mode));
             let last_errors = queue.last_errors.iter().map(|(id, error)| Part::LastError(*id, Ref(error)));
             let sequences = queue.sequences.iter().map(|(id, position)| Part::Sequence(*id, Ref(position)));
+            let settings = (!queue.settings.is_default()).then_some(Part::QueueSettings(queue.settings));
+            let sequences = sequences.chain(settings).chain(queue.sequences.halting().map(Part::HaltingDeadLetter));
             let keys = queue.keys.iter().map(|(id, key)| Part::Key(id, Ref(key)));
             let broadcasts = queue.broadcasts.iter().map(|(id, whole)| Part::Broadcast(*id, Ref(whole)));
             let queue = std::iter::once(Part::Queue(Ref(id), Box::new(Ref(queue))));
             let queue = queue.chain(broadcasts).chain(tasks).chain(settled).chain(keys).chain(losses);
             queue.chain(deliveries).chain(due_times).chain(modes).chain(last_errors).chain(sequences)
         });
-        let schedules = self.schedules.iter().map(|(id, schedule)| Part::Schedule(Ref(id), Box::new(Ref(schedule))));
+        let schedules = self.schedules.iter().map(|(id, schedule)| {
+            let part = if schedule.spec.forbids_overlap { Part::ExclusiveSchedule } else { Part::Schedule };
+            part(Ref(id), Box::new(Ref(schedule)))
+        });
         let histories = self.term_histories.iter().map(|(group, history)| Part::TermHistory(Ref(group), Ref(history)));
         let primitives = maps.chain(locks).chain(queues).chain(schedules).chain(histories);
         head.chain(sessions).chain(groups).chain(clients).chain(registry).chain(primitives)

@@ -121,6 +121,16 @@ impl Restorer {
             (Part::ShardTaker(id, taker), OpenRecord::Group(group)) => {
                 group.members.get(&id).and(group.shards.as_mut())?.restore_taker(id, taker.into_owned())
             }
+            (Part::Probation(id, probation), OpenRecord::Group(group)) => {
+                group.shards.as_mut()?.restore_probation(id, probation)
+            }
+            (Part::FailingShard(failing), OpenRecord::Group(group)) => {
+                group.shards.as_mut()?.restore_failing(failing.into_owned())
+            }
+            (Part::Suspension(id, suspension), OpenRecord::Group(group)) => {
+                group.members.get(&id).filter(|member| !member.view.candidate)?;
+                group.suspensions.insert(id, suspension.into_owned()).is_none().then_some(())
+            }
             (Part::ShardFences(group, tokens), OpenRecord::Map(_, map)) => {
                 map.restore_shard_fences(group.into_owned(), tokens.into_owned())
             }
@@ -168,6 +178,10 @@ impl Restorer {
             (Part::Sequence(id, position), OpenRecord::Queue(_, queue)) => {
                 queue.restore_position(id, position.into_owned())
             }
+            (Part::QueueSettings(settings), OpenRecord::Queue(_, queue)) => {
+                std::mem::replace(&mut queue.settings, settings).is_default().then_some(())
+            }
+            (Part::HaltingDeadLetter(id), OpenRecord::Queue(_, queue)) => queue.restore_halt(id),
             (Part::Key(id, key), OpenRecord::Queue(_, queue)) => queue.keys.restore(id, key.into_owned()),
             (part, open) => {
                 finish_record(std::mem::take(open), machine)?;
@@ -223,6 +237,10 @@ impl Restorer {
                 self.open = OpenRecord::Queue(id, Box::new(queue));
             }
             Part::Schedule(id, schedule) => schedules.restore(id.into_owned(), (*schedule).into_owned())?,
+            Part::ExclusiveSchedule(id, mut schedule) => {
+                schedule.to_mut().spec.forbids_overlap = true;
+                schedules.restore(id.into_owned(), (*schedule).into_owned())?;
+            }
             Part::TermHistory(group, history) => term_histories.restore(group.into_owned(), history.into_owned())?,
             Part::End(parts) if parts == self.parts => self.ended = true,
             // An end with a wrong count, or a child part that does not follow its record.
@@ -231,6 +249,11 @@ impl Restorer {
             | Part::Member(_)
             | Part::Shards(_)
             | Part::ShardTaker(..)
+            | Part::Probation(..)
+            | Part::FailingShard(_)
+            | Part::Suspension(..)
+            | Part::QueueSettings(_)
+            | Part::HaltingDeadLetter(_)
             | Part::ShardFences(..)
             | Part::Result(..)
             | Part::Entry(..)

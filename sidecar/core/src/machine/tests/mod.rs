@@ -41,6 +41,7 @@ mod shards;
 mod shares;
 mod snapshots;
 mod starts;
+mod suspensions;
 mod tenancy;
 mod term_history;
 mod transactions;

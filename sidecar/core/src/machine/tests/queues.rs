@@ -69,9 +69,11 @@ impl Partition {
         let applied = self.send(command);
         applied.outcome.unwrap();
         let delivered = |event: Event| match event.kind {
-            EventKind::Queue(QueueEvent::Delivered(delivery) | QueueEvent::DeliveredWithDetails(delivery, _)) => {
-                Some(delivery)
-            }
+            EventKind::Queue(
+                QueueEvent::Delivered(delivery)
+                | QueueEvent::DeliveredOnSchedule(delivery, _)
+                | QueueEvent::DeliveredWithDetails(delivery, _),
+            ) => Some(delivery),
             _ => None,
         };
         applied.events.into_iter().filter_map(delivered).collect()

@@ -57,10 +57,7 @@ fn a_full_map_stops_data_and_only_a_flood_of_claims_stops_claims() {
     let fenced = |name: &str, op| Command::FencedMap { name: name.into(), fence: fence.clone(), op };
     assert!(admits(&partition, fenced("m", MapOp::Drop)));
     for op in [MapOp::Drop, MapOp::Delete { key: "k".into(), condition: Condition::Always }] {
-        let before = partition.machine.footprint().memory_bytes;
-        assert!(admits(&partition, fenced("missing", op.clone())));
-        partition.ok(fenced("missing", op));
-        assert_eq!(partition.machine.footprint().memory_bytes, before, "it stores no fence");
+        assert!(!admits(&partition, fenced("missing", op)), "it would create a map for its token");
     }
 
     partition.ok(delete("m", "k", Condition::Always));

@@ -1,17 +1,23 @@
 //! Schedules of queues, with the steps that a leader decides.
 
+use super::queues::{id as queue, settle};
 use super::*;
-use crate::command::{MissedPolicy, Recurrence, ScheduleSpec, TaskTimes};
+use crate::command::{DeadLetterSelection, MissedPolicy, QueueOp, Recurrence, ScheduleSpec, Settlement, TaskTimes};
 use crate::due_times;
 use crate::ids::TaskId;
 
-fn queue() -> QueueId {
-    QueueId { group: "g".into(), queue: "q".into() }
-}
-
 fn set(recurrence: Recurrence, missed: MissedPolicy, grace_ms: u64) -> Command {
     let (value, times) = ("report".into(), TaskTimes::default());
-    let spec = ScheduleSpec { recurrence, missed, grace_ms, value, priority: 0, attempts_max: 5, times };
+    let spec = ScheduleSpec {
+        recurrence,
+        missed,
+        grace_ms,
+        value,
+        priority: 0,
+        attempts_max: 5,
+        times,
+        forbids_overlap: false,
+    };
     Command::Schedule { queue: queue(), name: "s".into(), op: ScheduleOp::Set(Box::new(spec)) }
 }
 
@@ -63,4 +69,37 @@ fn an_outage_gets_one_task_or_none_and_a_delay_within_the_grace_gets_all() {
 fn a_cron_expression_follows_its_time_zone() {
     let cron = Recurrence::Cron { expression: "30 0 6 * * *".to_owned(), time_zone: "Asia/Kolkata".to_owned() };
     assert_eq!(due_times_of(&set(cron, MissedPolicy::None, 0), &[1_829_999, 1_830_020]), [1_830_000]);
+}
+
+#[test]
+fn a_schedule_that_forbids_overlap_skips_due_times_while_a_run_is_unfinished() {
+    let of_schedule = |op| Command::Schedule { queue: queue(), name: "s".into(), op };
+    let next_due_time = |partition: &mut Partition| {
+        partition.now_ms += 1_000;
+        partition.assert_restorable();
+        let (_, schedule) = partition.machine.schedules_due(partition.now_ms).next().unwrap();
+        let step = due_times::step(schedule, partition.now_ms).unwrap();
+        partition.deliveries(of_schedule(ScheduleOp::Advance { if_revision: schedule.revision, step })).pop()
+    };
+
+    let (mut partition, overlapping) = (Partition::newest(), set(Recurrence::Interval(1_000), MissedPolicy::One, 0));
+    partition.ok(create("g"));
+    partition.ok(overlapping.clone());
+    let session = partition.session("pod");
+    let consumer = partition.consumer(session);
+    partition.credit(consumer, 9);
+    let mut running = next_due_time(&mut partition).unwrap();
+
+    let Command::Schedule { op: ScheduleOp::Set(spec), .. } = overlapping else { panic!("it sets a schedule") };
+    partition.ok(of_schedule(ScheduleOp::SetExclusive(spec)));
+    for ending in [Settlement::Done(None), Settlement::Failed("broken".to_owned())] {
+        assert_eq!(next_due_time(&mut partition), None);
+        assert_eq!(partition.deliveries(settle(&running, ending)), [], "the skipped due time has no task");
+        running = next_due_time(&mut partition).unwrap();
+    }
+
+    let redrive = Command::Queue { id: queue(), op: QueueOp::Redrive(DeadLetterSelection::All) };
+    assert_eq!(partition.deliveries(redrive), []);
+    assert_eq!(partition.deliveries(settle(&running, Settlement::Done(None))).len(), 1);
+    assert_eq!(next_due_time(&mut partition), None);
 }

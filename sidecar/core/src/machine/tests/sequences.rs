@@ -8,8 +8,8 @@ use super::queues::{advance_time, id, queue, settle, submission};
 use super::*;
 use crate::command::listing::{ListKind, ListQuery};
 use crate::command::{
-    Addressee, DeadLetterSelection, Delivery, Fence, FenceSource, QueueOp, SequenceFields as _, Settlement, Submission,
-    TaskStatus, TaskTimes, decode, encode,
+    AddedFields as _, Addressee, DeadLetterSelection, Delivery, Fence, FenceSource, FieldSet, QueueOp, QueueSettings,
+    Settlement, Submission, TaskStatus, TaskTimes, decode, encode,
 };
 use crate::ids::{ConsumerId, TaskId};
 use crate::timeline::Timeline;
@@ -63,6 +63,54 @@ fn the_next_task_of_a_sequence_goes_behind_the_ready_tasks() {
     partition.submit(submission("plain"));
     assert_eq!(work_off(&mut partition, consumer), ["a1", "b1", "plain", "a2", "b2", "a3"]);
     assert_eq!(partition.machine.queues.all().get(&id()).unwrap().sequences, Default::default());
+}
+
+fn halt_on_dead_letter(halts_on_dead_letter: bool) -> Command {
+    queue(QueueOp::Configure(QueueSettings { halts_on_dead_letter }))
+}
+
+#[test]
+fn a_sequence_waits_at_its_dead_letter_until_that_is_redriven_or_dropped() {
+    let endings = [
+        (queue(QueueOp::Redrive(DeadLetterSelection::All)), "a1"),
+        (queue(QueueOp::Purge(DeadLetterSelection::All)), "a2"),
+        (halt_on_dead_letter(false), "a2"),
+    ];
+    for (ending, next) in endings {
+        let (mut partition, consumer) = with_tasks(&["a1", "a2"]);
+        partition.ok(halt_on_dead_letter(true));
+        let first = partition.credit(consumer, 9).remove(0);
+        assert_eq!(partition.deliveries(settle(&first, Settlement::Failed("no database".to_owned()))), []);
+        assert_eq!(partition.deliveries(task("a3")), []);
+        assert_eq!(partition.deliveries(task("b1")).len(), 1);
+        assert_eq!((partition.status().halted_sequences, partition.status().blocked), (1, 2));
+        partition.assert_restorable();
+
+        let [delivery] = &partition.deliveries(ending)[..] else { panic!("one task is delivered") };
+        assert_eq!(delivery.value, next);
+        assert!(token(delivery) > token(&first));
+        assert_eq!(partition.status().halted_sequences, 0);
+        partition.assert_restorable();
+    }
+}
+
+#[test]
+fn tasks_that_expire_in_a_halting_queue_keep_their_order_in_any_order_of_redrives() {
+    let (mut partition, consumer) = with_tasks(&[]);
+    partition.ok(halt_on_dead_letter(true));
+    let times = TaskTimes { delay_ms: 0, retention_ms: 1_000, hold_ms: 0 };
+    let submitted =
+        ["a1", "a2", "a3"].map(|value| partition.ok(in_sequence("a", Submission { times, ..submission(value) })));
+    advance_time(&mut partition, 1_000);
+    assert_eq!((partition.status().dead, partition.status().halted_sequences), (3, 1));
+
+    for reply in submitted.into_iter().rev() {
+        let Reply::Task(task) = reply else { panic!("{reply:?} is no task") };
+        assert_eq!(partition.status().ready, 0);
+        partition.ok(queue(QueueOp::Redrive(DeadLetterSelection::One(task))));
+        partition.assert_restorable();
+    }
+    assert_eq!(work_off(&mut partition, consumer), ["a1", "a2", "a3"]);
 }
 
 #[test]
@@ -176,7 +224,7 @@ fn what_a_result_says_about_sequences_travels_beside_its_encoding() {
         Query::HeldTasks { queue: id(), consumer, after },
     ];
     for query in &queries {
-        assert!(partition.machine.query(query).unwrap().encode_sequence_fields().is_empty());
+        assert!(partition.machine.query(query).unwrap().encode_added_fields(FieldSet::Version12).is_empty());
     }
 
     for value in ["a1", "a2", "a3"] {
@@ -188,7 +236,7 @@ fn what_a_result_says_about_sequences_travels_beside_its_encoding() {
         let mut sent = partition.machine.query(query).unwrap();
         let mut received: QueryResult = decode("answer", &encode(&sent)).unwrap();
         assert_ne!(received, sent);
-        received.decode_sequence_fields(&sent.encode_sequence_fields()).unwrap();
+        received.decode_added_fields(FieldSet::Version12, &sent.encode_added_fields(FieldSet::Version12)).unwrap();
         assert_eq!(received, sent);
     }
 }

@@ -9,6 +9,8 @@ use crate::command::{Fence, FenceSource, ShardOp, ShardSelection, ShardView, Sha
 use crate::limits::{FENCES_OF_MAP_MAX, REBALANCE_DELAY_MS_DEFAULT as DELAY_MS, SHARDS_MAX, SHARDS_OF_PARTITION_MAX};
 use crate::timeline::Timeline;
 
+mod failures;
+
 const GROUP: &str = "workers";
 
 /// A group with shards, and a watcher that checks each of its events.
@@ -60,7 +62,12 @@ impl Workers {
 
             let is_released = matches!(&command, Command::Group { op: GroupOp::Shards(ShardOp::Release { shards, .. }), .. }
                 if shards.contains(&(before.shard, before.token)));
-            assert!(is_released || before.owner.is_none_or(|owner| !members.contains(&owner)), "{before:?} was taken");
+            let is_given_up = matches!(&command, Command::Group { op: GroupOp::Shards(ShardOp::GiveUp { shards, .. }), .. }
+                if shards.iter().any(|failed| (failed.shard, failed.token) == (before.shard, before.token)));
+            assert!(
+                is_released || is_given_up || before.owner.is_none_or(|owner| !members.contains(&owner)),
+                "{before:?} was taken"
+            );
             assert!(after.owner.is_none_or(|owner| members.contains(&owner) && after.token > before.token));
             self.moves += usize::from(after.owner.is_some() && before.token > Token(0));
         }
@@ -153,6 +160,29 @@ fn a_key_belongs_to_the_shard_of_its_crc_32() {
     let view = workers.read(ShardSelection::Key("123456789".to_owned()));
     assert_eq!(view.shards, [workers.watched[&(CHECK_VALUE % 1_000)]]);
     assert_eq!(Vec::from_iter(view.member(view.shards[0].owner.unwrap()).cloned()), view.members);
+}
+
+#[test]
+fn after_a_restart_only_the_shards_of_that_member_move_again() {
+    for (count, restarted, crashes) in (37..44).flat_map(|count| (0..8).map(move |it| (count, it / 2, it % 2 == 0))) {
+        let (mut workers, mut members) = Workers::balanced(count, 4);
+        let restarted = members.remove(restarted);
+        let kept: Vec<_> = members.iter().flat_map(|member| workers.owned(*member)).collect();
+
+        if crashes {
+            workers.crash(&[restarted])
+        } else {
+            workers.stop(&[restarted])
+        }
+        let new = workers.start(None);
+        workers.run_for(DELAY_MS);
+
+        assert_eq!(workers.owned(new).len(), count as usize / 4);
+        assert!(
+            kept.iter().all(|shard| workers.watched[&shard.shard] == *shard),
+            "{count} shards, without {restarted}"
+        );
+    }
 }
 
 #[test]
@@ -331,7 +361,8 @@ fn the_count_is_fixed_even_while_the_group_has_no_members() {
 
     workers.stop(&members);
     assert_eq!(workers.partition.machine.trim_due(0, 0), None);
-    let status = ShardStatus { group: GROUP.into(), count: 8, unowned: 8, releasing: 0, takers: 0 };
+    let status =
+        ShardStatus { group: GROUP.into(), count: 8, unowned: 8, releasing: 0, backing_off: 0, failing: 0, takers: 0 };
     assert_eq!(Vec::from_iter(workers.partition.machine.shard_statuses()), [status]);
 }
 
@@ -404,6 +435,26 @@ fn a_map_keeps_a_token_for_each_shard_apart_from_the_term_of_their_group() {
     partition.ok(map("checkpoints", MapOp::Drop));
     partition.ok(checkpoint(shard(GROUP, 0), 1));
     partition.assert_restorable();
+}
+
+#[test]
+fn a_map_that_does_not_exist_records_the_token_of_a_command_that_stores_nothing() {
+    let failing_put = MapOp::Put { key: "k".into(), value: "v".into(), condition: Condition::At(Revision(1)) };
+    let deletion = MapOp::Delete { key: "k".into(), condition: Condition::Always };
+    let of = |primitive| FenceSource { primitive, ..shard(GROUP, 0) };
+    for source in [shard(GROUP, 0), of((&GroupName::from(GROUP)).into()), of((&LockName::from("l")).into())] {
+        for op in [MapOp::RecordFence, MapOp::Drop, deletion.clone(), failing_put.clone()] {
+            let mut partition = Partition::newest();
+            partition.send(fenced(source.clone(), 9, op.clone()));
+            assert_eq!(partition.rejected(checkpoint(source.clone(), 8)).code, ErrorCode::StaleTerm);
+            partition.assert_restorable();
+
+            let mut earlier = Partition::new();
+            earlier.ok(Command::RaiseVersion(version::FENCED_READS - 1));
+            earlier.send(fenced(source.clone(), 9, op));
+            earlier.ok(checkpoint(source.clone(), 8));
+        }
+    }
 }
 
 #[test]

@@ -23,7 +23,10 @@ pub(super) static ROUTES: &[Route] = &[
         .json_body("ConfigureGroup", &["config", "if_config_revision", "if_term"]),
     Route::new("DELETE", "/v1/groups/{group}", "deleteGroup", "Groups.Delete", unary!(delete)),
     Route::new("POST", "/v1/groups/{group}/members", "joinGroup", "Groups.Join", custom!(join))
-        .json_body("Join", &["metadata", "zone", "ttl_ms", "candidate", "shards", "max_shards", "rebalance_delay_ms"])
+        .json_body("Join", &[
+            "metadata", "zone", "ttl_ms", "candidate", "shards", "max_shards", "rebalance_delay_ms", "confirm_timeout_ms",
+            "outlasts_drain",
+        ])
         .nonzero(&["shards"])
         .extra_parameters(&[POST_PRESENCE])
         .status(StatusCode::CREATED),

@@ -25,12 +25,14 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("GET", "/v1/maps/{map}/entries", "listEntries", "Maps.List", unary!(list_entries)),
     PUT_ENTRY,
     GET_ENTRY,
+    GET_FENCED,
     DELETE_ENTRY,
     TOUCH_ENTRY,
     ADD_TO_ENTRY,
     // Clients resolve `.` and `..` in a path, and some decode `%2F`. A query carries any key.
     PUT_ENTRY.at("/v1/maps/{map}/entry", "putEntryByQuery"),
     GET_ENTRY.at("/v1/maps/{map}/entry", "getEntryByQuery"),
+    GET_FENCED.at("/v1/maps/{map}/entry/get", "getFencedByQuery"),
     DELETE_ENTRY.at("/v1/maps/{map}/entry", "deleteEntryByQuery"),
     TOUCH_ENTRY.at("/v1/maps/{map}/entry/touch", "touchEntryByQuery"),
     ADD_TO_ENTRY.at("/v1/maps/{map}/entry/add", "addToEntryByQuery"),
@@ -54,6 +56,12 @@ const PUT_ENTRY: Route =
         .extra_parameters(FENCE);
 
 const GET_ENTRY: Route = Route::new("GET", "/v1/maps/{map}/entries/{key}", "getEntry", "Maps.Get", custom!(get_entry));
+
+const GET_FENCED: Route =
+    Route::new("POST", "/v1/maps/{map}/entries/{key}/get", "getFenced", "Maps.GetFenced", custom!(get_fenced))
+        .json_body("Nothing", &[])
+        .skip(&["fence"])
+        .extra_parameters(FENCE);
 
 const DELETE_ENTRY: Route = Route::new(
     "DELETE",
@@ -103,14 +111,23 @@ const EXPIRES: HeaderName = HeaderName::from_static("coterie-expires-ms");
 /// The response header of an entry that ends with a session.
 const EPHEMERAL: HeaderName = HeaderName::from_static("coterie-ephemeral");
 
-/// Responds with an entry's value. Over HTTP, a missing entry is an error.
 async fn get_entry(ops: Ops, request: HttpRequest) -> Result<Response, Rejection> {
     let message = request.decode()?;
     let call = RequestMetadata::from_headers(&request.headers);
-    let response = ops.with_permit(request.permit.clone()).get_entry(call, message).await;
+    Ok(entry_value(&request, ops.with_permit(request.permit.clone()).get_entry(call, message).await))
+}
+
+async fn get_fenced(ops: Ops, request: HttpRequest) -> Result<Response, Rejection> {
+    let message = v1::GetFencedRequest { fence: decode_fence(&request)?, ..request.decode()? };
+    let call = RequestMetadata::from_headers(&request.headers);
+    Ok(entry_value(&request, ops.with_permit(request.permit.clone()).get_fenced(call, message).await))
+}
+
+/// Responds with an entry's value. Over HTTP, a missing entry is an error.
+fn entry_value(request: &HttpRequest, response: Result<v1::GetEntryResponse, Rejection>) -> Response {
     let (map, key) = (request.path("map"), request.query("key").unwrap_or_else(|| request.path("key")));
     let unknown = || Rejection::new(ErrorCode::EntryUnknown, format!("map `{map}` has no entry `{key}`"));
-    Ok(match response {
+    match response {
         Ok(v1::GetEntryResponse { entry: Some(entry), expires_ms, ephemeral, .. }) => {
             let content_type = (header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
             let expires = (expires_ms != 0).then(|| [(EXPIRES, HeaderValue::from(expires_ms))]);
@@ -120,7 +137,7 @@ async fn get_entry(ops: Ops, request: HttpRequest) -> Result<Response, Rejection
         }
         Ok(_) => error::problem(&unknown()),
         Err(rejection) => error::problem(&rejection),
-    })
+    }
 }
 
 fn decode_put(request: &HttpRequest) -> Result<v1::PutRequest, Rejection> {

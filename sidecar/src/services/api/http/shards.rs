@@ -18,6 +18,11 @@ pub(super) static ROUTES: &[Route] = &[
         .upkeep()
         .json_body("ReleaseShards", &["shards"])
         .required(&["shards"]),
+    Route::new("POST", "/v1/groups/{group}/members/{member}/shards/fail", "failShard", "Groups.FailShard",
+        unary!(fail_shard))
+        .upkeep()
+        .json_body("FailShard", &["shard", "token", "error"])
+        .required(&["shard", "token"]),
     Route::new("GET", "/v1/groups/{group}/shards", "getShards", "Groups.GetShards", unary!(get_shards)),
     Route::new("GET", "/v1/groups/{group}/shards/watch", "watchShards", "Groups.WatchShards", streaming!(watch_shards))
         .nonzero(&["member"]),

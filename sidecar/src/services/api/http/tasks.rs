@@ -16,6 +16,9 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new("GET", "/v1/groups/{group}/queues", "listGroupQueues", "Tasks.ListQueues", unary!(list_queues))
         .nonzero(&["limit"]),
     Route::new("GET", "/v1/groups/{group}/queues/{queue}", "getQueue", "Tasks.Get", unary!(get_queue)),
+    Route::new("PATCH", "/v1/groups/{group}/queues/{queue}", "configureQueue", "Tasks.ConfigureQueue",
+        unary!(configure_queue))
+        .json_body("ConfigureQueue", &["halt_on_dead_letter"]),
     Route::new("POST", "/v1/groups/{group}/queues/{queue}/tasks", "submitTask", "Tasks.Submit", unary!(submit))
         .raw_body("value")
         .nonzero(&["max_attempts", "member", "sequence"])

@@ -18,8 +18,8 @@ const NOT_A_NUMBER: &str = "expected a whole number";
 pub const SIGNED_NUMBER: &str = "a whole number of 64 bits, such as 3 or -3";
 /// Numbers that may also be the word `all`, which leaves them unset.
 const MAY_BE_ALL: [&str; 2] = ["permits", "of"];
-/// The longest list that is read. No request allows half as many, and a body of `{}` items would take 50 times its size.
-const LIST_ITEMS_MAX: usize = 1_000;
+/// The longest list that is read. It exceeds what any request allows. A body of `{}` items would take 50 times its size.
+const LIST_ITEMS_MAX: usize = 2 * coterie_core::limits::SHARDS_MAX as usize;
 /// How many characters of a wrong value an error repeats.
 const QUOTED_CHARS_MAX: usize = 60;
 /// Optional fields that reject `null`. For other optional fields, and for enums, `null` means "not set".

@@ -89,6 +89,7 @@ mod tests {
                 joined_ms: 1,
                 leader: true,
                 candidate: true,
+                suspension: String::new(),
             }],
             config: Some(v1::GroupConfig { release_timeout_ms: Some(5_000), max_members: Some(10) }),
             config_revision: 3,
@@ -101,7 +102,7 @@ mod tests {
             "name": "g", "partition_group": "data", "term": "18446744073709551615", "leader": "4", "releasing": false,
             "members": [{
                 "id": "4", "metadata": {"k": "v"}, "zone": "a", "presence": "stream", "sidecar": "member-1",
-                "joined_revision": "4", "joined_ms": "1", "leader": true, "candidate": true,
+                "joined_revision": "4", "joined_ms": "1", "leader": true, "candidate": true, "suspension": "",
             }],
             "config": {"release_timeout_ms": "5000", "max_members": 10},
             "config_revision": "3", "revision": "9", "consistency": "linearizable", "stale_ms": "0",

@@ -215,6 +215,8 @@ impl<'a> Schemas<'a> {
             schema.as_object_mut().unwrap().remove("default");
             if field.is_repeated {
                 schema = json!({"type": "array", "items": schema});
+            } else if field.is_optional && field.name == "starts" {
+                schema["type"] = json!(["integer", "null"]);
             } else if field.is_optional && matches!(field.kind, Kind::Bytes) {
                 // Responses set all their other optional fields.
                 schema["type"] = json!(["string", "null"]);

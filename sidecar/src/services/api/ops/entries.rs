@@ -1,11 +1,11 @@
 //! Put, get and delete. They always run in batches, each for one partition; a unary call is a batch of one.
 
 use coterie_core::command::{Command, Condition, Entry, Lifetime, MapOp, Query, Reply};
-use coterie_core::{PrimitiveKind, Revision, validate};
+use coterie_core::{PrimitiveKind, Revision, validate, version};
 use coterie_proto::v1;
 use coterie_replication::{Read, ReadKind};
 
-use super::fences::{check_fence, map_command};
+use super::fences::{check_fence, is_recorded_by_map, map_command};
 use super::{OperationClass, Ops, Result, read_kind, unexpected_reply};
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
@@ -16,9 +16,9 @@ pub(in crate::services::api) trait EntryWrite: Send + 'static {
     type Response;
     /// The operation's label in metrics.
     const OPERATION: &'static str;
-    /// Whether the write creates its map, which must then be recorded first.
-    const CREATES_MAP: bool;
 
+    /// Returns whether the write creates its map, which must then be recorded first.
+    fn creates_map(&self) -> bool;
     /// Returns the names of the map and of its partition group.
     fn map(&self) -> (&str, &str);
     fn fence_mut(&mut self) -> &mut Option<v1::Fence>;
@@ -32,7 +32,10 @@ pub(in crate::services::api) trait EntryWrite: Send + 'static {
 impl EntryWrite for v1::PutRequest {
     type Response = v1::PutResponse;
     const OPERATION: &'static str = "put_entry";
-    const CREATES_MAP: bool = true;
+
+    fn creates_map(&self) -> bool {
+        true
+    }
 
     fn map(&self) -> (&str, &str) {
         (&self.map, &self.partition_group)
@@ -63,7 +66,10 @@ impl EntryWrite for v1::PutRequest {
 impl EntryWrite for v1::DeleteEntryRequest {
     type Response = v1::DeleteEntryResponse;
     const OPERATION: &'static str = "delete_entry";
-    const CREATES_MAP: bool = false;
+
+    fn creates_map(&self) -> bool {
+        is_recorded_by_map(self.fence.as_ref())
+    }
 
     fn map(&self) -> (&str, &str) {
         (&self.map, &self.partition_group)
@@ -103,6 +109,35 @@ impl Ops {
         .await
     }
 
+    /// Records a token, and then reads one key.
+    pub async fn get_fenced(
+        &self,
+        call: ParsedMetadata,
+        request: v1::GetFencedRequest,
+    ) -> Result<v1::GetEntryResponse> {
+        self.run("get_fenced", call, OperationClass::Ordinary, async |caller| {
+            let v1::GetFencedRequest { map, partition_group, key, mut fence } = request;
+            let (router, location) = (&self.backend().router, self.locate(PrimitiveKind::Map, &map, &partition_group)?);
+            validate::key("key", &key)?;
+            if !is_recorded_by_map(fence.as_ref()) {
+                return Err(invalid(
+                    "fence",
+                    "is missing, or is that of a task; give the fence of a leader, a lock or a shard",
+                ));
+            }
+            self.require_version("a fenced read", version::FENCED_READS)?;
+
+            self.resolve_fence(&mut fence, caller.deadline).await?;
+            let location = router.record(location, caller.deadline).await?;
+            let command = check_fence(&location, map_command(&location, fence, MapOp::RecordFence))?;
+            router.write(caller.request, &location.partition, command, caller.deadline).await?;
+
+            let query = Query::Entry { map: location.map_name(), key: key.as_str().into() };
+            entry_response(key, router.read(&location.partition, query, ReadKind::Linearizable, caller.deadline).await)
+        })
+        .await
+    }
+
     /// Puts or deletes one key, as a batch of one. Resolving the fence and the map's location may take the management
     /// group.
     pub(in crate::services::api) async fn write_entry<W: EntryWrite>(
@@ -114,8 +149,8 @@ impl Ops {
             let (router, (map, partition_group)) = (&self.backend().router, request.map());
             let location = self.locate(PrimitiveKind::Map, map, partition_group)?;
             self.resolve_fence(request.fence_mut(), caller.deadline).await?;
-            let command = request.into_command(&location)?;
-            let location = match W::CREATES_MAP {
+            let (creates_map, command) = (request.creates_map(), request.into_command(&location)?);
+            let location = match creates_map {
                 true => router.record(location, caller.deadline).await?,
                 false => router.confirm_location(location, caller.deadline).await?,
             };
@@ -133,7 +168,7 @@ impl Ops {
         location: &PrimitiveLocation,
         request: &mut W,
     ) -> Result<bool> {
-        let is_located = if W::CREATES_MAP { location.is_recorded } else { location.is_settled };
+        let is_located = if request.creates_map() { location.is_recorded } else { location.is_settled };
         Ok(is_located && self.resolve_known_fence(request.fence_mut())?)
     }
 }

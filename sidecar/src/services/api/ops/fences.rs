@@ -144,6 +144,11 @@ impl Ops {
     }
 }
 
+/// Returns whether a map records this fence itself, and so exists afterwards. An entry records that of a task.
+pub(super) fn is_recorded_by_map(fence: Option<&v1::Fence>) -> bool {
+    fence.is_some_and(|fence| fence.task == 0 && !names_sequence(fence))
+}
+
 fn names_sequence(fence: &v1::Fence) -> bool {
     !fence.queue.is_empty() || !fence.sequence.is_empty()
 }

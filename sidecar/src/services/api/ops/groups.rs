@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::{Caller, OperationClass, Ops, Result, is_unanswered, read_kind, unconfirmed_absence, unexpected_reply};
 use crate::applications::presence::state::position_of;
-use crate::applications::presence::{JoinParams, MembershipGuard, PresenceKind, SelfState, ShardClaim};
+use crate::applications::presence::{JoinParams, MemberOptions, MembershipGuard, PresenceKind, SelfState, ShardClaim};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
 use crate::routing::location::PrimitiveLocation;
@@ -121,7 +121,7 @@ impl Ops {
 
     /// Joins with a lease.
     pub async fn join(&self, call: ParsedMetadata, request: v1::JoinRequest) -> Result<v1::JoinResponse> {
-        self.run("join", call, OperationClass::NewClaim, async |caller| {
+        self.run("join", call, join_class(&request), async |caller| {
             let ttl_ms = if request.ttl_ms == 0 { SESSION_TTL_MS_DEFAULT } else { request.ttl_ms };
             validate::ttl_ms(ttl_ms)?;
             let claim = self.shard_claim_of_join(&request)?;
@@ -138,7 +138,7 @@ impl Ops {
         call: ParsedMetadata,
         request: v1::JoinRequest,
     ) -> Result<BoxStream<'static, v1::JoinStreamResponse>> {
-        self.run("join_stream", call, OperationClass::NewClaim, async |caller| {
+        self.run("join_stream", call, join_class(&request), async |caller| {
             if request.ttl_ms != 0 {
                 return Err(invalid("ttl_ms", "applies only to leases; leave it out when joining with a stream"));
             }
@@ -335,6 +335,15 @@ impl Ops {
             Err(rejection) => return Err(rejection),
         };
         let only = (request.member != 0).then_some(MemberId(request.member));
+        let unfinished_term = convert::if_term(request.unfinished_term);
+        if request.confirms {
+            let member =
+                only.ok_or_else(|| invalid("member", "is missing; give the ID of the member that confirms"))?;
+            self.backend().presences.confirm(&location.group_address(), member, unfinished_term);
+        } else if unfinished_term.is_some() {
+            return Err(invalid("unfinished_term", "applies only to a confirmation; set `confirms` too"));
+        }
+
         let own = self.backend().presences.list(&location.group_address(), only);
         let mut response = self_response(&own, self.backend().env.clock.monotonic_ms());
         if own.is_empty() && self.check_state(OperationClass::Ordinary).is_ok() {
@@ -395,14 +404,21 @@ impl Ops {
             shards: _,
             max_shards: _,
             rebalance_delay_ms: _,
+            confirm_timeout_ms,
+            outlasts_drain,
         } = request;
         let candidate = candidate.unwrap_or(true);
         let metadata = metadata.into_iter().collect();
         validate::metadata(&metadata)?;
         validate::label("zone", &zone)?;
+        validate::confirm_timeout_ms(confirm_timeout_ms)?;
+
+        let confirm_timeout_ms =
+            confirm_timeout_ms.map(|ms| if ms == 0 { self.backend().session_timeout_ms } else { ms });
+        let options = MemberOptions { confirm_timeout_ms, outlasts_drain };
         let location = self.known_group_location(&group, &partition_group)?;
         let Caller { request, minted, deadline } = caller;
-        Ok(JoinParams { location, metadata, zone, candidate, kind, is_brief, request, minted, deadline })
+        Ok(JoinParams { location, metadata, zone, candidate, kind, options, is_brief, request, minted, deadline })
     }
 
     /// Runs an operation that only locates a group and changes it.
@@ -468,6 +484,10 @@ impl Ops {
     }
 }
 
+fn join_class(request: &v1::JoinRequest) -> OperationClass {
+    if request.outlasts_drain && request.shards == 0 { OperationClass::Ordinary } else { OperationClass::NewClaim }
+}
+
 /// Returns the changed member from the reply's group.
 fn changed_member(group: v1::Group, member: u64) -> Result<v1::Member> {
     // The reply to a resent request shows the current group, which the member may have left.
@@ -507,6 +527,7 @@ mod tests {
             session: SessionState::Live,
             releasing: false,
             elected_at: EventId::default(),
+            suspension: None,
         }
     }
 

@@ -36,7 +36,7 @@ impl Ops {
 
     /// Acquires a lock with a lease.
     pub async fn acquire(mut self, call: ParsedMetadata, request: v1::AcquireRequest) -> Result<v1::AcquireResponse> {
-        let class = if request.wait_ms > 0 { OperationClass::WaitingAcquire } else { OperationClass::NewClaim };
+        let class = if request.wait_ms > 0 { OperationClass::WaitingAcquire } else { OperationClass::Ordinary };
         // A waiter gives up the permit under which its HTTP body was read.
         self.permit.take_if(|_| class == OperationClass::WaitingAcquire);
         self.run("acquire", call, class, async |caller| {

@@ -10,7 +10,7 @@ use coterie_replication::ReadKind;
 use futures_util::stream::{BoxStream, StreamExt as _};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::fences::{check_fence, map_command};
+use super::fences::{check_fence, is_recorded_by_map, map_command};
 use super::{Caller, OperationClass, Ops, Result, is_unanswered, page_limit, read_kind, unexpected_reply};
 use crate::base::limits::BACKOFF_MS_MIN;
 use crate::base::session_state::SessionState;
@@ -77,7 +77,10 @@ impl Ops {
             self.resolve_fence(&mut request.fence, caller.deadline).await?;
             let is_forgotten = request.fence.is_none();
             let router = &self.backend().router;
-            let location = router.confirm_location(location, caller.deadline).await?;
+            let location = match is_recorded_by_map(request.fence.as_ref()) {
+                true => router.record(location, caller.deadline).await?,
+                false => router.confirm_location(location, caller.deadline).await?,
+            };
             let command = check_fence(&location, map_command(&location, request.fence, MapOp::Drop))?;
             let (revision, _) = router.write(caller.request, &location.partition, command, caller.deadline).await?;
             if is_forgotten && let Err(rejection) = router.forget(&location, caller.deadline).await {

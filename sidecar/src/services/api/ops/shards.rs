@@ -9,7 +9,9 @@ use coterie_replication::ReadKind;
 use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, StreamExt as _};
 
-use super::{OperationClass, Ops, Result, is_unanswered, read_kind, unconfirmed_absence, validate_shard};
+use super::{
+    OperationClass, Ops, Result, is_unanswered, one_short_line, read_kind, unconfirmed_absence, validate_shard,
+};
 use crate::applications::presence::{MembershipGuard, ShardClaim};
 use crate::base::deadline::Deadline;
 use crate::base::rejections::invalid;
@@ -85,9 +87,9 @@ impl Ops {
     /// Returns the shards that this sidecar promises to a local member.
     pub async fn self_shards(&self, call: ParsedMetadata, request: v1::SelfShardsRequest) -> Result<v1::OwnedShards> {
         self.run_without_id("self_shards", call, OperationClass::Renewal, async |_, deadline| {
-            let v1::SelfShardsRequest { group, partition_group, member, after } = request;
+            let v1::SelfShardsRequest { group, partition_group, member, after, started } = request;
             let (address, member) = self.locate_member(&group, &partition_group, member, deadline).await?;
-            self.backend().presences.own_shards(&address, member, after).map(shard_feed::owned_shards)
+            self.backend().presences.own_shards(&address, member, after, started).map(shard_feed::owned_shards)
         })
         .await
     }
@@ -112,6 +114,31 @@ impl Ops {
                 releasing.await?;
             }
             Ok(v1::ReleaseShardsResponse {})
+        })
+        .await
+    }
+
+    /// Reports that a local member's work on a shard has failed.
+    pub async fn fail_shard(
+        &self,
+        call: ParsedMetadata,
+        request: v1::FailShardRequest,
+    ) -> Result<v1::FailShardResponse> {
+        self.run_without_id("fail_shard", call, OperationClass::Upkeep, async |_, deadline| {
+            let v1::FailShardRequest { group, partition_group, member, shard, token, error } = request;
+            validate_shard("shard", shard)?;
+            if token == 0 {
+                return Err(invalid("token", "is missing; give the one of the shard's grant"));
+            }
+
+            let (address, member) = self.locate_member(&group, &partition_group, member, deadline).await?;
+            let retry_ms = self.backend().presences.fail_shard(
+                &address,
+                member,
+                (shard, Token(token)),
+                &one_short_line(&error),
+            )?;
+            Ok(v1::FailShardResponse { retry_ms: retry_ms.unwrap_or(0) })
         })
         .await
     }

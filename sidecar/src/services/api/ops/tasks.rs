@@ -1,11 +1,11 @@
 //! Operations on task queues.
 
 use coterie_core::command::{
-    DeadLetter, DeadLetterSelection, Delivery, DeliveryDetails, MemberResult, Query, QueryResult, QueueOp, Reply,
-    TaskResult, TaskSequence, TaskStatus,
+    DeadLetter, DeadLetterSelection, Delivery, DeliveryDetails, MemberResult, Query, QueryResult, QueueOp,
+    QueueSettings, Reply, TaskResult, TaskSequence, TaskStatus,
 };
 use coterie_core::limits::CREDIT_MAX;
-use coterie_core::{MemberId, QueueId, QueueName, TaskId, names, validate};
+use coterie_core::{MemberId, QueueId, QueueName, TaskId, names, validate, version};
 use coterie_proto::v1;
 use coterie_proto::v1::consume_response::Kind;
 use coterie_replication::ReadKind;
@@ -66,7 +66,17 @@ impl Ops {
             };
             let member = Some(MemberId(request.member)).filter(|member| member.0 != 0);
             let tag = (!request.tag.is_empty()).then(|| tag(&request.tag)).transpose()?;
-            Ok((self.backend().tasks.consume(&address, member, credit, tag, caller.deadline).await?, permit))
+            validate::confirm_timeout_ms(request.confirm_timeout_ms)?;
+
+            let consuming = self.backend().tasks.consume(
+                &address,
+                member,
+                credit,
+                tag,
+                request.confirm_timeout_ms,
+                caller.deadline,
+            );
+            Ok((consuming.await?, permit))
         });
         let (consumer, permit) = consumer.await?;
         let session_timeout_ms = self.backend().session_timeout_ms;
@@ -127,13 +137,34 @@ impl Ops {
     pub async fn get_queue(&self, call: ParsedMetadata, request: v1::GetQueueRequest) -> Result<v1::Queue> {
         self.run("get_queue", call, OperationClass::Ordinary, async |caller| {
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
-            let (query, kind) = (Query::Queue(address.queue.clone()), read_kind(request.consistency)?);
-            let read = self.backend().router.read(&address.partition, query, kind, caller.deadline).await?;
-            let QueryResult::Queue(status) = read.answer else { return Err(unexpected_reply()) };
-            let queue = convert::queue(address.queue, status, address.partition.group.0, read.revision);
-            Ok(v1::Queue { stale_ms: read.stale_ms, ..queue })
+            self.read_queue(address, read_kind(request.consistency)?, &caller).await
         })
         .await
+    }
+
+    /// Changes a queue's settings.
+    pub async fn configure_queue(&self, call: ParsedMetadata, request: v1::ConfigureQueueRequest) -> Result<v1::Queue> {
+        self.run("configure_queue", call, OperationClass::Ordinary, async |caller| {
+            let v1::ConfigureQueueRequest { group, partition_group, queue, halt_on_dead_letter } = request;
+            let address = self.locate_queue(&group, &partition_group, &queue, &caller).await?;
+
+            if let Some(halts_on_dead_letter) = halt_on_dead_letter {
+                self.require_version("halt_on_dead_letter: a queue's setting", version::HALTED_SEQUENCES)?;
+                self.backend().router.check_queue_name(&address.partition, &address.queue, caller.deadline).await?;
+                let op = QueueOp::Configure(QueueSettings { halts_on_dead_letter });
+                self.backend().tasks.write(&address, caller.request, op, caller.deadline).await?;
+            }
+            self.read_queue(address, ReadKind::Linearizable, &caller).await
+        })
+        .await
+    }
+
+    async fn read_queue(&self, address: QueueAddress, kind: ReadKind, caller: &Caller) -> Result<v1::Queue> {
+        let query = Query::Queue(address.queue.clone());
+        let read = self.backend().router.read(&address.partition, query, kind, caller.deadline).await?;
+        let QueryResult::Queue(status) = read.answer else { return Err(unexpected_reply()) };
+        let queue = convert::queue(address.queue, status, address.partition.group.0, read.revision);
+        Ok(v1::Queue { stale_ms: read.stale_ms, ..queue })
     }
 
     /// Lists one page of dead letters.
@@ -145,13 +176,14 @@ impl Ops {
             let router = &self.backend().router;
             let read = router.read(&address.partition, query, ReadKind::Linearizable, caller.deadline).await?;
             let QueryResult::DeadLetters(page) = read.answer else { return Err(unexpected_reply()) };
-            let letter = |DeadLetter { task, value, attempts, reason, member, sequence }| {
+            let letter = |DeadLetter { task, value, attempts, reason, member, sequence, halts_sequence }| {
                 let member = member.map_or(0, |member| member.0);
                 v1::DeadLetter {
                     task: task.0,
                     value,
                     attempts,
                     reason,
+                    halts_sequence,
                     member,
                     sequence: sequence_name(sequence.as_deref()),
                 }

@@ -9,7 +9,7 @@ use coterie_core::{ErrorCode, PrimitiveKind, Revision, validate, version};
 use coterie_proto::v1;
 
 use super::entries::condition;
-use super::fences::{check_fence, map_command};
+use super::fences::{check_fence, is_recorded_by_map, map_command};
 use super::{Caller, OperationClass, Ops, Result, unexpected_reply};
 use crate::base::rejections::invalid;
 use crate::services::api::call::ParsedMetadata;
@@ -102,7 +102,7 @@ impl Ops {
         validate::transaction(&transaction)?;
         self.require_version(feature, version::TRANSACTIONS)?;
         self.resolve_fence(&mut fence, deadline).await?;
-        let location = match transaction.writes() {
+        let location = match transaction.writes() || is_recorded_by_map(fence.as_ref()) {
             true => backend.router.record(location, deadline).await?,
             false => backend.router.confirm_location(location, deadline).await?,
         };

@@ -45,7 +45,7 @@ impl OperationStream {
         request: v1::AcquireRequest,
     ) -> Result<(), Rejection> {
         let (ops, is_in_window) = (self.ops.clone(), request.wait_ms == 0);
-        ops.check_state(OperationClass::NewClaim)?;
+        ops.check_state(OperationClass::Ordinary)?;
         let permit = match is_in_window {
             true => Either::Left(ops.admit_operation(0)?),
             false => Either::Right(ops.admit_request(OperationClass::WaitingAcquire, call.timeout_ms)?),

@@ -35,6 +35,11 @@ impl<const STREAMED: bool> Primitives for Grpc<STREAMED> {
         Ok(self.maps().delete(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
+    async fn get_fenced(&self, request: v1::GetFencedRequest) -> CallResult<v1::GetEntryResponse> {
+        let message = v1::GetFencedRequest { partition_group: self.partition_group.clone(), ..request };
+        Ok(self.maps().get_fenced(self.unary_request(message)).await.map_err(failure)?.into_inner())
+    }
+
     async fn touch(&self, request: v1::TouchRequest) -> CallResult<v1::TouchResponse> {
         let message = v1::TouchRequest { partition_group: self.partition_group.clone(), ..request };
         Ok(self.maps().touch(self.unary_request(message)).await.map_err(failure)?.into_inner())

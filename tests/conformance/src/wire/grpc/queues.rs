@@ -31,15 +31,9 @@ impl<const STREAMED: bool> Queues for Grpc<STREAMED> {
         Ok(self.tasks().wait(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
-    async fn consume_tagged(
-        &self,
-        target: &Queue,
-        member: u64,
-        credit: u32,
-        tag: &str,
-    ) -> CallResult<Events<ConsumeEvent>> {
+    async fn consume_with(&self, target: &Queue, options: v1::ConsumeRequest) -> CallResult<Events<ConsumeEvent>> {
         let [group, partition_group, queue] = self.names(target);
-        let message = v1::ConsumeRequest { group, partition_group, queue, credit, member, tag: tag.to_owned() };
+        let message = v1::ConsumeRequest { group, partition_group, queue, ..options };
         let stream = self.tasks().consume(self.stream_request(message)).await.map_err(failure)?.into_inner();
         Ok(pump(stream, |response| response.kind.expect("the event has a kind")))
     }
@@ -119,6 +113,12 @@ impl<const STREAMED: bool> Queues for Grpc<STREAMED> {
         let [group, partition_group, queue] = self.names(target);
         let message = v1::GetQueueRequest { group, partition_group, queue, ..v1::GetQueueRequest::default() };
         Ok(self.tasks().get(self.unary_request(message)).await.map_err(failure)?.into_inner())
+    }
+
+    async fn halt_on_dead_letter(&self, target: &Queue, halts: bool) -> CallResult<v1::Queue> {
+        let [group, partition_group, queue] = self.names(target);
+        let message = v1::ConfigureQueueRequest { group, partition_group, queue, halt_on_dead_letter: Some(halts) };
+        Ok(self.tasks().configure_queue(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
     async fn dead(&self, target: &Queue) -> CallResult<v1::ListDeadResponse> {

@@ -16,7 +16,7 @@ impl<const STREAMED: bool> Sharding for Grpc<STREAMED> {
 
     async fn self_shards(&self, group: &str, member: u64, after: u64) -> CallResult<v1::OwnedShards> {
         let (group, partition_group) = (group.to_owned(), self.partition_group.clone());
-        let message = v1::SelfShardsRequest { group, partition_group, member, after };
+        let message = v1::SelfShardsRequest { group, partition_group, member, after, started: None };
         Ok(self.groups().self_shards(self.unary_request(message)).await.map_err(failure)?.into_inner())
     }
 
@@ -25,6 +25,13 @@ impl<const STREAMED: bool> Sharding for Grpc<STREAMED> {
         let shards = shards.iter().map(|owned| v1::ShardToken { shard: owned.shard, token: owned.token }).collect();
         let message = v1::ReleaseShardsRequest { group, partition_group, member, shards };
         self.groups().release_shards(self.unary_request(message)).await.map_err(failure).map(|_| ())
+    }
+
+    async fn fail_shard(&self, group: &str, member: u64, shard: &v1::OwnedShard, error: &str) -> CallResult<u64> {
+        let (group, partition_group, error) = (group.to_owned(), self.partition_group.clone(), error.to_owned());
+        let message =
+            v1::FailShardRequest { group, partition_group, member, shard: shard.shard, token: shard.token, error };
+        Ok(self.groups().fail_shard(self.unary_request(message)).await.map_err(failure)?.into_inner().retry_ms)
     }
 
     async fn shards(&self, group: &str, key: Option<&str>) -> CallResult<v1::Shards> {

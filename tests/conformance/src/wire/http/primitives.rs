@@ -34,6 +34,21 @@ fn header<T: FromStr>(headers: &HeaderMap, name: &str) -> Option<T> {
 }
 
 impl Http {
+    async fn read_entry(&self, request: reqwest::RequestBuilder, key: String) -> CallResult<v1::GetEntryResponse> {
+        let (headers, value) = match self.bytes(request).await {
+            Ok(found) => found,
+            Err(failure) if failure.code == "entry_unknown" => return Ok(v1::GetEntryResponse::default()),
+            Err(failure) => return Err(failure),
+        };
+        let revision = header(&headers, "coterie-revision").expect("a value comes with its revision");
+        Ok(v1::GetEntryResponse {
+            entry: Some(v1::Entry { key, value, revision }),
+            expires_ms: header(&headers, "coterie-expires-ms").unwrap_or_default(),
+            ephemeral: header(&headers, "coterie-ephemeral").unwrap_or_default(),
+            ..v1::GetEntryResponse::default()
+        })
+    }
+
     /// Renews or releases what `field` identifies: a `token` or a `share`.
     async fn change_lease(&self, lock: &str, action: &str, field: &str, id: u64) -> CallResult<Value> {
         let request = self.request(Method::POST, &format!("locks/{}/{action}", segment(lock)));
@@ -62,18 +77,12 @@ impl Primitives for Http {
         let consistency = unless_default("consistency", json::consistency_word(request.consistency()));
         let v1::GetEntryRequest { map, partition_group: _, key, consistency: _ } = request;
         let request = self.request(Method::GET, &entry_path(&map, &key, "", &[consistency]));
-        let (headers, value) = match self.bytes(request).await {
-            Ok(found) => found,
-            Err(failure) if failure.code == "entry_unknown" => return Ok(v1::GetEntryResponse::default()),
-            Err(failure) => return Err(failure),
-        };
-        let revision = header(&headers, "coterie-revision").expect("a value comes with its revision");
-        Ok(v1::GetEntryResponse {
-            entry: Some(v1::Entry { key, value, revision }),
-            expires_ms: header(&headers, "coterie-expires-ms").unwrap_or_default(),
-            ephemeral: header(&headers, "coterie-ephemeral").unwrap_or_default(),
-            ..v1::GetEntryResponse::default()
-        })
+        self.read_entry(request, key).await
+    }
+
+    async fn get_fenced(&self, request: v1::GetFencedRequest) -> CallResult<v1::GetEntryResponse> {
+        let v1::GetFencedRequest { map, partition_group: _, key, fence } = request;
+        self.read_entry(self.request(Method::POST, &entry_path(&map, &key, "/get", &[fenced(fence)])), key).await
     }
 
     async fn remove(&self, request: v1::DeleteEntryRequest) -> CallResult<v1::DeleteEntryResponse> {

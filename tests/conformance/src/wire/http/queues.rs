@@ -66,6 +66,26 @@ fn schedule(value: &Value) -> v1::Schedule {
         next_due_ms: number(value, "next_due_ms"),
         last_due_ms: number(value, "last_due_ms"),
         last_task: number(value, "last_task"),
+        forbid_overlap: flag(value, "forbid_overlap"),
+    }
+}
+
+fn queue(value: &Value) -> v1::Queue {
+    v1::Queue {
+        name: text(value, "name"),
+        group: text(value, "group"),
+        partition_group: text(value, "partition_group"),
+        ready: number(value, "ready"),
+        delayed: number(value, "delayed"),
+        blocked: number(value, "blocked"),
+        held: number(value, "held"),
+        dead: number(value, "dead"),
+        consumers: number(value, "consumers"),
+        oldest_ms: number(value, "oldest_ms"),
+        revision: number(value, "revision"),
+        stale_ms: number(value, "stale_ms"),
+        halt_on_dead_letter: flag(value, "halt_on_dead_letter"),
+        halted_sequences: number(value, "halted_sequences"),
     }
 }
 
@@ -135,17 +155,14 @@ impl Queues for Http {
         Ok(state(&self.call(self.request(Method::GET, &path(target, &format!("/tasks/{task}")))).await?))
     }
 
-    async fn consume_tagged(
-        &self,
-        target: &Queue,
-        member: u64,
-        credit: u32,
-        tag: &str,
-    ) -> CallResult<Events<ConsumeEvent>> {
-        let given = [("credit", u64::from(credit)), ("member", member)].into_iter().filter(|(_, number)| *number > 0);
-        let tag = (!tag.is_empty()).then(|| format!("tag={}", segment(tag)));
-        let query: Vec<String> = given.map(|(name, number)| format!("{name}={number}")).chain(tag).collect();
-        let request = self.request(Method::GET, &path(target, &format!("/tasks?{}", query.join("&"))));
+    async fn consume_with(&self, target: &Queue, options: v1::ConsumeRequest) -> CallResult<Events<ConsumeEvent>> {
+        let parameters = [
+            unless_default("credit", options.credit),
+            unless_default("member", options.member),
+            unless_default("tag", options.tag),
+            ("confirm-timeout-ms", options.confirm_timeout_ms.map(|ms| ms.to_string())),
+        ];
+        let request = self.request(Method::GET, &path(target, &format!("/tasks{}", query(&parameters))));
         Ok(map(self.stream(request).await?, consumed))
     }
 
@@ -229,25 +246,18 @@ impl Queues for Http {
 
     async fn queue(&self, target: &Queue) -> CallResult<v1::Queue> {
         let value = self.call(self.request(Method::GET, &path(target, ""))).await?;
-        Ok(v1::Queue {
-            name: text(&value, "name"),
-            group: text(&value, "group"),
-            partition_group: text(&value, "partition_group"),
-            ready: number(&value, "ready"),
-            delayed: number(&value, "delayed"),
-            blocked: number(&value, "blocked"),
-            held: number(&value, "held"),
-            dead: number(&value, "dead"),
-            consumers: number(&value, "consumers"),
-            oldest_ms: number(&value, "oldest_ms"),
-            revision: number(&value, "revision"),
-            stale_ms: number(&value, "stale_ms"),
-        })
+        Ok(queue(&value))
+    }
+
+    async fn halt_on_dead_letter(&self, target: &Queue, halts: bool) -> CallResult<v1::Queue> {
+        let request = self.request(Method::PATCH, &path(target, "")).json(&json!({ "halt_on_dead_letter": halts }));
+        Ok(queue(&self.call(request).await?))
     }
 
     async fn dead(&self, target: &Queue) -> CallResult<v1::ListDeadResponse> {
         let value = self.call(self.request(Method::GET, &path(target, "/dead"))).await?;
         let letter = |value: &Value| v1::DeadLetter {
+            halts_sequence: flag(value, "halts_sequence"),
             task: number(value, "task"),
             value: bytes(value, "value"),
             attempts: count(value, "attempts"),
@@ -276,6 +286,7 @@ impl Queues for Http {
             unless_default("cron", request.cron),
             unless_default("time-zone", request.time_zone),
             unless_default("interval-ms", request.interval_ms),
+            unless_default("forbid-overlap", request.forbid_overlap),
             unless_default("missed", missed),
             unless_default("grace-ms", request.grace_ms),
             unless_default("max-attempts", request.max_attempts),

@@ -5,6 +5,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::{Http, map, query, segment, unless_default};
+use crate::wire::json::number;
 use crate::wire::json::shards::{event, from_params, owned_shards, owners};
 use crate::wire::response::{CallResult, Events};
 use crate::wire::shards::{ShardParams, Sharding, ShardsEvent};
@@ -27,6 +28,12 @@ impl Sharding for Http {
         let shards = shards.iter().map(|owned| json!({ "shard": owned.shard, "token": owned.token.to_string() }));
         let request = self.request(Method::POST, &(member_path(group, member) + "/release"));
         self.call(request.json(&json!({ "shards": shards.collect::<Value>() }))).await.map(|_| ())
+    }
+
+    async fn fail_shard(&self, group: &str, member: u64, shard: &v1::OwnedShard, error: &str) -> CallResult<u64> {
+        let body = json!({ "shard": shard.shard, "token": shard.token.to_string(), "error": error });
+        let request = self.request(Method::POST, &(member_path(group, member) + "/fail"));
+        Ok(number(&self.call(request.json(&body)).await?, "retry_ms"))
     }
 
     async fn shards(&self, group: &str, key: Option<&str>) -> CallResult<v1::Shards> {

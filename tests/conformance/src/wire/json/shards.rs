@@ -36,6 +36,7 @@ pub(in crate::wire) fn owned_shards(value: &Value) -> v1::OwnedShards {
         lost: list(value, "lost", index),
         valid_ms: number(value, "valid_ms"),
         session: session(field(value, "session")).into(),
+        starts: value.get("starts").filter(|starts| !starts.is_null()).map(index),
     }
 }
 
@@ -57,6 +58,14 @@ pub(in crate::wire) fn owners(value: &Value) -> v1::Shards {
         }),
         revision: number(value, "revision"),
         stale_ms: number(value, "stale_ms"),
+        failures: list(value, "failures", |value| v1::ShardFailure {
+            shard: index(field(value, "shard")),
+            member: number(value, "member"),
+            sidecar: text(value, "sidecar"),
+            error: text(value, "error"),
+            count: index(field(value, "count")),
+            failed_ms: number(value, "failed_ms"),
+        }),
     }
 }
 

@@ -20,15 +20,33 @@ impl Ops {
     /// Creates or replaces a schedule.
     pub async fn set_schedule(&self, call: ParsedMetadata, request: v1::SetScheduleRequest) -> Result<v1::Schedule> {
         self.run("set_schedule", call, OperationClass::Ordinary, async |caller| {
-            let op = ScheduleOp::Set(Box::new(spec(&request)?));
+            let (spec, forbid_overlap) = (Box::new(spec(&request)?), request.forbid_overlap);
+            let op = if forbid_overlap {
+                self.require_version("forbid_overlap: a schedule without overlap", version::EXCLUSIVE_SCHEDULES)?;
+                ScheduleOp::SetExclusive(spec)
+            } else {
+                ScheduleOp::Set(spec)
+            };
+
             let address = self.locate_queue(&request.group, &request.partition_group, &request.queue, &caller).await?;
             self.backend().router.check_queue_name(&address.partition, &address.queue, caller.deadline).await?;
             match self.change_schedule(&caller, address, &request.schedule, op).await? {
-                Reply::Schedule(schedule) => Ok(to_wire(request.schedule, *schedule)),
+                Reply::Schedule(schedule) => {
+                    Ok(v1::Schedule { forbid_overlap, ..to_wire(request.schedule, *schedule) })
+                }
                 _ => Err(unexpected_reply()),
             }
         })
         .await
+    }
+
+    /// Creates or replaces a schedule that forbids overlap.
+    pub async fn set_exclusive_schedule(
+        &self,
+        call: ParsedMetadata,
+        request: v1::SetScheduleRequest,
+    ) -> Result<v1::Schedule> {
+        self.set_schedule(call, v1::SetScheduleRequest { forbid_overlap: true, ..request }).await
     }
 
     /// Deletes a schedule.
@@ -91,6 +109,7 @@ fn spec(request: &v1::SetScheduleRequest) -> Result<ScheduleSpec> {
         priority: priority(request.priority)?,
         attempts_max: attempts_max(request.max_attempts)?,
         times: TaskTimes { delay_ms: 0, retention_ms: request.retention_ms, hold_ms: request.hold_ms },
+        forbids_overlap: request.forbid_overlap,
     };
     validate::schedule(&spec)?;
     DueTimes::parse(&spec.recurrence)?;
@@ -115,7 +134,8 @@ fn recurrence(request: &v1::SetScheduleRequest) -> Result<Recurrence> {
 }
 
 fn to_wire(name: String, schedule: Schedule) -> v1::Schedule {
-    let ScheduleSpec { recurrence, missed, grace_ms, value, priority, attempts_max, times } = schedule.spec;
+    let ScheduleSpec { recurrence, missed, grace_ms, value, priority, attempts_max, times, forbids_overlap } =
+        schedule.spec;
     let next_due_ms = DueTimes::parse(&recurrence).map_or(0, |times| times.next_after(schedule.handled_ms));
     let (cron, time_zone, interval_ms) = match recurrence {
         Recurrence::Interval(interval_ms) => (String::new(), String::new(), interval_ms),
@@ -141,5 +161,6 @@ fn to_wire(name: String, schedule: Schedule) -> v1::Schedule {
         next_due_ms,
         last_due_ms,
         last_task,
+        forbid_overlap: forbids_overlap,
     }
 }

@@ -2,7 +2,6 @@
 //! stream can write many at once.
 
 use coterie_core::command::{AttemptError, Command, QueueOp, Reply, RetryPolicy, Settlement, TaskTimes};
-use coterie_core::limits::NAME_BYTES_MAX;
 use coterie_core::{ErrorCode, Revision, TaskId, validate, version};
 use coterie_proto::v1;
 
@@ -11,6 +10,7 @@ use crate::applications::sessions::RATE_MARGIN;
 use crate::applications::tasks::QueueAddress;
 use crate::base::rejections::invalid;
 use crate::services::api::call::ParsedMetadata;
+use crate::services::api::ops::one_short_line;
 
 /// The defaults of a request's retry policy. The SDKs have the same.
 const DEFAULT_RETRY: RetryPolicy = RetryPolicy {
@@ -81,12 +81,6 @@ fn retry_policy(requested: v1::RetryPolicy) -> RetryPolicy {
         jitter_percent: jitter_percent.unwrap_or(DEFAULT_RETRY.jitter_percent),
         attempts_max: max_attempts,
     }
-}
-
-/// Turns the text of any error, such as a stack trace, into a reason that a partition accepts.
-fn one_short_line(text: &str) -> String {
-    let text = text.trim_start();
-    text[..text.floor_char_boundary(NAME_BYTES_MAX)].replace(char::is_control, " ").trim_end().to_owned()
 }
 
 /// Returns the requeue for a cluster that keeps no reasons and applies no policies.
