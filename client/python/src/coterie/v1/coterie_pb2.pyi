@@ -121,7 +121,7 @@ class GroupConfig(_message.Message):
     def __init__(self, release_timeout_ms: _Optional[int] = ..., max_members: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("id", "metadata", "zone", "presence", "sidecar", "joined_revision", "joined_ms", "leader", "candidate")
+    __slots__ = ("id", "metadata", "zone", "presence", "sidecar", "joined_revision", "joined_ms", "leader", "candidate", "suspension")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -138,6 +138,7 @@ class Member(_message.Message):
     JOINED_MS_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     CANDIDATE_FIELD_NUMBER: _ClassVar[int]
+    SUSPENSION_FIELD_NUMBER: _ClassVar[int]
     id: int
     metadata: _containers.ScalarMap[str, str]
     zone: str
@@ -147,7 +148,8 @@ class Member(_message.Message):
     joined_ms: int
     leader: bool
     candidate: bool
-    def __init__(self, id: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., zone: _Optional[str] = ..., presence: _Optional[_Union[Presence, str]] = ..., sidecar: _Optional[str] = ..., joined_revision: _Optional[int] = ..., joined_ms: _Optional[int] = ..., leader: bool = ..., candidate: bool = ...) -> None: ...
+    suspension: str
+    def __init__(self, id: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., zone: _Optional[str] = ..., presence: _Optional[_Union[Presence, str]] = ..., sidecar: _Optional[str] = ..., joined_revision: _Optional[int] = ..., joined_ms: _Optional[int] = ..., leader: bool = ..., candidate: bool = ..., suspension: _Optional[str] = ...) -> None: ...
 
 class CreateGroupRequest(_message.Message):
     __slots__ = ("group", "partition_group", "config", "replication")
@@ -222,7 +224,7 @@ class DeleteGroupResponse(_message.Message):
     def __init__(self, revision: _Optional[int] = ...) -> None: ...
 
 class JoinRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "metadata", "zone", "ttl_ms", "candidate", "brief", "shards", "max_shards", "rebalance_delay_ms")
+    __slots__ = ("group", "partition_group", "metadata", "zone", "ttl_ms", "candidate", "brief", "shards", "max_shards", "rebalance_delay_ms", "confirm_timeout_ms", "outlasts_drain")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -240,6 +242,8 @@ class JoinRequest(_message.Message):
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     MAX_SHARDS_FIELD_NUMBER: _ClassVar[int]
     REBALANCE_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    OUTLASTS_DRAIN_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     metadata: _containers.ScalarMap[str, str]
@@ -250,7 +254,9 @@ class JoinRequest(_message.Message):
     shards: int
     max_shards: int
     rebalance_delay_ms: int
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., zone: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., candidate: bool = ..., brief: bool = ..., shards: _Optional[int] = ..., max_shards: _Optional[int] = ..., rebalance_delay_ms: _Optional[int] = ...) -> None: ...
+    confirm_timeout_ms: int
+    outlasts_drain: bool
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., zone: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., candidate: bool = ..., brief: bool = ..., shards: _Optional[int] = ..., max_shards: _Optional[int] = ..., rebalance_delay_ms: _Optional[int] = ..., confirm_timeout_ms: _Optional[int] = ..., outlasts_drain: bool = ...) -> None: ...
 
 class JoinResponse(_message.Message):
     __slots__ = ("member", "group", "ttl_ms")
@@ -504,14 +510,18 @@ class Connection(_message.Message):
     def __init__(self, state: _Optional[_Union[SessionState, str]] = ...) -> None: ...
 
 class SelfRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "member")
+    __slots__ = ("group", "partition_group", "member", "confirms", "unfinished_term")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMS_FIELD_NUMBER: _ClassVar[int]
+    UNFINISHED_TERM_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     member: int
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ...) -> None: ...
+    confirms: bool
+    unfinished_term: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., confirms: bool = ..., unfinished_term: _Optional[int] = ...) -> None: ...
 
 class SelfResponse(_message.Message):
     __slots__ = ("members", "leads", "term")
@@ -524,20 +534,22 @@ class SelfResponse(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[SelfState, _Mapping]]] = ..., leads: bool = ..., term: _Optional[int] = ...) -> None: ...
 
 class SelfState(_message.Message):
-    __slots__ = ("member", "leads", "term", "valid_ms", "session", "releasing")
+    __slots__ = ("member", "leads", "term", "valid_ms", "session", "releasing", "suspension")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     VALID_MS_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
     RELEASING_FIELD_NUMBER: _ClassVar[int]
+    SUSPENSION_FIELD_NUMBER: _ClassVar[int]
     member: int
     leads: bool
     term: int
     valid_ms: int
     session: SessionState
     releasing: bool
-    def __init__(self, member: _Optional[int] = ..., leads: bool = ..., term: _Optional[int] = ..., valid_ms: _Optional[int] = ..., session: _Optional[_Union[SessionState, str]] = ..., releasing: bool = ...) -> None: ...
+    suspension: str
+    def __init__(self, member: _Optional[int] = ..., leads: bool = ..., term: _Optional[int] = ..., valid_ms: _Optional[int] = ..., session: _Optional[_Union[SessionState, str]] = ..., releasing: bool = ..., suspension: _Optional[str] = ...) -> None: ...
 
 class WaitForMembersRequest(_message.Message):
     __slots__ = ("group", "partition_group", "members", "member", "wait_ms")
@@ -610,32 +622,36 @@ class TakeShardsResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class SelfShardsRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "member", "after")
+    __slots__ = ("group", "partition_group", "member", "after", "started")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
+    STARTED_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     member: int
     after: int
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., after: _Optional[int] = ...) -> None: ...
+    started: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., after: _Optional[int] = ..., started: _Optional[int] = ...) -> None: ...
 
 class OwnedShards(_message.Message):
-    __slots__ = ("cursor", "whole", "shards", "lost", "valid_ms", "session")
+    __slots__ = ("cursor", "whole", "shards", "lost", "valid_ms", "session", "starts")
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     WHOLE_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     VALID_MS_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
+    STARTS_FIELD_NUMBER: _ClassVar[int]
     cursor: int
     whole: bool
     shards: _containers.RepeatedCompositeFieldContainer[OwnedShard]
     lost: _containers.RepeatedScalarFieldContainer[int]
     valid_ms: int
     session: SessionState
-    def __init__(self, cursor: _Optional[int] = ..., whole: bool = ..., shards: _Optional[_Iterable[_Union[OwnedShard, _Mapping]]] = ..., lost: _Optional[_Iterable[int]] = ..., valid_ms: _Optional[int] = ..., session: _Optional[_Union[SessionState, str]] = ...) -> None: ...
+    starts: int
+    def __init__(self, cursor: _Optional[int] = ..., whole: bool = ..., shards: _Optional[_Iterable[_Union[OwnedShard, _Mapping]]] = ..., lost: _Optional[_Iterable[int]] = ..., valid_ms: _Optional[int] = ..., session: _Optional[_Union[SessionState, str]] = ..., starts: _Optional[int] = ...) -> None: ...
 
 class OwnedShard(_message.Message):
     __slots__ = ("shard", "token", "releasing", "release_ms")
@@ -673,6 +689,44 @@ class ReleaseShardsResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class FailShardRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "member", "shard", "token", "error")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    member: int
+    shard: int
+    token: int
+    error: str
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., member: _Optional[int] = ..., shard: _Optional[int] = ..., token: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+
+class FailShardResponse(_message.Message):
+    __slots__ = ("retry_ms",)
+    RETRY_MS_FIELD_NUMBER: _ClassVar[int]
+    retry_ms: int
+    def __init__(self, retry_ms: _Optional[int] = ...) -> None: ...
+
+class ShardFailure(_message.Message):
+    __slots__ = ("shard", "member", "sidecar", "error", "count", "failed_ms")
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SIDECAR_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    FAILED_MS_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    member: int
+    sidecar: str
+    error: str
+    count: int
+    failed_ms: int
+    def __init__(self, shard: _Optional[int] = ..., member: _Optional[int] = ..., sidecar: _Optional[str] = ..., error: _Optional[str] = ..., count: _Optional[int] = ..., failed_ms: _Optional[int] = ...) -> None: ...
+
 class GetShardsRequest(_message.Message):
     __slots__ = ("group", "partition_group", "key", "consistency")
     GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -686,7 +740,7 @@ class GetShardsRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
 
 class Shards(_message.Message):
-    __slots__ = ("count", "rebalance_delay_ms", "whole", "owners", "members", "revision", "stale_ms")
+    __slots__ = ("count", "rebalance_delay_ms", "whole", "owners", "members", "revision", "stale_ms", "failures")
     COUNT_FIELD_NUMBER: _ClassVar[int]
     REBALANCE_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     WHOLE_FIELD_NUMBER: _ClassVar[int]
@@ -694,6 +748,7 @@ class Shards(_message.Message):
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     STALE_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
     count: int
     rebalance_delay_ms: int
     whole: bool
@@ -701,7 +756,8 @@ class Shards(_message.Message):
     members: _containers.RepeatedCompositeFieldContainer[OwningMember]
     revision: int
     stale_ms: int
-    def __init__(self, count: _Optional[int] = ..., rebalance_delay_ms: _Optional[int] = ..., whole: bool = ..., owners: _Optional[_Iterable[_Union[ShardOwner, _Mapping]]] = ..., members: _Optional[_Iterable[_Union[OwningMember, _Mapping]]] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ...) -> None: ...
+    failures: _containers.RepeatedCompositeFieldContainer[ShardFailure]
+    def __init__(self, count: _Optional[int] = ..., rebalance_delay_ms: _Optional[int] = ..., whole: bool = ..., owners: _Optional[_Iterable[_Union[ShardOwner, _Mapping]]] = ..., members: _Optional[_Iterable[_Union[OwningMember, _Mapping]]] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ..., failures: _Optional[_Iterable[_Union[ShardFailure, _Mapping]]] = ...) -> None: ...
 
 class ShardOwner(_message.Message):
     __slots__ = ("shard", "member", "token", "releasing")
@@ -981,6 +1037,18 @@ class GetEntryRequest(_message.Message):
     key: str
     consistency: Consistency
     def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
+
+class GetFencedRequest(_message.Message):
+    __slots__ = ("map", "partition_group", "key", "fence")
+    MAP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    map: str
+    partition_group: str
+    key: str
+    fence: Fence
+    def __init__(self, map: _Optional[str] = ..., partition_group: _Optional[str] = ..., key: _Optional[str] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ...) -> None: ...
 
 class GetEntryResponse(_message.Message):
     __slots__ = ("entry", "revision", "stale_ms", "expires_ms", "ephemeral")
@@ -1519,20 +1587,22 @@ class WaitTaskRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., task: _Optional[int] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "queue", "credit", "member", "tag")
+    __slots__ = ("group", "partition_group", "queue", "credit", "member", "tag", "confirm_timeout_ms")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CREDIT_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     TAG_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     queue: str
     credit: int
     member: int
     tag: str
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., credit: _Optional[int] = ..., member: _Optional[int] = ..., tag: _Optional[str] = ...) -> None: ...
+    confirm_timeout_ms: int
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., credit: _Optional[int] = ..., member: _Optional[int] = ..., tag: _Optional[str] = ..., confirm_timeout_ms: _Optional[int] = ...) -> None: ...
 
 class DrainRequest(_message.Message):
     __slots__ = ("tag",)
@@ -1726,6 +1796,18 @@ class GetQueueRequest(_message.Message):
     consistency: Consistency
     def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
 
+class ConfigureQueueRequest(_message.Message):
+    __slots__ = ("group", "partition_group", "queue", "halt_on_dead_letter")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    HALT_ON_DEAD_LETTER_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    partition_group: str
+    queue: str
+    halt_on_dead_letter: bool
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., halt_on_dead_letter: bool = ...) -> None: ...
+
 class ListQueuesRequest(_message.Message):
     __slots__ = ("partition_group", "prefix", "after", "limit", "group")
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -1751,7 +1833,7 @@ class ListQueuesResponse(_message.Message):
     def __init__(self, queues: _Optional[_Iterable[_Union[Queue, _Mapping]]] = ..., more: bool = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class Queue(_message.Message):
-    __slots__ = ("name", "group", "partition_group", "ready", "held", "dead", "consumers", "oldest_ms", "revision", "stale_ms", "delayed", "blocked")
+    __slots__ = ("name", "group", "partition_group", "ready", "held", "dead", "consumers", "oldest_ms", "revision", "stale_ms", "delayed", "blocked", "halt_on_dead_letter", "halted_sequences")
     NAME_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -1764,6 +1846,8 @@ class Queue(_message.Message):
     STALE_MS_FIELD_NUMBER: _ClassVar[int]
     DELAYED_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_FIELD_NUMBER: _ClassVar[int]
+    HALT_ON_DEAD_LETTER_FIELD_NUMBER: _ClassVar[int]
+    HALTED_SEQUENCES_FIELD_NUMBER: _ClassVar[int]
     name: str
     group: str
     partition_group: str
@@ -1776,7 +1860,9 @@ class Queue(_message.Message):
     stale_ms: int
     delayed: int
     blocked: int
-    def __init__(self, name: _Optional[str] = ..., group: _Optional[str] = ..., partition_group: _Optional[str] = ..., ready: _Optional[int] = ..., held: _Optional[int] = ..., dead: _Optional[int] = ..., consumers: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ..., delayed: _Optional[int] = ..., blocked: _Optional[int] = ...) -> None: ...
+    halt_on_dead_letter: bool
+    halted_sequences: int
+    def __init__(self, name: _Optional[str] = ..., group: _Optional[str] = ..., partition_group: _Optional[str] = ..., ready: _Optional[int] = ..., held: _Optional[int] = ..., dead: _Optional[int] = ..., consumers: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., revision: _Optional[int] = ..., stale_ms: _Optional[int] = ..., delayed: _Optional[int] = ..., blocked: _Optional[int] = ..., halt_on_dead_letter: bool = ..., halted_sequences: _Optional[int] = ...) -> None: ...
 
 class ListDeadRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "after", "limit")
@@ -1801,20 +1887,22 @@ class ListDeadResponse(_message.Message):
     def __init__(self, letters: _Optional[_Iterable[_Union[DeadLetter, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class DeadLetter(_message.Message):
-    __slots__ = ("task", "value", "attempts", "reason", "member", "sequence")
+    __slots__ = ("task", "value", "attempts", "reason", "member", "sequence", "halts_sequence")
     TASK_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    HALTS_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     task: int
     value: bytes
     attempts: int
     reason: str
     member: int
     sequence: str
-    def __init__(self, task: _Optional[int] = ..., value: _Optional[bytes] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., member: _Optional[int] = ..., sequence: _Optional[str] = ...) -> None: ...
+    halts_sequence: bool
+    def __init__(self, task: _Optional[int] = ..., value: _Optional[bytes] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., member: _Optional[int] = ..., sequence: _Optional[str] = ..., halts_sequence: bool = ...) -> None: ...
 
 class DeadRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "task")
@@ -1907,7 +1995,7 @@ class CancelTasksResponse(_message.Message):
     def __init__(self, count: _Optional[int] = ...) -> None: ...
 
 class SetScheduleRequest(_message.Message):
-    __slots__ = ("group", "partition_group", "queue", "schedule", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms")
+    __slots__ = ("group", "partition_group", "queue", "schedule", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms", "forbid_overlap")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITION_GROUP_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
@@ -1922,6 +2010,7 @@ class SetScheduleRequest(_message.Message):
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
     HOLD_MS_FIELD_NUMBER: _ClassVar[int]
+    FORBID_OVERLAP_FIELD_NUMBER: _ClassVar[int]
     group: str
     partition_group: str
     queue: str
@@ -1936,10 +2025,11 @@ class SetScheduleRequest(_message.Message):
     priority: int
     retention_ms: int
     hold_ms: int
-    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., schedule: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., interval_ms: _Optional[int] = ..., missed: _Optional[_Union[Missed, str]] = ..., grace_ms: _Optional[int] = ..., value: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., priority: _Optional[int] = ..., retention_ms: _Optional[int] = ..., hold_ms: _Optional[int] = ...) -> None: ...
+    forbid_overlap: bool
+    def __init__(self, group: _Optional[str] = ..., partition_group: _Optional[str] = ..., queue: _Optional[str] = ..., schedule: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., interval_ms: _Optional[int] = ..., missed: _Optional[_Union[Missed, str]] = ..., grace_ms: _Optional[int] = ..., value: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., priority: _Optional[int] = ..., retention_ms: _Optional[int] = ..., hold_ms: _Optional[int] = ..., forbid_overlap: bool = ...) -> None: ...
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms", "next_due_ms", "last_due_ms", "last_task")
+    __slots__ = ("name", "cron", "time_zone", "interval_ms", "missed", "grace_ms", "value", "max_attempts", "priority", "retention_ms", "hold_ms", "next_due_ms", "last_due_ms", "last_task", "forbid_overlap")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
@@ -1954,6 +2044,7 @@ class Schedule(_message.Message):
     NEXT_DUE_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_DUE_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_TASK_FIELD_NUMBER: _ClassVar[int]
+    FORBID_OVERLAP_FIELD_NUMBER: _ClassVar[int]
     name: str
     cron: str
     time_zone: str
@@ -1968,7 +2059,8 @@ class Schedule(_message.Message):
     next_due_ms: int
     last_due_ms: int
     last_task: int
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., interval_ms: _Optional[int] = ..., missed: _Optional[_Union[Missed, str]] = ..., grace_ms: _Optional[int] = ..., value: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., priority: _Optional[int] = ..., retention_ms: _Optional[int] = ..., hold_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., last_due_ms: _Optional[int] = ..., last_task: _Optional[int] = ...) -> None: ...
+    forbid_overlap: bool
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., interval_ms: _Optional[int] = ..., missed: _Optional[_Union[Missed, str]] = ..., grace_ms: _Optional[int] = ..., value: _Optional[bytes] = ..., max_attempts: _Optional[int] = ..., priority: _Optional[int] = ..., retention_ms: _Optional[int] = ..., hold_ms: _Optional[int] = ..., next_due_ms: _Optional[int] = ..., last_due_ms: _Optional[int] = ..., last_task: _Optional[int] = ..., forbid_overlap: bool = ...) -> None: ...
 
 class DeleteScheduleRequest(_message.Message):
     __slots__ = ("group", "partition_group", "queue", "schedule")
@@ -2017,7 +2109,7 @@ class OperationBatch(_message.Message):
     def __init__(self, operations: _Optional[_Iterable[_Union[Operation, _Mapping]]] = ...) -> None: ...
 
 class Operation(_message.Message):
-    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "traceparent", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members", "list_terms", "take_shards", "self_shards", "release_shards", "get_shards", "watch_shards", "send_to_owner", "submit_in_sequence")
+    __slots__ = ("id", "timeout_ms", "client_id", "request_id", "traceparent", "put", "get", "delete", "list", "watch", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "cancel", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members", "list_terms", "take_shards", "self_shards", "release_shards", "get_shards", "watch_shards", "send_to_owner", "submit_in_sequence", "fail_shard", "get_fenced", "configure_queue", "set_exclusive_schedule")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -2091,6 +2183,10 @@ class Operation(_message.Message):
     WATCH_SHARDS_FIELD_NUMBER: _ClassVar[int]
     SEND_TO_OWNER_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_IN_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    FAIL_SHARD_FIELD_NUMBER: _ClassVar[int]
+    GET_FENCED_FIELD_NUMBER: _ClassVar[int]
+    CONFIGURE_QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SET_EXCLUSIVE_SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     id: int
     timeout_ms: int
     client_id: bytes
@@ -2164,7 +2260,11 @@ class Operation(_message.Message):
     watch_shards: WatchShardsRequest
     send_to_owner: SendToOwnerRequest
     submit_in_sequence: SubmitRequest
-    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., traceparent: _Optional[str] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ..., add: _Optional[_Union[AddRequest, _Mapping]] = ..., transact: _Optional[_Union[TransactRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleRequest, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesRequest, _Mapping]] = ..., drain: _Optional[_Union[DrainRequest, _Mapping]] = ..., start: _Optional[_Union[StartRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatRequest, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsRequest, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberRequest, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersRequest, _Mapping]] = ..., list_terms: _Optional[_Union[ListTermsRequest, _Mapping]] = ..., take_shards: _Optional[_Union[TakeShardsRequest, _Mapping]] = ..., self_shards: _Optional[_Union[SelfShardsRequest, _Mapping]] = ..., release_shards: _Optional[_Union[ReleaseShardsRequest, _Mapping]] = ..., get_shards: _Optional[_Union[GetShardsRequest, _Mapping]] = ..., watch_shards: _Optional[_Union[WatchShardsRequest, _Mapping]] = ..., send_to_owner: _Optional[_Union[SendToOwnerRequest, _Mapping]] = ..., submit_in_sequence: _Optional[_Union[SubmitRequest, _Mapping]] = ...) -> None: ...
+    fail_shard: FailShardRequest
+    get_fenced: GetFencedRequest
+    configure_queue: ConfigureQueueRequest
+    set_exclusive_schedule: SetScheduleRequest
+    def __init__(self, id: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., client_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., traceparent: _Optional[str] = ..., put: _Optional[_Union[PutRequest, _Mapping]] = ..., get: _Optional[_Union[GetEntryRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryRequest, _Mapping]] = ..., list: _Optional[_Union[ListEntriesRequest, _Mapping]] = ..., watch: _Optional[_Union[WatchMapRequest, _Mapping]] = ..., acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockRequest, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockRequest, _Mapping]] = ..., get_lock: _Optional[_Union[GetLockRequest, _Mapping]] = ..., get_group: _Optional[_Union[GetGroupRequest, _Mapping]] = ..., cancel: _Optional[_Union[Cancel, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapRequest, _Mapping]] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., wait_task: _Optional[_Union[WaitTaskRequest, _Mapping]] = ..., consume: _Optional[_Union[ConsumeRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., requeue: _Optional[_Union[RequeueRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendRequest, _Mapping]] = ..., get_queue: _Optional[_Union[GetQueueRequest, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadRequest, _Mapping]] = ..., redrive: _Optional[_Union[DeadRequest, _Mapping]] = ..., purge: _Optional[_Union[DeadRequest, _Mapping]] = ..., send: _Optional[_Union[SendRequest, _Mapping]] = ..., receive: _Optional[_Union[ReceiveRequest, _Mapping]] = ..., reply: _Optional[_Union[ReplyRequest, _Mapping]] = ..., create_group: _Optional[_Union[CreateGroupRequest, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsRequest, _Mapping]] = ..., configure_group: _Optional[_Union[ConfigureGroupRequest, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupRequest, _Mapping]] = ..., join_lease: _Optional[_Union[JoinRequest, _Mapping]] = ..., join: _Optional[_Union[JoinRequest, _Mapping]] = ..., renew: _Optional[_Union[RenewRequest, _Mapping]] = ..., leave: _Optional[_Union[LeaveRequest, _Mapping]] = ..., set_metadata: _Optional[_Union[SetMetadataRequest, _Mapping]] = ..., step_down: _Optional[_Union[StepDownRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., promote: _Optional[_Union[PromoteRequest, _Mapping]] = ..., evict: _Optional[_Union[EvictRequest, _Mapping]] = ..., set_candidate: _Optional[_Union[SetCandidateRequest, _Mapping]] = ..., watch_group: _Optional[_Union[WatchRequest, _Mapping]] = ..., self_state: _Optional[_Union[SelfRequest, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingRequest, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., purge_waiting: _Optional[_Union[PurgeWaitingRequest, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsRequest, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksRequest, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ..., add: _Optional[_Union[AddRequest, _Mapping]] = ..., transact: _Optional[_Union[TransactRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleRequest, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesRequest, _Mapping]] = ..., drain: _Optional[_Union[DrainRequest, _Mapping]] = ..., start: _Optional[_Union[StartRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatRequest, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsRequest, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberRequest, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersRequest, _Mapping]] = ..., list_terms: _Optional[_Union[ListTermsRequest, _Mapping]] = ..., take_shards: _Optional[_Union[TakeShardsRequest, _Mapping]] = ..., self_shards: _Optional[_Union[SelfShardsRequest, _Mapping]] = ..., release_shards: _Optional[_Union[ReleaseShardsRequest, _Mapping]] = ..., get_shards: _Optional[_Union[GetShardsRequest, _Mapping]] = ..., watch_shards: _Optional[_Union[WatchShardsRequest, _Mapping]] = ..., send_to_owner: _Optional[_Union[SendToOwnerRequest, _Mapping]] = ..., submit_in_sequence: _Optional[_Union[SubmitRequest, _Mapping]] = ..., fail_shard: _Optional[_Union[FailShardRequest, _Mapping]] = ..., get_fenced: _Optional[_Union[GetFencedRequest, _Mapping]] = ..., configure_queue: _Optional[_Union[ConfigureQueueRequest, _Mapping]] = ..., set_exclusive_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ...) -> None: ...
 
 class Cancel(_message.Message):
     __slots__ = ()
@@ -2177,7 +2277,7 @@ class ResultBatch(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[Result, _Mapping]]] = ...) -> None: ...
 
 class Result(_message.Message):
-    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members", "list_terms", "take_shards", "self_shards", "release_shards", "get_shards", "watch_shards")
+    __slots__ = ("id", "failure", "put", "get", "delete", "list", "event", "acquire", "renew_lock", "release_lock", "get_lock", "get_group", "ended", "drop_map", "submit", "wait_task", "consume", "ack", "fail", "requeue", "extend", "get_queue", "list_dead", "redrive", "purge", "send", "receive", "reply", "create_group", "list_groups", "configure_group", "delete_group", "join_lease", "join", "renew", "leave", "set_metadata", "step_down", "release", "promote", "evict", "set_candidate", "watch_group", "self_state", "begun", "list_waiting", "cancel_task", "purge_waiting", "list_maps", "list_locks", "list_queues", "touch", "add", "transact", "set_schedule", "delete_schedule", "list_schedules", "drain", "start", "heartbeat", "take_permits", "wait_for_number", "wait_for_members", "list_terms", "take_shards", "self_shards", "release_shards", "get_shards", "watch_shards", "fail_shard")
     ID_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     PUT_FIELD_NUMBER: _ClassVar[int]
@@ -2247,6 +2347,7 @@ class Result(_message.Message):
     RELEASE_SHARDS_FIELD_NUMBER: _ClassVar[int]
     GET_SHARDS_FIELD_NUMBER: _ClassVar[int]
     WATCH_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    FAIL_SHARD_FIELD_NUMBER: _ClassVar[int]
     id: int
     failure: Failure
     put: PutResponse
@@ -2316,7 +2417,8 @@ class Result(_message.Message):
     release_shards: ReleaseShardsResponse
     get_shards: Shards
     watch_shards: ShardsEvent
-    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ..., touch: _Optional[_Union[TouchResponse, _Mapping]] = ..., add: _Optional[_Union[AddResponse, _Mapping]] = ..., transact: _Optional[_Union[TransactResponse, _Mapping]] = ..., set_schedule: _Optional[_Union[Schedule, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleResponse, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesResponse, _Mapping]] = ..., drain: _Optional[_Union[DrainResponse, _Mapping]] = ..., start: _Optional[_Union[StartResponse, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatResponse, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsResponse, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberResponse, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersResponse, _Mapping]] = ..., list_terms: _Optional[_Union[ListTermsResponse, _Mapping]] = ..., take_shards: _Optional[_Union[TakeShardsResponse, _Mapping]] = ..., self_shards: _Optional[_Union[OwnedShards, _Mapping]] = ..., release_shards: _Optional[_Union[ReleaseShardsResponse, _Mapping]] = ..., get_shards: _Optional[_Union[Shards, _Mapping]] = ..., watch_shards: _Optional[_Union[ShardsEvent, _Mapping]] = ...) -> None: ...
+    fail_shard: FailShardResponse
+    def __init__(self, id: _Optional[int] = ..., failure: _Optional[_Union[Failure, _Mapping]] = ..., put: _Optional[_Union[PutResponse, _Mapping]] = ..., get: _Optional[_Union[GetEntryResponse, _Mapping]] = ..., delete: _Optional[_Union[DeleteEntryResponse, _Mapping]] = ..., list: _Optional[_Union[ListEntriesResponse, _Mapping]] = ..., event: _Optional[_Union[MapEvent, _Mapping]] = ..., acquire: _Optional[_Union[AcquireResponse, _Mapping]] = ..., renew_lock: _Optional[_Union[RenewLockResponse, _Mapping]] = ..., release_lock: _Optional[_Union[ReleaseLockResponse, _Mapping]] = ..., get_lock: _Optional[_Union[Lock, _Mapping]] = ..., get_group: _Optional[_Union[Group, _Mapping]] = ..., ended: _Optional[_Union[Ended, _Mapping]] = ..., drop_map: _Optional[_Union[DropMapResponse, _Mapping]] = ..., submit: _Optional[_Union[TaskState, _Mapping]] = ..., wait_task: _Optional[_Union[TaskState, _Mapping]] = ..., consume: _Optional[_Union[ConsumeResponse, _Mapping]] = ..., ack: _Optional[_Union[SettleResponse, _Mapping]] = ..., fail: _Optional[_Union[SettleResponse, _Mapping]] = ..., requeue: _Optional[_Union[SettleResponse, _Mapping]] = ..., extend: _Optional[_Union[SettleResponse, _Mapping]] = ..., get_queue: _Optional[_Union[Queue, _Mapping]] = ..., list_dead: _Optional[_Union[ListDeadResponse, _Mapping]] = ..., redrive: _Optional[_Union[DeadResponse, _Mapping]] = ..., purge: _Optional[_Union[DeadResponse, _Mapping]] = ..., send: _Optional[_Union[SendResponse, _Mapping]] = ..., receive: _Optional[_Union[ReceiveResponse, _Mapping]] = ..., reply: _Optional[_Union[ReplyResponse, _Mapping]] = ..., create_group: _Optional[_Union[Group, _Mapping]] = ..., list_groups: _Optional[_Union[ListGroupsResponse, _Mapping]] = ..., configure_group: _Optional[_Union[Group, _Mapping]] = ..., delete_group: _Optional[_Union[DeleteGroupResponse, _Mapping]] = ..., join_lease: _Optional[_Union[JoinResponse, _Mapping]] = ..., join: _Optional[_Union[JoinStreamResponse, _Mapping]] = ..., renew: _Optional[_Union[RenewResponse, _Mapping]] = ..., leave: _Optional[_Union[LeaveResponse, _Mapping]] = ..., set_metadata: _Optional[_Union[Member, _Mapping]] = ..., step_down: _Optional[_Union[Group, _Mapping]] = ..., release: _Optional[_Union[Group, _Mapping]] = ..., promote: _Optional[_Union[Group, _Mapping]] = ..., evict: _Optional[_Union[Group, _Mapping]] = ..., set_candidate: _Optional[_Union[Member, _Mapping]] = ..., watch_group: _Optional[_Union[GroupEvent, _Mapping]] = ..., self_state: _Optional[_Union[SelfResponse, _Mapping]] = ..., begun: _Optional[_Union[Begun, _Mapping]] = ..., list_waiting: _Optional[_Union[ListWaitingResponse, _Mapping]] = ..., cancel_task: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., purge_waiting: _Optional[_Union[CancelTasksResponse, _Mapping]] = ..., list_maps: _Optional[_Union[ListMapsResponse, _Mapping]] = ..., list_locks: _Optional[_Union[ListLocksResponse, _Mapping]] = ..., list_queues: _Optional[_Union[ListQueuesResponse, _Mapping]] = ..., touch: _Optional[_Union[TouchResponse, _Mapping]] = ..., add: _Optional[_Union[AddResponse, _Mapping]] = ..., transact: _Optional[_Union[TransactResponse, _Mapping]] = ..., set_schedule: _Optional[_Union[Schedule, _Mapping]] = ..., delete_schedule: _Optional[_Union[DeleteScheduleResponse, _Mapping]] = ..., list_schedules: _Optional[_Union[ListSchedulesResponse, _Mapping]] = ..., drain: _Optional[_Union[DrainResponse, _Mapping]] = ..., start: _Optional[_Union[StartResponse, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatResponse, _Mapping]] = ..., take_permits: _Optional[_Union[TakePermitsResponse, _Mapping]] = ..., wait_for_number: _Optional[_Union[WaitForNumberResponse, _Mapping]] = ..., wait_for_members: _Optional[_Union[WaitForMembersResponse, _Mapping]] = ..., list_terms: _Optional[_Union[ListTermsResponse, _Mapping]] = ..., take_shards: _Optional[_Union[TakeShardsResponse, _Mapping]] = ..., self_shards: _Optional[_Union[OwnedShards, _Mapping]] = ..., release_shards: _Optional[_Union[ReleaseShardsResponse, _Mapping]] = ..., get_shards: _Optional[_Union[Shards, _Mapping]] = ..., watch_shards: _Optional[_Union[ShardsEvent, _Mapping]] = ..., fail_shard: _Optional[_Union[FailShardResponse, _Mapping]] = ...) -> None: ...
 
 class Begun(_message.Message):
     __slots__ = ()
