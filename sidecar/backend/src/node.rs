@@ -202,8 +202,7 @@ impl BackendNode {
         });
         self.context().peer_monitor().announce_stop();
         let transfers_done = async {
-            self.0.tasks.drain_all();
-            self.0.presences.drain().await;
+            future::join(self.0.tasks.drain_all(), self.0.presences.drain()).await;
             let transfers = self.transferable().map(|(id, partition)| async move {
                 let alone = self.context().peers().members().is_empty();
                 if partition.is_leading() && !alone && !partition.transfer_leadership().await {

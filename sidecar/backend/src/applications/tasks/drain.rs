@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 use std::sync::MutexGuard;
+use std::time::Duration;
 
 use coterie_core::command::QueueOp;
 use coterie_core::{ErrorCode, Rejection};
@@ -54,10 +55,10 @@ impl Tasks {
         })
     }
 
-    /// Drains all consumers of this sidecar, in the background.
-    pub fn drain_all(&self) {
+    /// Drains all consumers of this sidecar. Without a quorum, that goes on in the background after a session timeout.
+    pub async fn drain_all(&self) {
         self.drained().includes_all = true;
-        drop(self.withdraw_credit(None));
+        let _ = tokio::time::timeout(Duration::from_millis(self.0.sessions.ttl_ms()), self.withdraw_credit(None)).await;
     }
 
     /// Stops the deliveries to the consumers with a tag, or to all. The result yields their number once that is committed.
