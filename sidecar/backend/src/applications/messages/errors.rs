@@ -20,8 +20,11 @@ pub(super) fn not_owner(ReceiverAddress { group, member, .. }: &ReceiverAddress)
 
 /// Returns the error of a message that has waited in vain for a leader or an owner.
 pub(super) fn nobody_reachable(to: &Recipient, group: &GroupName) -> Rejection {
-    let role = if matches!(to, Recipient::Owner(_)) { "owner of the key's shard" } else { "leader" };
-    let message = format!("no {role} of group `{group}` was reachable before the deadline");
+    let (role, hint) = match to {
+        Recipient::Owner(_) => ("owner of the key's shard", "; its work may be failing, or not be ready yet"),
+        _ => ("leader", ""),
+    };
+    let message = format!("no {role} of group `{group}` was reachable before the deadline{hint}");
     Rejection::new(ErrorCode::MemberUnreachable, message)
 }
 
