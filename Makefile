@@ -194,7 +194,7 @@ test-sim: needs-cargo ## the simulator's scenarios with fixed seeds, and the mod
 test-sim-short: needs-cargo ## one seed of each of the simulator's scenarios, and one seeded bug: make test-sim-short FROM=7
 	cd tests/sim && for scenario in --clients '--tenants --in-memory' --slow; do \
 		echo "seed $(FROM) $$scenario"; $(CARGO) run --release --quiet -- "$(FROM)" $$scenario >/dev/null; done
-	cd tests/sim && for scenario in smoke stop upgrade restore copies grid; do \
+	cd tests/sim && for scenario in smoke frozen stop upgrade restore copies grid; do \
 		echo "seed 1 --$$scenario"; $(CARGO) run --release --quiet -- 1 --$$scenario >/dev/null; done
 	cd tests/sim && $(CARGO) run --release --quiet -- --mutants 10 --first 1 --every 1000
 

@@ -143,6 +143,10 @@ pub enum Mutant {
     DropLateVote,
     /// A leader has one heartbeat in flight, and stops the sessions' clock for a second whenever its lease lapses.
     PauseClockWithoutLease,
+    /// A claim never lapses, however long its application is silent.
+    IgnoreSilence,
+    /// A leader is promised time beyond its tolerance, and is suspended without a wait for that.
+    SuspendDuringPromise,
 }
 
 impl Mutant {
@@ -179,8 +183,11 @@ impl Mutant {
     pub const TENANTS: [Self; 4] =
         [Self::EndWithdrawnSession, Self::ConfirmDeniedKeepAlive, Self::LetReaderWrite, Self::ForgetRulesInSnapshot];
 
+    /// Those of [`Mutant::ALL`] that need a simulation with frozen applications.
+    pub const FROZEN: [Self; 2] = [Self::IgnoreSilence, Self::SuspendDuringPromise];
+
     /// Bugs that the simulator detects.
-    pub const ALL: [Self; 51] = [
+    pub const ALL: [Self; 53] = [
         Self::AcknowledgeBeforeFlush,
         Self::SkipFence,
         Self::SkipCondition,
@@ -232,6 +239,8 @@ impl Mutant {
         Self::DropLateAppend,
         Self::DropLateVote,
         Self::PauseClockWithoutLease,
+        Self::IgnoreSilence,
+        Self::SuspendDuringPromise,
     ];
 }
 

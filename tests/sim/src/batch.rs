@@ -58,6 +58,9 @@ const TENANT_REGRESSION_SEEDS: [u64; 2] = [2, 63072];
 const SLOW: &str = "--slow";
 /// The regression seeds for `--slow`. Their sessions take most of a timeout to open.
 const SLOW_REGRESSION_SEEDS: [u64; 2] = [61000098, 61000225];
+/// The flag that selects the scenario of frozen applications. One fresh seed in so many also runs it.
+const FROZEN: &str = "--frozen";
+const FROZEN_ONE_OF: usize = 4;
 /// The timeout of one seed. Most take a second or two, but CI runs them with the CPU time that other tests leave.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The interval between checks whether a child process has exited.
@@ -127,6 +130,10 @@ pub fn run(batch: Batch) -> Result<()> {
         problems.insert(0, format!("seeds that failed: {}", failed.join(", ")));
     }
     problems.extend(drawn_conditions(batch).err().map(|error| error.to_string()));
+    if batch.storage == StorageMode::OnDisk {
+        let frozen = (batch.from..end).step_by(FROZEN_ONE_OF).map(|seed| format!("{seed} {FROZEN}"));
+        problems.extend(run_with_bounds(batch, frozen.collect()).err().map(|error| error.to_string()));
+    }
     if problems.is_empty() { Ok(()) } else { bail!("{}", problems.join("\n")) }
 }
 
@@ -134,16 +141,16 @@ pub fn run(batch: Batch) -> Result<()> {
 pub fn named_conditions(batch: Batch) -> Result<()> {
     let seeds = batch.from..batch.from.saturating_add(batch.seeds);
     let runs = slow::NAMED.iter().flat_map(|(name, _)| seeds.clone().map(move |seed| format!("{seed} {SLOW} {name}")));
-    run_slow(batch, runs.collect())
+    run_with_bounds(batch, runs.collect())
 }
 
 /// Like [`named_conditions`], with the condition that each seed draws.
 pub fn drawn_conditions(batch: Batch) -> Result<()> {
     let seeds = SLOW_REGRESSION_SEEDS.into_iter().chain(batch.from..batch.from.saturating_add(batch.seeds));
-    run_slow(batch, seeds.map(|seed| format!("{seed} {SLOW}")).collect())
+    run_with_bounds(batch, seeds.map(|seed| format!("{seed} {SLOW}")).collect())
 }
 
-fn run_slow(batch: Batch, runs: Vec<String>) -> Result<()> {
+fn run_with_bounds(batch: Batch, runs: Vec<String>) -> Result<()> {
     let binary = std::env::current_exe().context("find the simulator binary")?;
     let storage = if batch.storage == StorageMode::OnDisk { "" } else { IN_MEMORY };
     let width = runs.iter().map(String::len).max().unwrap_or_default();
@@ -159,11 +166,7 @@ fn run_slow(batch: Batch, runs: Vec<String>) -> Result<()> {
     });
 
     let failed = passed.iter().filter(|passed| !**passed).count();
-    ensure!(
-        failed == 0,
-        "{failed} of {} slow runs failed; each line begins with the arguments that replay it",
-        runs.len()
-    );
+    ensure!(failed == 0, "{failed} of {} runs failed; each line begins with the arguments that replay it", runs.len());
     Ok(())
 }
 
@@ -214,7 +217,8 @@ fn try_detect(mutant: Mutant, seed: u64, controls: &ControlRuns) -> Option<Resul
     let clients = Mutant::CLIENTS.contains(&mutant).then_some(CLIENTS);
     let sidecars = clients.or(Mutant::TENANTS.contains(&mutant).then_some(TENANTS));
     let condition = expected::slow_condition(mutant).map_or(Vec::new(), |name| vec![SLOW, name]);
-    let flags = sidecars.into_iter().chain(condition).map(str::to_owned);
+    let frozen = Mutant::FROZEN.contains(&mutant).then_some(FROZEN);
+    let flags = sidecars.or(frozen).into_iter().chain(condition).map(str::to_owned);
     let arguments: Vec<String> = std::iter::once(seed.to_string()).chain(flags).collect();
 
     let run = |extra_args: &[&str]| {

@@ -38,6 +38,8 @@ pub fn message_fragments(mutant: Mutant) -> &'static [&'static str] {
         Mutant::DropLateAppend => &["no write within"],
         Mutant::DropLateVote => &["no election within"],
         Mutant::PauseClockWithoutLease => &["no expiry within"],
+        Mutant::IgnoreSilence => &["did not move"],
+        Mutant::SuspendDuringPromise => &["two promises overlap"],
         Mutant::SkipCondition => &[NOT_LINEARIZABLE],
         Mutant::ReuseMemberIdentity => &["joined again", "is elected while", "which has left"],
         Mutant::ReuseTerm => &["both led in term", "after term", "no larger term"],

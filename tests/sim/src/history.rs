@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use coterie_workloads::history::History as Clients;
 
 use crate::desired_voters::DesiredVoters;
+use crate::frozen::Freezes;
 use crate::invariants::in_sync::InSync;
 use crate::invariants::logs::Logs;
 use crate::invariants::rights::Rights;
@@ -131,6 +132,8 @@ pub struct ClusterObservations {
     pub data_grid: DataGridObservations,
     /// The observations of the slow scenario.
     pub(crate) progress: Progress,
+    /// The state of the scenario of frozen applications.
+    pub(crate) freezes: Freezes,
     /// The replicas' digests by host and partition, taken after the clients have stopped.
     pub digests: BTreeMap<(&'static str, String), StateDigest>,
     /// The leader of each partition in each term.

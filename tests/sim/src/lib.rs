@@ -5,6 +5,7 @@
 //! - [`smoke::run`] crashes the leader and then all three sidecars, losing unflushed data. It checks that no
 //!   acknowledged write is missing and that terms keep rising.
 //! - [`slow::run`] demands progress while disks, links or lookups stay slow.
+//! - [`frozen::run`] freezes applications, and demands that their work moves.
 //! - [`stop::run`] stops a sidecar whose application does not give up leadership.
 //! - [`upgrade::run`] upgrades from the first machine version, goes back, and upgrades again.
 //! - [`restore::run`] takes a backup under load, and restores it into a new cluster whose members crash.
@@ -24,6 +25,7 @@ pub mod data_grid;
 pub mod desired_voters;
 pub mod expected;
 pub mod faults;
+pub mod frozen;
 pub mod histories;
 pub mod history;
 mod inspector;

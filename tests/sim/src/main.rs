@@ -10,7 +10,7 @@ use coterie_sim::chaos::Sidecars;
 use coterie_sim::cluster::{FlushMode, StorageMode};
 use coterie_sim::slow::Condition;
 use coterie_sim::summary::Summary;
-use coterie_sim::{chaos, data_grid, histories, restore, slow, smoke, stop, upgrade};
+use coterie_sim::{chaos, data_grid, frozen, histories, restore, slow, smoke, stop, upgrade};
 
 mod batch;
 
@@ -20,7 +20,7 @@ use batch::Batch;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const USAGE: &str =
-    "usage: coterie-sim SEED [--smoke | --stop | --upgrade | --restore | --copies | --grid | --in-memory | --histories FOLDER] [--clients | --tenants] [--without-flush] [--mutant NAME]
+    "usage: coterie-sim SEED [--smoke | --frozen | --stop | --upgrade | --restore | --copies | --grid | --in-memory | --histories FOLDER] [--clients | --tenants] [--without-flush] [--mutant NAME]
        coterie-sim --seeds COUNT [--from SEED] [--jobs COUNT] [--in-memory | --histories FOLDER]
        coterie-sim SEED --slow [CONDITION] [--in-memory] [--mutant NAME]
        coterie-sim --slow [all] [--seeds COUNT] [--from SEED] [--jobs COUNT] [--in-memory]
@@ -41,6 +41,7 @@ enum Simulation {
     Chaos(StorageMode, Sidecars, Option<PathBuf>),
     Slow(StorageMode, Condition),
     Smoke,
+    Frozen,
     Stop,
     Upgrade,
     Restore,
@@ -97,6 +98,7 @@ fn run_one(seed: u64, simulation: Simulation, flush: FlushMode) -> Result<()> {
         }
         Simulation::DataGrid => (data_grid::run(seed)?, "all have the same state".to_owned()),
         Simulation::Stop => (stop::run(seed)?, "no two leaders overlapped".to_owned()),
+        Simulation::Frozen => frozen::run(seed)?,
         Simulation::Restore => restore::run(seed)?,
         Simulation::Copies => restore::run_on_copies(seed)?,
         Simulation::Upgrade => {
@@ -126,6 +128,7 @@ fn arguments() -> Result<Invocation> {
             "--in-memory" => storage = StorageMode::InMemory,
             "--clients" => sidecars = Sidecars::WithClients,
             "--tenants" => sidecars = Sidecars::WithTenants,
+            "--frozen" => scripted = Some(Simulation::Frozen),
             "--stop" => scripted = Some(Simulation::Stop),
             "--upgrade" => scripted = Some(Simulation::Upgrade),
             "--copies" => scripted = Some(Simulation::Copies),

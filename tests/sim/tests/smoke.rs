@@ -25,6 +25,13 @@ fn d16_s22_a_stop_ends_no_leadership_before_the_application_knows_and_accepts_no
 }
 
 #[test]
+fn s190_s192_the_work_of_frozen_applications_moves_and_no_two_promises_overlap() {
+    for seed in ["1", "2"] {
+        assert!(passed(&[seed, "--frozen"]).trace.matches("FREEZE").count() > 10, "seed {seed}");
+    }
+}
+
+#[test]
 fn s125_partitioned_members_continue_and_converge_within_5_s_of_healing() {
     for seed in ["1", "3", "5"] {
         let trace = passed(&[seed, "--grid"]).trace;

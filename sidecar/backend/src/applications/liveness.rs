@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use coterie_env::Clock;
+use coterie_mutants::{Mutant, is_on};
 
 /// SDKs confirm at least once a second. This outlasts a long garbage collection, or a spike of load.
 const WORKER_TOLERANCE_MS_MIN: u64 = 15_000;
@@ -88,6 +89,9 @@ impl Liveness {
 
     /// Waits for too long a silence. A claim lapses only in this call.
     pub(super) async fn wait_for_lapse(&self) {
+        if is_on(Mutant::IgnoreSilence) {
+            return std::future::pending().await;
+        }
         while let Some(left_ms) = self.check() {
             tokio::time::sleep(Duration::from_millis(left_ms.min(self.tolerance_ms))).await;
         }

@@ -7,6 +7,7 @@
 
 use coterie_core::command::{Absence, Command, GroupOp, Reply};
 use coterie_core::{Rejection, Term, version};
+use coterie_mutants::{Mutant, is_on};
 
 use super::membership::{Confirmations, Membership};
 use super::state::Suspension;
@@ -71,7 +72,7 @@ impl Presences {
             Suspension::UnfinishedWork(term) => Some(term),
         };
         membership.set_suspension(Some(cause));
-        if working_term != Some(membership.elected().1) {
+        if working_term != Some(membership.elected().1) && !is_on(Mutant::SuspendDuringPromise) {
             membership.wait_out_leadership().await;
         }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use coterie_core::command::Presence;
 use coterie_core::{ErrorCode, GroupName, MemberId, PartitionId, Rejection, Revision, Term};
 use coterie_env::Env;
+use coterie_mutants::{Mutant, is_on};
 use tokio::sync::{Notify, SetOnce, watch};
 
 use super::reflector::GroupReflector;
@@ -509,6 +510,7 @@ impl Membership {
         let is_removed = self.session.listed_claims().has_ended(self.id.0, Revision(self.id.0));
         let confirmed_until_ms = self.lease_until_ms().min(match &self.confirmations {
             None => u64::MAX,
+            Some(_) if is_on(Mutant::SuspendDuringPromise) => u64::MAX,
             Some(confirmations) if control.expects_confirmations => confirmations.liveness.until_ms(),
             Some(confirmations) => now_ms + confirmations.liveness.tolerance_ms(),
         });
