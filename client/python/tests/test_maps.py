@@ -84,3 +84,8 @@ async def test_create_returns_the_replication_and_rejects_overrides_on_disk(clie
         assert rejected.value.code == "invalid_argument"
     with pytest.raises(Error, match="replication"):
         await client.group(name).create(replication=Replication(asynchronous=True))
+
+
+async def test_a_fenced_read_needs_a_fence(clients: list[Client], name: str) -> None:
+    with pytest.raises(Error, match="invalid_argument: fence"):
+        await clients[0].map(name).get_fenced("checkpoint")

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import ast
 import asyncio
 import os
 import re
 import subprocess
 import sys
+from graphlib import TopologicalSorter
+from importlib.util import resolve_name
 from pathlib import Path
 from uuid import RFC_4122, UUID
 
@@ -44,6 +47,25 @@ def test_the_wire_code_matches_the_proto(tmp_path: Path) -> None:
 def test_the_sdk_needs_no_grpc_library() -> None:
     program = "import sys, coterie.sync; assert 'grpc' not in sys.modules"
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_no_modules_import_each_other_in_a_circle_not_even_for_types() -> None:
+    files = {
+        ".".join(file.relative_to(HERE / "src").with_suffix("").parts).removesuffix(".__init__"): file
+        for file in (HERE / "src").rglob("*.py")
+    }
+    imports: TopologicalSorter[str] = TopologicalSorter()
+    for module, file in files.items():
+        package = ".".join(file.parent.relative_to(HERE / "src").parts)
+        for node in ast.walk(ast.parse(file.read_text())):
+            if isinstance(node, ast.Import):
+                imports.add(module, *(alias.name for alias in node.names))
+            elif isinstance(node, ast.ImportFrom):
+                source = resolve_name("." * node.level + (node.module or ""), package)
+                names = (f"{source}.{alias.name}" for alias in node.names)
+                imports.add(module, *(name if name in files else source for name in names))
+
+    assert "coterie.sync._group" in list(imports.static_order())
 
 
 def test_the_code_passes_mypy() -> None:

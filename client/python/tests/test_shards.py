@@ -38,7 +38,14 @@ async def test_a_second_cancellation_does_not_interrupt_the_last_checkpoint(clie
 
 
 @pytest.mark.parametrize(
-    ("field", "value"), [("count", "8"), ("max_shards", -1), ("max_shards", 1.5), ("rebalance_delay", timedelta(1))]
+    ("field", "value"),
+    [
+        ("count", "8"),
+        ("max_shards", -1),
+        ("max_shards", 1.5),
+        ("rebalance_delay", timedelta(1)),
+        ("confirm_timeout", 0.5),
+    ],
 )
 async def test_a_wrong_argument_is_refused_by_name(clients: list[Client], name: str, field: str, value: Any) -> None:
     arguments: dict[str, Any] = {"count": 8, "work": None, field: value}

@@ -12,6 +12,7 @@ import itertools
 import json
 import logging
 import sys
+import time
 import traceback
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import AbstractAsyncContextManager, suppress
@@ -74,6 +75,8 @@ class Call:
 
     async def call_back(self, **event: Json) -> Json:
         """Reports that the SDK has called the application, and waits until the scenario says how that call ends."""
+        if self["blocks_ms"]:
+            time.sleep(self.seconds("blocks"))  # noqa: ASYNC251
         answer: asyncio.Future[Json] = asyncio.get_running_loop().create_future()
         self.send("event", {**event, "callback": (handle := keep(answer))})
         try:
@@ -195,7 +198,7 @@ class Call:
             return None
 
     async def group_lead(self) -> Json:
-        return await self.group.lead(self.leaders_work)
+        return await self.group.lead(self.leaders_work, **self.options("confirm_timeout"))
 
     async def member_lead(self) -> Json:
         return await self.member.lead(self.leaders_work)
@@ -257,7 +260,7 @@ class Call:
             answer = await self.call_back(**ownership(shard), key=message.key, value=text(message.value))
             await message.reply(answer["result"])
 
-        options = self.options("max_shards", "rebalance_delay", "metadata")
+        options = self.options("max_shards", "rebalance_delay", "metadata", "wait_for_ready", "confirm_timeout")
         receivers = {} if self["name"] is None else {self["name"]: handle}
         with suppress(asyncio.CancelledError):
             await self.group.own_shards(self["count"], work, receivers=receivers, **options)
@@ -275,6 +278,9 @@ class Call:
 
     def shard_is_held(self) -> Json:
         return objects[self["handle"]].is_held()
+
+    def shard_ready(self) -> None:
+        objects[self["handle"]].ready()
 
     def shard_contains(self) -> Json:
         return objects[self["handle"]].contains(self["key"])
@@ -298,6 +304,10 @@ class Call:
 
     async def map_get(self) -> Json:
         found = await self.map.get(self["key"])
+        return found and entry(found)
+
+    async def map_get_fenced(self) -> Json:
+        found = await self.map.get_fenced(self["key"])
         return found and entry(found)
 
     async def map_expiry(self) -> Json:
@@ -429,6 +439,12 @@ class Call:
         counts = fields(info, "ready", "delayed", "blocked", "held", "dead", "consumers")
         return {**counts, "oldest_ms": milliseconds(info.oldest)}
 
+    async def queue_configure(self) -> None:
+        await self.queue.configure(halt_on_dead_letter=self["halt_on_dead_letter"])
+
+    async def queue_halted_sequences(self) -> Json:
+        return (await self.queue.get()).halted_sequences
+
     async def queue_consume(self) -> AsyncIterator[Json]:
         async with self.queue.consume(self["count"], member=self["member"]) as consumer:
             async for task in consumer:
@@ -462,9 +478,8 @@ class Call:
 
     async def queue_set_schedule(self) -> Json:
         names = ("cron", "time_zone", "interval", "missed", "grace", "max_attempts", "priority", "retention", "hold")
-        return schedule(
-            await self.queue.typed().set_schedule(self["schedule"], self["argument"], **self.options(*names))
-        )
+        options = self.options(*names, "forbid_overlap")
+        return schedule(await self.queue.typed().set_schedule(self["schedule"], self["argument"], **options))
 
     async def queue_delete_schedule(self) -> Json:
         return await self.queue.delete_schedule(self["schedule"])
@@ -501,7 +516,7 @@ class Call:
         return milliseconds((await self.task.extend(self.seconds("hold"))).remaining())
 
     async def worker_run(self) -> None:
-        worker = self.group.worker(grace=self.seconds("grace"))
+        worker = self.group.worker(grace=self.seconds("grace"), **self.options("confirm_timeout"))
         for queue in self["queues"]:
 
             async def handle(job: coterie.Job[Json], queue: str = queue) -> Json:

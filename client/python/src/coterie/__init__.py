@@ -11,6 +11,7 @@ sidecar.
 | join or read a group | `Group`, `GroupInfo`, `MemberInfo` |
 | act as leader | `Member`, `Leadership`, `SessionState` |
 | divide work among the members | `Group.own_shards`, `Shard`, `Shards`, `shard_of` |
+| end a task with the work that has started it | `is_cancelled`, `until_cancelled` |
 | wait for members, or for a new leader | `Barrier`, `Group.on_leader` |
 | follow changes | `Watch` and `coterie.group_event`; `MapWatch` and `coterie.map_event` |
 | run tasks with retries, replies and dead letters | `Queue`, `Submitted`, `Consumer`, `Task`, `DeadLetter` |
@@ -34,24 +35,28 @@ from coterie._catalog import LockSummary, MapSummary, QueueSummary
 from coterie._client import Client
 from coterie._clock import Deadline
 from coterie._codec import JSON, RAW, Codec, json_codec
+from coterie._consumer import Consumer, Task
 from coterie._counter import Counter, Latch, RateLimiter
+from coterie._entries import AddResult, Expiry, MapWatch
 from coterie._error import Error, Retry
-from coterie._group import Group, Watch
+from coterie._fence import Fence
+from coterie._group import Group
+from coterie._job import Job, PermanentError
 from coterie._lease import LockGuard, Share
 from coterie._lock import Lock, LockInfo
-from coterie._map import AddResult, Expiry, Fence, Map, MapWatch
+from coterie._map import Map
 from coterie._member import Leadership, Member
 from coterie._message import Message, Messages, Receiver
-from coterie._queue import Consumer, DeadLetter, MemberEnd, Queue, QueueInfo, Submitted, Task, WaitingTask
+from coterie._ownership import Shard
+from coterie._queue import DeadLetter, MemberEnd, Queue, QueueInfo, Submitted, TypedQueue, TypedSubmitted, WaitingTask
 from coterie._request_id import RequestId
 from coterie._retry import RetryPolicy, retry
+from coterie._run import is_cancelled, until_cancelled
 from coterie._schedule import Schedule
 from coterie._semaphore import ReadWriteLock, Semaphore
-from coterie._shard_run import Shard
-from coterie._shards import OwningMember, ShardOwner, Shards, ShardWatch, shard_of
+from coterie._shards import OwningMember, ShardFailure, ShardOwner, Shards, ShardWatch, shard_of
 from coterie._subscription import Subscription
 from coterie._transaction import Change, ChangeResult, Condition, TransactionResult
-from coterie._typed_queue import TypedQueue, TypedSubmitted
 from coterie._types import (
     Consistency,
     GroupConfig,
@@ -64,7 +69,8 @@ from coterie._types import (
     Term,
     Token,
 )
-from coterie._worker import Job, PermanentError, Worker
+from coterie._watch import Watch
+from coterie._worker import Worker
 from coterie.map_event import Entry
 
 __all__ = [
@@ -122,6 +128,7 @@ __all__ = [
     "Semaphore",
     "SessionState",
     "Shard",
+    "ShardFailure",
     "ShardOwner",
     "ShardWatch",
     "Shards",
@@ -138,8 +145,10 @@ __all__ = [
     "Watch",
     "Worker",
     "group_event",
+    "is_cancelled",
     "json_codec",
     "map_event",
     "retry",
     "shard_of",
+    "until_cancelled",
 ]

@@ -4,25 +4,22 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from coterie import _released
 from coterie._block import block
 from coterie._connection import WAIT_MS_MAX
 from coterie._entrant import until_open
 from coterie._error import Error
-from coterie._member import Member
+from coterie._handle import Handle
+from coterie._member import Member, join_request, membership
 from coterie.v1 import coterie_pb2 as v1
-
-if TYPE_CHECKING:
-    from coterie._group import Group
 
 
 @dataclass(frozen=True, slots=True)
 class Barrier:
     """A handle that waits until a group has `count` members, returned by `Group.barrier`. One for 0 is open."""
 
-    _group: Group
+    _group: Handle
     count: int
 
     def __post_init__(self) -> None:
@@ -38,7 +35,9 @@ class Barrier:
         A member that was in the group at that moment passes even if others have left since. Cancelling leaves the
         group. Fails with `member_unknown` if the membership ends first.
         """
-        join = self._group.join(metadata, zone=zone, candidate=candidate)
+        request = join_request(self._group, metadata, zone=zone, candidate=candidate)
+        request.outlasts_drain = True
+        join = membership(self._group.connection, request)
         if self.count and await _released.lacks_barriers(self._group):
             async with _released.enter_barrier(self._group, self.count, join) as member:
                 yield member

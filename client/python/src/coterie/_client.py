@@ -10,9 +10,10 @@ from weakref import WeakSet
 
 from coterie._catalog import LockSummary, MapSummary, QueueSummary
 from coterie._connection import Connection
+from coterie._entries import PAGE
 from coterie._group import Group
 from coterie._lock import Lock, lock_from_wire
-from coterie._map import PAGE, Map
+from coterie._map import Map
 from coterie._queue import queue_from_wire
 from coterie._semaphore import ReadWriteLock, Semaphore
 from coterie._types import GroupInfo, group_from_wire

@@ -23,10 +23,10 @@ from coterie._methods import METHODS
 from coterie._operations import OPERATION_BYTES_MAX, Operation, timeout_to_wire
 from coterie._request_id import RequestId, WriteId
 from coterie._retry import CALL_BACKOFF, STREAM_BACKOFF, pauses
+from coterie._run import RunningWork
 from coterie._stream import Stream, detach
 from coterie._traces import UNTRACED, Span, start_span
 from coterie._transport import parse_endpoint
-from coterie._work import RunningWork
 
 if TYPE_CHECKING:
     from opentelemetry.trace import TracerProvider

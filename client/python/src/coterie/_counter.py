@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, replace
 
 from coterie import _released
 from coterie._connection import WAIT_MS_MAX
+from coterie._entries import MapEntries
 from coterie._error import Error
 from coterie._number import number_in
 from coterie._types import period_to_wire
 from coterie.v1 import coterie_pb2 as v1
-
-if TYPE_CHECKING:
-    from coterie._map import Map
 
 
 @dataclass(frozen=True, slots=True)
 class Counter:
     """A handle to a signed 64-bit counter, returned by `Map.counter`. A missing entry counts as 0."""
 
-    _map: Map
+    _map: MapEntries
     key: str
 
     async def add(
@@ -51,7 +48,7 @@ class RateLimiter:
     The window is fixed, and starts with its first permit. So up to twice the limit can pass around a window's end.
     """
 
-    _map: Map
+    _map: MapEntries
     key: str
     limit: int
     period: float
@@ -87,12 +84,15 @@ class RateLimiter:
         )
         try:
             await entries.connection.wait(
-                "Maps/TakePermits", message, v1.TakePermitsResponse, entries.counter(self.key).get
+                "Maps/TakePermits", message, v1.TakePermitsResponse, Counter(entries, self.key).get
             )
         except Error as error:
             if error.code != "not_in_this_version":
                 raise
-            await _released.take_permits(self, permits)
+            # With the ID of a rejected request, the cluster would repeat its rejection.
+            limiter = replace(self, _map=replace(entries, request=None))
+            while not await limiter.try_acquire(permits):
+                await _released.wait_for_number(entries, self.key, lambda used: used + permits <= self.limit)
 
     def _check(self, permits: int) -> None:
         if not 1 <= permits <= self.limit:
@@ -110,7 +110,7 @@ class Latch:
     with a count of 0 is open.
     """
 
-    _map: Map
+    _map: MapEntries
     key: str
     count: int
 
@@ -146,7 +146,7 @@ def check_positive(field: str, number: int) -> None:
         raise Error("invalid_argument", f"{field}: must be at least 1, not {number}")
 
 
-async def _add_up_to(map: Map, key: str, by: int, limit: int, ttl: float | None) -> int | None:
+async def _add_up_to(map: MapEntries, key: str, by: int, limit: int, ttl: float | None) -> int | None:
     """Returns the sum, or `None` if it would exceed the limit."""
     try:
         return (await map.add(key, by, max=limit, ttl=ttl)).value

@@ -1,25 +1,25 @@
-"""The handle to a group, and its watch."""
+"""The handle to a group."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
-from contextvars import Context, copy_context
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from contextvars import Context
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeVar
 
 from coterie._barrier import Barrier
 from coterie._block import block
 from coterie._error import Error
 from coterie._handle import Handle
-from coterie._member import Member, pause_after_failed_join
+from coterie._member import Member, join_request, membership, rejoining
 from coterie._message import Messages
 from coterie._own_shards import ShardRunner
+from coterie._ownership import ShardHandler, ShardWork
 from coterie._queue import Queue
-from coterie._resume import ResumingWatch
-from coterie._shard_run import ShardHandler, ShardWork
+from coterie._run import Run
 from coterie._shards import ShardOwner, Shards, ShardWatch, shards_from_wire
-from coterie._stream import Stream
 from coterie._subscription import LeaderCallback, Subscription
 from coterie._types import (
     Consistency,
@@ -28,16 +28,14 @@ from coterie._types import (
     MemberId,
     MemberInfo,
     Replication,
-    Revision,
-    SessionState,
     Term,
     config_to_wire,
     group_from_wire,
     member_from_wire,
 )
 from coterie._value import check_text
+from coterie._watch import Watch
 from coterie._worker import GRACE_DEFAULT, Worker
-from coterie.group_event import Connection, Deleted, Event, from_wire
 from coterie.v1 import coterie_pb2 as v1
 
 T = TypeVar("T")
@@ -111,7 +109,12 @@ class Group(Handle):
 
     @block
     async def join(
-        self, metadata: Mapping[str, str] | None = None, *, zone: str = "", candidate: bool = True
+        self,
+        metadata: Mapping[str, str] | None = None,
+        *,
+        zone: str = "",
+        candidate: bool = True,
+        confirm_timeout: float | None = None,
     ) -> AsyncIterator[Member]:
         """Joins the group for the duration of the `async with` block, and creates the group if it does not exist.
 
@@ -121,20 +124,12 @@ class Group(Handle):
         - `metadata`: application data that every member and watcher can read, at most 16 KiB.
         - `zone`: the member's failure domain. Empty: the sidecar's zone.
         - `candidate`: whether the member can be elected.
+        - `confirm_timeout`: after how many seconds a leader is replaced whose process is frozen or whose event loop is
+          blocked, 1 to 3,600. `None`: the session timeout.
         """
-        message = v1.JoinRequest(
-            group=self.name,
-            partition_group=self.partition_group,
-            metadata=metadata or {},
-            zone=zone,
-            candidate=candidate,
-            brief=True,
-        )
-        member = await Member.join(self.connection, message)
-        try:
+        request = join_request(self, metadata, zone=zone, candidate=candidate, confirm_timeout=confirm_timeout)
+        async with membership(self.connection, request) as member:
             yield member
-        finally:
-            await member.leave()
 
     async def lead(
         self,
@@ -142,27 +137,17 @@ class Group(Handle):
         metadata: Mapping[str, str] | None = None,
         *,
         zone: str = "",
+        confirm_timeout: float | None = None,
     ) -> T:
         """Joins the group, runs `work(term)` while its member leads, and then leaves; see `Member.lead` and `join`.
 
         It waits for a sidecar, a quorum or a partition group that is not there yet, and joins again whenever the
-        membership ends. It logs each failed join, and fails only with `work`, or if no retry can help.
+        membership ends. It logs failed joins, and fails only with `work`, or if no retry can help.
         """
-        generation = self.connection.generation
-        while self.connection.generation == generation:
-            member = None
-            try:
-                async with self.join(metadata, zone=zone) as member:
-                    try:
-                        return await member.lead(work)
-                    except Error as error:
-                        if error.code != "member_unknown" or member.session is not SessionState.LOST:
-                            raise
-            except Error as error:
-                if member is not None:
-                    raise
-                await pause_after_failed_join(self.name, error)
-        raise Error("closed", "the test that began to lead has ended")
+        request = join_request(self, metadata, zone=zone, confirm_timeout=confirm_timeout)
+        runs: dict[Run[T], Term] = {}
+        finished = await rejoining(self.connection, request, lambda member: member._lead(work, runs))
+        return finished.result()
 
     async def own_shards(  # noqa: PLR0913
         self,
@@ -173,12 +158,15 @@ class Group(Handle):
         rebalance_delay: float | None = None,
         metadata: Mapping[str, str] | None = None,
         receivers: Mapping[str, ShardHandler] | None = None,
+        wait_for_ready: bool = False,
+        confirm_timeout: float | None = None,
     ) -> None:
         """Joins the group, and runs `work(shard)` in a task for each shard that this member owns.
 
         The work is cancelled if the member is asked to release the shard, loses it or cannot confirm it. The shard is
         released after the work has returned, or at the group's release timeout. So a `finally` block can write a last
         checkpoint. Work that ends while the shard is owned runs again after a second, and its exception is logged.
+        After three failures in a row, the shard goes to another member. Shards start a few at a time.
 
         A run waits up to 5 s for the shard's earlier one to return. It then starts beside it, as in another process,
         and always with a higher token: a shard whose token is unchanged is released first.
@@ -193,14 +181,19 @@ class Group(Handle):
         - `metadata`: application data that `owner` returns, at most 16 KiB.
         - `receivers`: the handlers for `Messages.send_to_owner`, by name. Each `handler(shard, message)` runs in a task
           and replies to the message; an exception is logged. A release waits for it, so it is cancelled only when the
-          shard is lost or cannot be confirmed. It may outlast the shard's work: store its changes before you reply.
+          shard is lost or cannot be confirmed, or 5 s after the work has failed. It may outlast the shard's work: store
+          its changes before you reply.
+        - `wait_for_ready`: a shard's messages wait until the current run of its work has called `Shard.ready`.
+        - `confirm_timeout`: lengthens the 15 seconds after which a frozen process loses its shards, up to 3,600.
         """
-        runner = ShardRunner(self, count, work, max_shards, rebalance_delay, metadata, dict(receivers or {}))
+        request = join_request(self, metadata, candidate=False, confirm_timeout=confirm_timeout)
+        runner = ShardRunner(self, count, work, max_shards, rebalance_delay, dict(receivers or {}), wait_for_ready)
         if self.connection.work.is_closing:
             raise Error("closed", "this client was closed")
 
         # Its requests would extend the caller's trace without end.
-        running = self.connection.work.start(runner.run(), Context() if self.connection.tracer else copy_context())
+        running = Run(partial(runner.run, request), context=Context() if self.connection.tracer else None)
+        self.connection.work.add(running)
         try:
             await asyncio.wait((running.task,))
         except asyncio.CancelledError:
@@ -209,7 +202,7 @@ class Group(Handle):
             raise
 
         if not running.task.cancelled():
-            running.task.result()
+            running.result()
         raise Error("closed", "this client was closed")
 
     async def shards(self) -> Shards:
@@ -247,17 +240,11 @@ class Group(Handle):
 
     def queue(self, name: str) -> Queue:
         """Returns a handle to the named task queue of this group. Sends no request."""
-        return Queue(
-            connection=self.connection,
-            group=self.name,
-            name=name,
-            partition_group=self.partition_group,
-            request=self.request,
-        )
+        return Queue._of(self, name, self.request)
 
     def messages(self, name: str) -> Messages:
         """Returns a handle for direct messages. Senders and receivers must use the same `name`."""
-        return Messages(connection=self.connection, group=self.name, name=name, partition_group=self.partition_group)
+        return Messages._of(self, name)
 
     def barrier(self, count: int) -> Barrier:
         """Returns a handle that waits until this group has `count` members. Sends no request."""
@@ -273,35 +260,10 @@ class Group(Handle):
         """
         return Subscription(self, callback)
 
-    def worker(self, *, grace: float = GRACE_DEFAULT) -> Worker:
-        """Returns a worker for this group's queues. When it stops, handlers get `grace` seconds to finish."""
-        return Worker(self, grace)
+    def worker(self, *, grace: float = GRACE_DEFAULT, confirm_timeout: float | None = None) -> Worker:
+        """Returns a worker for this group's queues. When it stops, handlers get `grace` seconds to finish.
 
-
-class Watch(ResumingWatch[v1.GroupEvent, Event]):
-    """An async iterator over a group's events, returned by `Group.watch`. It ends after `group_event.Deleted`."""
-
-    def __init__(self, group: Group, after: str, *, brief: bool = False) -> None:
-        super().__init__(group.connection, after)
-        self._group = group
-        self._brief = brief
-
-    def _open(self) -> Stream[v1.GroupEvent]:
-        group = self._group
-        message = v1.WatchRequest(
-            group=group.name, partition_group=group.partition_group, after=self._after, brief=self._brief
-        )
-        return self._connection.open("Groups/Watch", message, v1.GroupEvent)
-
-    def _decode(self, response: v1.GroupEvent) -> Iterable[Event]:
-        event = from_wire(response)
-        if isinstance(event.kind, Connection):
-            yield from self._report(event.kind.state)
-            return
-        self._after = event.id or self._after
-        self._done = isinstance(event.kind, Deleted)
-        yield from self._report(SessionState.LIVE)
-        yield event
-
-    def _connection_event(self, state: SessionState) -> Event:
-        return Event("", Revision(0), Connection(state))
+        A frozen worker loses its tasks after `confirm_timeout` seconds, 1 to 3,600, unless their hold time is longer.
+        `None`: three session timeouts, and at least 15.
+        """
+        return Worker(self, grace, confirm_timeout)

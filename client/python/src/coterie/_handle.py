@@ -29,3 +29,15 @@ class Handle:
         Pass `Error.request`, and the cluster applies the write once. Do not use the handle for other writes.
         """
         return replace(self, request=request)
+
+
+@dataclass(frozen=True, kw_only=True)
+class GroupPart(Handle):
+    """Names a queue or the messages of a group."""
+
+    group: str
+
+    @classmethod
+    def _of(cls, group: Handle, name: str, request: RequestId | None = None) -> Self:
+        connection, partition_group = group.connection, group.partition_group
+        return cls(connection=connection, partition_group=partition_group, group=group.name, name=name, request=request)

@@ -3,82 +3,93 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
 
 from coterie import _released
+from coterie._connection import Connection
+from coterie._consumer import Task
 from coterie._error import Error
 from coterie._http2 import Call
-from coterie._queue import Queue, Task
-from coterie._traces import create_untraced_task
+from coterie._monitor import (
+    CALL_TIMEOUT,
+    ENDED_BY_SIDECAR,
+    LossLog,
+)
+from coterie._run import Run
 from coterie.v1 import coterie_pb2 as v1
 
 BEAT_INTERVAL = 0.25
 """Seconds between two heartbeats. The shortest hold is 1 s."""
-BEAT_TIMEOUT = 1.0
 
-log = logging.getLogger("coterie")
+Settlement = Callable[[], Awaitable[None]]
 
 
 @dataclass(eq=False)
 class Hold:
-    """A task with the stream that has delivered it, and its running handler."""
+    """A task with the stream that has delivered it, and the run of its handler."""
 
     task: Task
     stream: Call
-    handler: asyncio.Task[Any]
+    run: Run[Settlement]
     is_lost: bool = False
+    may_be_held: bool = False
+    """Whether the task counts as lost only because the sidecar was silent."""
     unanswered: float = 0
     """For how many seconds the heartbeats have had no response."""
 
-    def lose(self) -> None:
-        if not self.is_lost and self.handler.cancel():
-            log.warning("task lost, cancelling its handler queue=%s task=%d", self.task._queue.name, self.task.id)
-        self.is_lost = True
-
 
 class Heartbeat:
-    """Beats for the consumer with a tag while a handler runs. It runs on their loop, so it stalls with them."""
+    """Beats for the consumer with a tag while it has unsettled tasks. It stalls with the event loop of the handlers."""
 
-    def __init__(self, queue: Queue, tag: str) -> None:
-        self._connection = queue.connection
+    def __init__(self, connection: Connection, tag: str) -> None:
+        self._connection = connection
+        self._losses = LossLog()
         self._message = v1.HeartbeatRequest(tag=tag)
         self._holds: set[Hold] = set()
         self._beating: asyncio.Task[None] | None = None
 
     @contextmanager
-    def keep(self, hold: Hold) -> Iterator[Hold]:
+    def keep(self, hold: Hold) -> Iterator[None]:
         """Keeps a task for the duration of the block, or cancels its handler."""
+        lose = partial(self._lose, hold)
         extending = None
         if not hold.task.max_attempts:
-            extending = asyncio.create_task(_released.extend(hold.task, hold.lose))
+            extending = asyncio.create_task(_released.extend(hold.task, lose))
         else:
             self._holds.add(hold)
             if self._beating is None or self._beating.done():
-                self._beating = create_untraced_task(self._connection.tracer, self._beat())
+                self._losses = LossLog()
+                self._beating = asyncio.create_task(self._beat())
 
-        hold.stream.on_end.add(hold.lose)
+        hold.stream.on_end.add(lose)
         if not hold.stream.is_open():
-            hold.lose()
+            lose()
         try:
-            yield hold
+            yield
         finally:
-            hold.stream.on_end.discard(hold.lose)
+            hold.stream.on_end.discard(lose)
             self._holds.discard(hold)
             if extending is not None:
                 extending.cancel()
 
-    def stop(self) -> None:
+    def _lose(self, hold: Hold, *, may_be_held: bool = False) -> None:
+        if hold.run.cancel():
+            hold.is_lost, hold.may_be_held = True, may_be_held
+            event = f"task lost queue={hold.task._queue.name} task={hold.task.id}"
+            self._losses.warn(event, hold.stream, ENDED_BY_SIDECAR)
+
+    def close(self) -> None:
         if self._beating is not None:
             self._beating.cancel()
 
     async def _beat(self) -> None:
         due = time.monotonic() + BEAT_INTERVAL
         while True:
+            self._losses.expect_wake(BEAT_INTERVAL)
             await asyncio.sleep(due - time.monotonic())
             due = time.monotonic() + BEAT_INTERVAL
             # The response says nothing about tasks that arrive after the request.
@@ -86,19 +97,19 @@ class Heartbeat:
                 return
             sent = time.monotonic()
             try:
-                response = await self._connection.read(
-                    "Tasks/Heartbeat", self._message, v1.HeartbeatResponse, within=BEAT_TIMEOUT
-                )
+                with self._losses.confirming():
+                    await self._confirm(holds)
             except Error:
                 for hold in holds:
                     # A pause of this process does not count.
-                    hold.unanswered += min(time.monotonic() - sent, BEAT_TIMEOUT)
+                    hold.unanswered += min(time.monotonic() - sent, CALL_TIMEOUT)
                     if hold.unanswered >= hold.task._heartbeat_timeout:
-                        hold.lose()
-                continue
+                        self._lose(hold, may_be_held=True)
 
-            lost = {(task.task, task.attempt) for task in response.lost}
-            for hold in holds:
-                hold.unanswered = 0
-                if not response.consumers or (hold.task.id, hold.task.attempt) in lost:
-                    hold.lose()
+    async def _confirm(self, holds: tuple[Hold, ...]) -> None:
+        beat = await self._connection.read("Tasks/Heartbeat", self._message, v1.HeartbeatResponse, within=CALL_TIMEOUT)
+        lost = {(task.task, task.attempt) for task in beat.lost}
+        for hold in holds:
+            hold.unanswered = 0
+            if not beat.consumers or (hold.task.id, hold.task.attempt) in lost:
+                self._lose(hold)

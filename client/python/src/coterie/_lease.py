@@ -6,9 +6,14 @@ import asyncio
 
 from coterie._clock import now
 from coterie._error import Error, inherited
+from coterie._fence import Fence
 from coterie._handle import Handle
 from coterie._http2 import Call
-from coterie._map import Fence
+from coterie._monitor import (
+    ENDED_BY_SIDECAR,
+    NO_QUORUM,
+    LossLog,
+)
 from coterie._types import Token
 from coterie.v1 import coterie_pb2 as v1
 
@@ -30,7 +35,9 @@ class Lease:
         self._lost = asyncio.Event()
         self._is_releasing = False
         self._is_released = False
-        stream.on_end.add(self._lost.set)
+        self._losses = LossLog()
+        self._losses.expect_wake(max(until - now(), 0) / 3)
+        stream.on_end.add(self._lose)
 
     def is_held(self) -> bool:
         """Returns whether the lock is guaranteed to be held at this moment. Check it immediately before you act.
@@ -60,18 +67,30 @@ class Lease:
 
     async def keep(self) -> None:
         """Renews the lease until the lock is lost. Its block runs this for you."""
+        cause = NO_QUORUM
         while (left := self._until - now()) > 0:
-            await asyncio.sleep(min(max(left / 3, RENEW_INTERVAL_MIN), left))
+            pause = min(max(left / 3, RENEW_INTERVAL_MIN), left)
+            self._losses.expect_wake(pause)
+            await asyncio.sleep(pause)
             if not self._stream.is_open():
                 break
+
             try:
                 async with asyncio.timeout(self._until - now()):
-                    await self.renew()
+                    with self._losses.confirming():
+                        await self.renew()
             except TimeoutError:
                 break
             except Error as error:
                 if error.code == "token_unknown":
+                    cause = ENDED_BY_SIDECAR
                     break
+        self._lose(cause)
+
+    def _lose(self, cause: str = NO_QUORUM) -> None:
+        # A lease without validity is being released.
+        if self._until and not self._lost.is_set():
+            self._losses.warn(f"lock lost lock={self._lock.name} token={self._token}", self._stream, cause)
         self._lost.set()
 
     async def release(self) -> None:
@@ -79,8 +98,10 @@ class Lease:
         self._check_process()
         was_open = self._stream.is_connected()
         is_lost = 0 < self._until <= now() or not was_open
+        if is_lost:
+            self._lose()
         self._until, self._is_releasing = 0, True
-        self._stream.on_end.discard(self._lost.set)
+        self._stream.on_end.discard(self._lose)
 
         lock = self._lock
         message = v1.ReleaseLockRequest(

@@ -205,6 +205,8 @@ class Acquisition(ABC, Generic[G]):
             try:
                 await guard.renew(within=connection.timeout)
             except BaseException:
+                # The application has never held the lock, so it has lost nothing.
+                guard._until = 0
                 await connection.undo(guard.release())
                 raise
         return guard

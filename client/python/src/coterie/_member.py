@@ -12,31 +12,47 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
-from contextlib import closing, suppress
-from contextvars import copy_context
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, TypeVar
 
 from coterie._clock import now
 from coterie._connection import Connection
 from coterie._error import Error, inherited
-from coterie._map import Fence
+from coterie._fence import Fence, revocable
+from coterie._handle import Handle
+from coterie._monitor import (
+    CALL_TIMEOUT,
+    CONFIRM_INTERVAL_MAX,
+    ENDED_BY_SIDECAR,
+    NO_QUORUM,
+    RELEASE_TIMED_OUT,
+    RETRY_DELAY,
+    Monitor,
+    confirmation_interval,
+)
+from coterie._run import Run, all_returned
 from coterie._stream import Stream
+from coterie._tasks import Changes
 from coterie._traces import create_untraced_task
-from coterie._types import MemberId, MemberInfo, SessionState, Term, member_from_wire, session_state
+from coterie._types import (
+    MemberId,
+    MemberInfo,
+    SessionState,
+    Term,
+    confirm_timeout_to_wire,
+    member_from_wire,
+    session_state,
+)
 from coterie.v1 import coterie_pb2 as v1
 
 T = TypeVar("T")
 
 FOLLOWER_INTERVAL = 2.0
 """How often a follower checks its session, in seconds."""
-LEADER_INTERVAL_MAX = 1.0
-"""A leader confirms its leadership three times per validity period, and at least this often."""
-RETRY_DELAY = 0.25
-"""The delay before a failed Self call is retried."""
-CALL_TIMEOUT = 1.0
-"""The timeout of a Self call or a leave."""
 FAILED_JOIN_PAUSE = 1.0
 """Seconds that `Group.lead` and `Group.own_shards` wait after a failed join."""
 
@@ -73,10 +89,12 @@ class Member:
         # The highest released term. The member must not act in it, even if the sidecar still reports it as leader.
         self._released = 0
         self._failed_guards = 0
-        self._changed = asyncio.Event()
-        self._query_now = asyncio.Event()
-        self._shards_changed = asyncio.Event()
-        self._expiry: asyncio.TimerHandle | None = None
+        self._suspension = ""
+        self._runs: dict[Run[Any], Term] = {}
+        """The work that has not returned, also that of an earlier membership."""
+        self._changes = Changes()
+        self._monitor = Monitor(lambda: self._set(replace(self._leadership, leads=False), NO_QUORUM))
+        self._on_shards_changed: Callable[[], None] = lambda: None
         self._tasks: list[asyncio.Task[None]] = []
         self.info: MemberInfo
         """The member's details at the time of the join."""
@@ -108,7 +126,7 @@ class Member:
         member._leadership = replace(member._leadership, term=Term(joined.group.term))
         member._tasks = [
             create_untraced_task(connection.tracer, member._listen()),
-            create_untraced_task(connection.tracer, member._poll_self()),
+            create_untraced_task(connection.tracer, member._monitor.run(member._confirm)),
         ]
         return member
 
@@ -126,6 +144,11 @@ class Member:
     def session(self) -> SessionState:
         """The state of the session. `LOST` means that the membership has ended."""
         return self._session
+
+    @property
+    def suspension(self) -> str:
+        """Why the member is suspended, and so no candidate; empty if it is not."""
+        return self._suspension
 
     def guard(self) -> Term | None:
         """Returns the term if this member may act as leader at this moment. Check it immediately before you act.
@@ -150,18 +173,21 @@ class Member:
         if term is None:
             message = f"this member does not lead {self._group!r}: call fence() inside lead() or after elected()"
             raise Error("not_leader", message, "later")
-        return Fence(group=self._group, partition_group=self._partition_group, token=term)
+
+        runs = tuple(self._runs)
+        fence = Fence(group=self._group, partition_group=self._partition_group, token=term)
+        return revocable(fence, lambda: any(run.has_failed() for run in runs))
 
     async def elected(self) -> Term:
         """Waits until this member leads, and returns the term. Fails with `member_unknown` if the membership ends."""
         self._check_process()
-        while True:
-            if self._session is SessionState.LOST:
-                raise Error("member_unknown", "the membership has ended; join again")
-            term = self._valid_term()
-            if term is not None and not self._leadership.releasing:
-                return term
-            await self._changed.wait()
+        if (term := await self._next_term()) is None:
+            raise _membership_ended()
+        return term
+
+    async def _next_term(self) -> Term | None:
+        await self._changes.until(lambda: self._has_ended() or (self._valid_term() and not self._leadership.releasing))
+        return None if self._has_ended() else self._leadership.term
 
     async def lead(self, work: Callable[[Term], Coroutine[Any, Any, T]]) -> T:
         """Runs `work(term)` while this member leads, and returns its result or raises its exception.
@@ -169,36 +195,74 @@ class Member:
         If leadership is lost or the member is asked to release it, `work` is cancelled and its outcome is discarded.
         Leadership is released after `work` has stopped, so that the next member can lead. When this member is elected
         again, `work` restarts with a higher term. The same holds for work that ends because `guard` or `fence` failed.
+        While cancelled work does not return, the member is suspended.
 
         Fails with `member_unknown` if the membership has ended. `Group.lead` joins again instead.
         """
-        while True:
-            term = await self.elected()
+        self._check_process()
+        runs: dict[Run[T], Term] = {}
+        if finished := await self._lead(work, runs):
+            return finished.result()
+        await all_returned(runs)
+        raise _membership_ended()
+
+    async def _lead(self, work: Callable[[Term], Awaitable[T]], runs: dict[Run[T], Term]) -> Run[T] | None:
+        """Returns the run that has finished the work, or `None` if the membership ends. A hung run stays in `runs`."""
+        for hung, hung_term in tuple(runs.items()):
+            self._adopt(hung, hung_term)
+        await self._changes.until(lambda: not runs or self._has_ended())
+
+        while term := await self._next_term():
             if self._connection.work.is_closing:
                 await self.ended()
-                continue
+            elif finished := await self._run_term(work, term, runs):
+                return finished
+        return None
 
-            failed_guards = self._failed_guards
-            working = self._connection.work.start(work(term), copy_context())
-            ending = asyncio.create_task(self._leadership_ended(term))
-            try:
-                await asyncio.wait((working.task, ending), return_when=asyncio.FIRST_COMPLETED)
-                # The work may notice the end before it can be cancelled. Work that has only blocked the event loop
-                # beyond its validity has finished, and would never do so if it ran again.
-                noticed_the_end = self._failed_guards != failed_guards
-                returned = working.task.done() and not working.is_cancelled and not noticed_the_end
-            finally:
-                ending.cancel()
-                working.cancel()
-                await self._connection.shield(self._release_after(working.task, term))
+    async def _run_term(
+        self, work: Callable[[Term], Awaitable[T]], term: Term, runs: dict[Run[T], Term]
+    ) -> Run[T] | None:
+        failed_guards = self._failed_guards
+        run = Run(partial(work, term), log_fields=f"group={self._group} term={term}")
+        runs[run] = term
+        run.task.add_done_callback(lambda _: runs.pop(run))
+        self._connection.work.add(run)
+        self._adopt(run, term)
 
-            if returned:
-                return working.task.result()
-            _report_discarded(working.task)
+        try:
+            await self._changes.until(
+                lambda: run.task.done() or self._valid_term() != term or self._leadership.releasing
+            )
+            self._monitor.check()
+            # The work may notice the end before it can be cancelled. Work that has only blocked the event loop
+            # beyond its validity has finished, and would never do so if it ran again.
+            noticed_the_end = self._failed_guards != failed_guards
+        finally:
+            run.cancel()
+            await self._connection.shield(self._release_after(run, term))
 
-    async def _release_after(self, working: asyncio.Task[T], term: Term) -> None:
-        await asyncio.wait((working,))
-        if self._session is not SessionState.LOST:
+        if run.is_cancelled or noticed_the_end:
+            run.task.add_done_callback(lambda _: _report_discarded(run))
+            return None
+        return run
+
+    def _adopt(self, run: Run[T], term: Term) -> None:
+        """Tells the sidecar at once when the run hangs, and when it returns."""
+
+        def on_change() -> None:
+            if run.task.done():
+                self._runs.pop(run, None)
+            if run.is_cancelled:
+                self._monitor.call_now.set()
+            self._changes.notify()
+
+        self._runs[run] = term
+        run.on_change = on_change
+        on_change()
+
+    async def _release_after(self, run: Run[T], term: Term) -> None:
+        await self._changes.until(lambda: run.task.done() or (run.is_hung and self._has_ended()))
+        if not self._has_ended():
             # If this fails, `_on_report` retries it until the membership ends.
             with suppress(Error):
                 await self.release(term)
@@ -222,15 +286,14 @@ class Member:
     async def ended(self) -> None:
         """Waits until the membership has ended."""
         self._check_process()
-        while self._session is not SessionState.LOST:
-            await self._changed.wait()
+        await self._changes.until(self._has_ended)
 
     async def leave(self) -> None:
         """Leaves the group. The end of the `Group.join` block does this for you."""
         if self._stream.call.is_inherited():
             return
-        lost = self._session is SessionState.LOST
-        self._end()
+        lost = self._has_ended()
+        self._end(cause=None)
         while self._tasks:
             self._tasks.pop().cancel()
         # If the call fails or is cancelled, the membership ends with the stream.
@@ -243,9 +306,8 @@ class Member:
         if self._stream.call.is_inherited():
             raise inherited("membership")
 
-    async def _leadership_ended(self, term: Term) -> None:
-        while self._leadership.leads and self._leadership.term == term and not self._leadership.releasing:
-            await self._changed.wait()
+    def _has_ended(self) -> bool:
+        return self._session is SessionState.LOST
 
     async def _listen(self) -> None:
         """Reads the stream that keeps the membership alive."""
@@ -256,37 +318,41 @@ class Member:
                         case "self":
                             self._on_push(response.self)
                         case "owned_shards":
-                            self._shards_changed.set()
+                            self._on_shards_changed()
                         case "session":
                             state = session_state(response.session)
                             if state is SessionState.LOST:
                                 break
                             self._set_session(state)
-        finally:
             self._end()
+        finally:
+            self._end(cause=None)
 
-    async def _poll_self(self) -> None:
-        """Asks the sidecar repeatedly whether this member leads, and for how long."""
-        while self._session is not SessionState.LOST:
-            self._query_now.clear()
-            sent_at = now()
-            message = v1.SelfRequest(group=self._group, partition_group=self._partition_group, member=self.id)
-            delay = RETRY_DELAY
-            try:
-                response = await self._connection.read("Groups/Self", message, v1.SelfResponse, within=CALL_TIMEOUT)
-            except Error:
-                self._set_session(SessionState.SUSPENDED)
-            else:
-                if self._query_now.is_set():
-                    # This response may be older than a push that arrived in the meantime.
-                    continue
-                # If the member is missing here, the join stream reports its end.
-                for state in response.members:
-                    if state.member == self.id:
-                        delay = await self._on_report(sent_at, state)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(delay):
-                    await self._query_now.wait()
+    async def _confirm(self) -> float | None:
+        """Shows the sidecar that this process lives, and asks whether this member leads, and for how long."""
+        if self._has_ended():
+            return None
+        unfinished = max((term for run, term in self._runs.items() if run.is_hung), default=0)
+        message = v1.SelfRequest(
+            group=self._group,
+            partition_group=self._partition_group,
+            member=self.id,
+            confirms=True,
+            unfinished_term=unfinished,
+        )
+
+        sent_at = now()
+        try:
+            response = await self._connection.read("Groups/Self", message, v1.SelfResponse, within=CALL_TIMEOUT)
+        except Error:
+            self._set_session(SessionState.SUSPENDED)
+            raise
+
+        # The response may be older than a push that arrived in the meantime, or than the end of the stream.
+        state = next((state for state in response.members if state.member == self.id), None)
+        if state is None or self._monitor.call_now.is_set() or self._has_ended():
+            return RETRY_DELAY
+        return await self._on_report(sent_at, state)
 
     async def _on_report(self, sent_at: float, state: v1.SelfState) -> float:
         """Applies the result of a Self call, and returns the seconds until the next call."""
@@ -295,6 +361,8 @@ class Member:
             self._end()
             return RETRY_DELAY
         self._set_session(session)
+        self._suspension = state.suspension
+
         granted = state.valid_ms / 1_000
         valid_until = sent_at + granted
         leads = state.leads and now() < valid_until
@@ -302,68 +370,99 @@ class Member:
         if leads and state.term <= self._released:
             with suppress(Error):
                 await self.release(Term(state.term))
-        return confirmation_interval(granted) if leads else FOLLOWER_INTERVAL
+
+        if state.leads:
+            return confirmation_interval(granted)
+        return CONFIRM_INTERVAL_MAX if state.suspension or self._runs else FOLLOWER_INTERVAL
 
     def _on_push(self, state: v1.SelfState) -> None:
         """Applies a pushed state. A push can end leadership at once, but only a Self call can start or extend it."""
+        self._monitor.check()
         current = self._leadership
         same = current.leads and state.leads and current.term == state.term
         term = Term(state.term) if same or not state.leads else current.term
         self._set(Leadership(same, term, current.valid_until, state.releasing))
-        self._query_now.set()
+        self._monitor.call_now.set()
 
     def _set_session(self, state: SessionState) -> None:
         if self._session not in (state, SessionState.LOST):
             self._session = state
-            self._notify()
+            self._changes.notify()
 
-    def _end(self) -> None:
+    def _end(self, cause: str | None = "the membership ended") -> None:
         """Marks the membership as ended."""
-        self._set(replace(self._leadership, leads=False))
+        self._set(replace(self._leadership, leads=False), cause)
         self._set_session(SessionState.LOST)
 
-    def _set(self, new: Leadership) -> None:
+    def _set(self, new: Leadership, cause: str | None = ENDED_BY_SIDECAR) -> None:
+        """Applies a state. If that ends a term which was not released, it logs the loss, unless `cause` is `None`."""
         leads = new.leads and new.term > self._released
-        new = replace(new, leads=leads, releasing=new.releasing and leads)
-        old, self._leadership = self._leadership, new
-        if self._expiry is not None:
-            self._expiry.cancel()
-            self._expiry = None
-        if new.leads:
-            left = max(new.valid_until - now(), 0)
-            self._expiry = asyncio.get_running_loop().call_later(left, self._expire)
-        # A later deadline wakes waiters only if the previous one had already passed.
-        if replace(new, valid_until=old.valid_until) != old or old.valid_until <= now():
-            self._notify()
+        old, self._leadership = self._leadership, replace(new, leads=leads, releasing=new.releasing and leads)
 
-    def _expire(self) -> None:
-        """Ends a leadership that was not confirmed in time."""
-        if self._leadership.valid_until <= now():
-            self._set(replace(self._leadership, leads=False))
-        else:
-            self._set(self._leadership)
+        is_lost = old.leads and old.term > self._released and not (leads and new.term == old.term)
+        if is_lost and cause is not None:
+            event = f"leadership lost group={self._group} term={old.term}"
+            self._monitor.losses.warn(event, self._stream.call, RELEASE_TIMED_OUT if old.releasing else cause)
 
-    def _notify(self) -> None:
-        """Wakes all tasks that wait for a change."""
-        self._changed.set()
-        self._changed = asyncio.Event()
+        self._monitor.set_validity(new.valid_until if leads else -math.inf)
+        self._changes.notify()
 
 
-def confirmation_interval(granted: float) -> float:
-    """Returns the seconds until a validity of this length is confirmed again."""
-    return min(max(granted / 3, RETRY_DELAY), LEADER_INTERVAL_MAX)
+def join_request(
+    group: Handle,
+    metadata: Mapping[str, str] | None,
+    *,
+    zone: str = "",
+    candidate: bool = True,
+    confirm_timeout: float | None = None,
+) -> v1.JoinRequest:
+    return v1.JoinRequest(
+        group=group.name,
+        partition_group=group.partition_group,
+        metadata=metadata or {},
+        zone=zone,
+        candidate=candidate,
+        brief=True,
+        confirm_timeout_ms=confirm_timeout_to_wire(confirm_timeout),
+    )
 
 
-async def pause_after_failed_join(group: str, error: Error) -> None:
-    """Waits until the next join is due. Raises the error if another join cannot help."""
-    if error.retry == "never" and error.code not in ("partition_group_unknown", "member_unknown", "group_unknown"):
-        raise error
-    log.warning("join of %r failed, retrying: %s", group, error)
-    await asyncio.sleep(FAILED_JOIN_PAUSE)
+@asynccontextmanager
+async def membership(connection: Connection, request: v1.JoinRequest) -> AsyncIterator[Member]:
+    member = await Member.join(connection, request)
+    try:
+        yield member
+    finally:
+        await member.leave()
 
 
-def _report_discarded(working: asyncio.Task[T]) -> None:
+async def rejoining(connection: Connection, request: v1.JoinRequest, use: Callable[[Member], Awaitable[T | None]]) -> T:
+    """Calls `use` with one membership after another, until it has a result or another join cannot help."""
+    generation, last_code = connection.generation, ""
+    while connection.generation == generation:
+        try:
+            async with membership(connection, request) as member:
+                if (result := await use(member)) is not None:
+                    return result
+            last_code = ""
+        except Error as error:
+            is_missing = error.code in ("partition_group_unknown", "member_unknown", "group_unknown")
+            if error.retry == "never" and not is_missing:
+                raise
+            # A draining sidecar refuses every join until its pod ends.
+            if not error.code == last_code == "shutting_down":
+                log.warning("join of %r failed, retrying: %s", request.group, error)
+            last_code = error.code
+            await asyncio.sleep(FAILED_JOIN_PAUSE)
+    raise Error("closed", "the test that joined the group has ended")
+
+
+def _membership_ended() -> Error:
+    return Error("member_unknown", "the membership has ended; join again")
+
+
+def _report_discarded(run: Run[T]) -> None:
     """Logs the exception of work whose leadership has ended, unless it only says that."""
-    error = None if working.cancelled() else working.exception()
+    error = None if run.task.cancelled() else run.error()
     if error is not None and not (isinstance(error, Error) and error.code == "not_leader"):
         log.warning("leader's work failed after its leadership ended", exc_info=error)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from coterie._connection import Connection
 from coterie._error import Error
-from coterie._handle import Handle
+from coterie._handle import GroupPart
 from coterie._resume import ReconnectingIterator
 from coterie._stream import Stream
 from coterie._types import MemberId
@@ -17,14 +17,12 @@ from coterie.v1 import coterie_pb2 as v1
 
 
 @dataclass(frozen=True, kw_only=True)
-class Messages(Handle):
+class Messages(GroupPart):
     """A handle for direct messages to the members of a group. Any application can send them.
 
     Messages travel from sidecar to sidecar and are neither replicated nor stored. Senders and receivers must use the
     same `name`.
     """
-
-    group: str
 
     async def send(self, member: MemberId, value: Value) -> bytes | None:
         """Sends a message of at most 1 MiB to a member, and returns the reply, or `None` for an acknowledgement.

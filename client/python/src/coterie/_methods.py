@@ -12,6 +12,7 @@ METHODS: dict[str, tuple[str, Lane]] = {
     "Groups/Create": ("create_group", "calls"),
     "Groups/Delete": ("delete_group", "calls"),
     "Groups/Evict": ("evict", "calls"),
+    "Groups/FailShard": ("fail_shard", "settlements"),
     "Groups/Get": ("get_group", "calls"),
     "Groups/GetShards": ("get_shards", "calls"),
     "Groups/Leave": ("leave", "upkeep"),
@@ -34,6 +35,7 @@ METHODS: dict[str, tuple[str, Lane]] = {
     "Maps/Delete": ("delete", "calls"),
     "Maps/Drop": ("drop_map", "calls"),
     "Maps/Get": ("get", "calls"),
+    "Maps/GetFenced": ("get_fenced", "calls"),
     "Maps/List": ("list", "calls"),
     "Maps/ListMaps": ("list_maps", "calls"),
     "Maps/Put": ("put", "calls"),
@@ -46,6 +48,7 @@ METHODS: dict[str, tuple[str, Lane]] = {
     "Messages/SendToOwner": ("send_to_owner", "waits"),
     "Tasks/Ack": ("ack", "settlements"),
     "Tasks/CancelTask": ("cancel_task", "calls"),
+    "Tasks/ConfigureQueue": ("configure_queue", "calls"),
     "Tasks/DeleteSchedule": ("delete_schedule", "calls"),
     "Tasks/Drain": ("drain", "upkeep"),
     "Tasks/Extend": ("extend", "settlements"),
@@ -60,6 +63,7 @@ METHODS: dict[str, tuple[str, Lane]] = {
     "Tasks/PurgeWaiting": ("purge_waiting", "calls"),
     "Tasks/Redrive": ("redrive", "calls"),
     "Tasks/Requeue": ("requeue", "settlements"),
+    "Tasks/SetExclusiveSchedule": ("set_exclusive_schedule", "calls"),
     "Tasks/SetSchedule": ("set_schedule", "calls"),
     "Tasks/Start": ("start", "settlements"),
     "Tasks/Submit": ("submit", "calls"),
@@ -68,5 +72,11 @@ METHODS: dict[str, tuple[str, Lane]] = {
 }
 """The field of `Operation` and `Result`, and the lane. A method that is missing here is a unary call."""
 
-RESULT_FIELDS = {"send_to_owner": "send", "submit_in_sequence": "submit"}
+RESULT_FIELDS = {
+    "configure_queue": "get_queue",
+    "get_fenced": "get",
+    "send_to_owner": "send",
+    "set_exclusive_schedule": "set_schedule",
+    "submit_in_sequence": "submit",
+}
 """The field of `Result`, where it differs."""

@@ -1,25 +1,19 @@
-"""The handle to a task queue, with its producers and consumers."""
+"""The handle to a task queue, and what its producers get from it."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, Unpack
 
-from google.protobuf.message import Message
-
-from coterie._clock import Deadline, now
 from coterie._codec import JSON, Codec
+from coterie._consumer import CREDIT_MAX, Consumer
 from coterie._error import Error
-from coterie._handle import Handle
-from coterie._map import Fence
-from coterie._resume import ReconnectingIterator
-from coterie._retry import STREAM_BACKOFF, RetryPolicy, pauses, policy_to_wire
+from coterie._handle import GroupPart
+from coterie._retry import STREAM_BACKOFF, pauses
 from coterie._schedule import Missed, Schedule, schedule_from_wire
-from coterie._stream import Stream
-from coterie._typed_queue import TypedQueue
-from coterie._types import MemberId, limit_from_wire, limit_to_wire, period_to_wire
+from coterie._types import MemberId, limit_to_wire, period_to_wire
 from coterie._value import Value, check_text, to_bytes
 from coterie.v1 import coterie_pb2 as v1
 
@@ -29,17 +23,14 @@ if TYPE_CHECKING:
     # Without a codec, the values are any JSON. Python has such defaults from 3.13 on.
     T = TypeVar("T", default=Any)
     R = TypeVar("R", default=Any)
-    A = TypeVar("A", bound=Message)
+else:
+    from typing import TypeVar
+
+    T = TypeVar("T")
+    R = TypeVar("R")
 
 CompleteWhen = Literal["accepted", "acknowledged", "replied"]
 """When a task counts as complete for its producer; see `Queue.submit`."""
-
-CREDIT_MAX = 256
-"""The most tasks that a consumer can hold at once."""
-SETTLE_TIMEOUTS = 4
-"""How long a settlement is retried, as a multiple of the client's timeout. It outlasts an election."""
-REASON_LENGTH_MAX = 1_024
-"""The characters of a requeue's reason that are sent. The sidecar keeps fewer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +50,10 @@ class QueueInfo:
     """When the oldest ready task was submitted, in Unix seconds; `None` if no task is ready."""
     blocked: int = 0
     """The number of tasks that wait for an earlier task of their sequence. They are not ready."""
+    halt_on_dead_letter: bool = False
+    """The setting of `Queue.configure`."""
+    halted_sequences: int = 0
+    """The number of sequences that wait at a dead letter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +75,8 @@ class DeadLetter:
     """The member that the task was for; `None`: any consumer."""
     sequence: str = ""
     """The task's sequence; empty if it has none."""
+    halts_sequence: bool = False
+    """Whether the later tasks of its sequence wait for it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,13 +103,11 @@ class WaitingTask:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Queue(Handle):
+class Queue(GroupPart):
     """A handle to a task queue. The queue delivers each task to one consumer at a time, until one settles it.
 
     The group must exist. The queue is created on first use.
     """
-
-    group: str
 
     async def submit(  # noqa: PLR0913
         self,
@@ -149,7 +144,7 @@ class Queue(Handle):
         - `everyone`: every member that is in the group at submission gets a copy. `Submitted.ends` returns the
           outcomes.
         - `sequence`: a name of up to 253 bytes, such as a customer's. The tasks of a sequence start one at a time, in
-          the order in which the queue accepted them.
+          the order in which the queue accepted them. Empty: no sequence.
 
         Durations are in seconds, take effect to within a tenth of a second, and are limited to 366 days. `None` means
         no limit.
@@ -201,6 +196,17 @@ class Queue(Handle):
         """Reads the queue's task and consumer counts."""
         message = v1.GetQueueRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
         return queue_from_wire(await self.connection.read("Tasks/Get", message, v1.Queue))
+
+    async def configure(self, *, halt_on_dead_letter: bool | None = None) -> QueueInfo:
+        """Changes the queue's settings. `None` keeps a setting. Every process may call this when it starts.
+
+        With `halt_on_dead_letter`, a sequence waits at its dead letter until that is redriven in its place or purged.
+        Turning it off lets all sequences continue.
+        """
+        message = v1.ConfigureQueueRequest(group=self.group, partition_group=self.partition_group, queue=self.name)
+        if halt_on_dead_letter is not None:
+            message.halt_on_dead_letter = halt_on_dead_letter
+        return queue_from_wire(await self.connection.write("Tasks/ConfigureQueue", message, v1.Queue, self.request))
 
     async def waiting_tasks(self) -> AsyncIterator[WaitingTask]:
         """Yields the ready and delayed tasks in submission order.
@@ -256,7 +262,9 @@ class Queue(Handle):
             page = await self.connection.read("Tasks/ListDead", message, v1.ListDeadResponse)
             for item in page.letters:
                 member = MemberId(item.member) if item.member else None
-                yield DeadLetter(item.task, item.value, item.attempts, item.reason, member, item.sequence)
+                yield DeadLetter(
+                    item.task, item.value, item.attempts, item.reason, member, item.sequence, item.halts_sequence
+                )
             if not page.more:
                 return
             after = page.letters[-1].task
@@ -283,6 +291,7 @@ class Queue(Handle):
         interval: float | None = None,
         missed: Missed = "one",
         grace: float | None = None,
+        forbid_overlap: bool = False,
         max_attempts: int | None = None,
         priority: int = 0,
         retention: float | None = None,
@@ -300,6 +309,8 @@ class Queue(Handle):
         - `missed`: after an outage, `one` submits one task with the last due time, and `none` submits none.
         - `grace`: how late a task may be submitted before that counts as an outage, at most an hour. `None`: until the
           following due time, at most a minute.
+        - `forbid_overlap`: skips a due time while an earlier task waits or is held. The tasks are then in the sequence
+          with the schedule's name.
 
         The other parameters apply to each task, as in `submit`.
         """
@@ -317,13 +328,17 @@ class Queue(Handle):
             interval_ms=period_to_wire("interval", interval),
             missed=f"MISSED_{missed.upper()}",
             grace_ms=limit_to_wire(grace),
+            forbid_overlap=forbid_overlap,
             value=to_bytes(value),
             max_attempts=max_attempts,
             priority=priority,
             retention_ms=limit_to_wire(retention),
             hold_ms=limit_to_wire(hold),
         )
-        return schedule_from_wire(await self.connection.write("Tasks/SetSchedule", message, v1.Schedule, self.request))
+
+        # An older sidecar would ignore the field.
+        method = "Tasks/SetExclusiveSchedule" if forbid_overlap else "Tasks/SetSchedule"
+        return schedule_from_wire(await self.connection.write(method, message, v1.Schedule, self.request))
 
     async def delete_schedule(self, name: str) -> bool:
         """Deletes a schedule, and returns whether it existed. The tasks that it has submitted stay."""
@@ -418,7 +433,8 @@ class Submitted:
 
 def queue_from_wire(queue: v1.Queue) -> QueueInfo:
     oldest = queue.oldest_ms / 1_000 if queue.oldest_ms else None
-    return QueueInfo(queue.ready, queue.delayed, queue.held, queue.dead, queue.consumers, oldest, queue.blocked)
+    counts = queue.ready, queue.delayed, queue.held, queue.dead, queue.consumers
+    return QueueInfo(*counts, oldest, queue.blocked, queue.halt_on_dead_letter, queue.halted_sequences)
 
 
 def _check_max_attempts(max_attempts: int | None) -> None:
@@ -438,156 +454,73 @@ def _member_end(item: v1.MemberState) -> MemberEnd:
     return MemberEnd("done", item.reply if item.HasField("reply") else None, "")
 
 
-@dataclass(frozen=True, slots=True)
-class Task:
-    """A task that was delivered to this process.
+class SubmitOptions(TypedDict, total=False):
+    """The keyword parameters of `Queue.submit`."""
 
-    Settle it with `ack`, `reply`, `fail` or `requeue`. Until then, the consumer holds it, unless you close the consumer
-    or the task's `hold` expires.
-
-    Settling fails with `task_unknown` if the consumer does not hold the task any more. It is retried for four times the
-    client's timeout. If it still fails, close the consumer, so that the task is redelivered.
-    """
-
-    id: int
-    """The task's ID within its queue."""
-    attempt: int
-    """The fencing token of this delivery. Above 1, an earlier consumer may have done part of the work."""
-    value: bytes
-    """The task's payload."""
-    _queue: Queue = field(repr=False)
-    schedule: str = ""
-    """The schedule that submitted the task; empty if a producer did."""
-    due: float | None = None
-    """For the task of a schedule, its due time in Unix seconds."""
-    attempts_used: int = 0
-    """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
-    max_attempts: int = 0
-    """How many attempts are allowed; 0 with an older sidecar or cluster."""
-    _heartbeat_timeout: float = field(default=0, repr=False)
-    sequence: str = ""
-    """The task's sequence; empty if it has none."""
-    sequence_token: int = 0
-    """A fencing token that rises with every delivery in the sequence; 0 without one."""
-
-    def fence(self) -> Fence:
-        """Returns the fence of this attempt, for `Map.fenced`. In a sequence, it also fences the earlier tasks."""
-        queue = self._queue
-        if self.sequence:
-            return Fence(
-                group=queue.group,
-                partition_group=queue.partition_group,
-                queue=queue.name,
-                sequence=self.sequence,
-                token=self.sequence_token,
-            )
-        return Fence(group=queue.group, partition_group=queue.partition_group, task=self.id, token=self.attempt)
-
-    async def start(self) -> None:
-        """Reports that the work begins. Do not begin if this fails with `task_unknown`.
-
-        From a consumer's first report on, only the tasks that it has started use an attempt when it ends. With an
-        older sidecar or cluster, this does nothing.
-        """
-        if self.max_attempts:
-            await self._write("Start", v1.StartRequest, v1.StartResponse)
-
-    async def ack(self) -> None:
-        """Completes the task, and returns once the cluster has committed that."""
-        await self._settle("Ack", v1.AckRequest)
-
-    async def reply(self, reply: Value | None) -> None:
-        """Completes the task with a reply for its producer. `None` is the same as `ack`."""
-        await self._settle("Ack", v1.AckRequest, reply=None if reply is None else to_bytes(reply, "reply"))
-
-    async def fail(self, reason: str) -> None:
-        """Fails the task permanently, so that it becomes a dead letter. The reason has at most 253 bytes."""
-        await self._settle("Fail", v1.FailRequest, reason=reason)
-
-    async def requeue(self, delay: float | None = None, *, reason: str = "") -> None:
-        """Returns the task to the queue for another attempt after `delay` seconds.
-
-        Without `delay`, the backoff starts at 250 ms and doubles with each attempt, up to a minute. After the last
-        attempt, the task becomes a dead letter, which has the start of the last `reason`.
-        """
-        delay_ms = None if delay is None else limit_to_wire(delay or None)
-        await self._requeue(reason, delay_ms=delay_ms)
-
-    async def _requeue(self, reason: str, *, delay_ms: int | None = None, policy: RetryPolicy | None = None) -> None:
-        reason = reason[:REASON_LENGTH_MAX].encode(errors="replace").decode()
-        retry = None if policy is None else policy_to_wire(policy)
-        await self._settle("Requeue", v1.RequeueRequest, delay_ms=delay_ms, reason=reason, retry=retry)
-
-    async def extend(self, hold: float | None = None) -> Deadline:
-        """Extends the time for which this consumer may hold the task to `hold` seconds from now.
-
-        `None` uses the task's original hold time. Returns the deadline until which no other consumer gets the task,
-        provided that this consumer stays open. The deadline is a few seconds away at most, because the sidecar's own
-        lease limits it. Call this again before the deadline.
-        """
-        sent_at = now()
-        extended = await self._settle("Extend", v1.ExtendRequest, hold_ms=limit_to_wire(hold))
-        return Deadline(sent_at + extended.valid_ms / 1_000)
-
-    async def _settle(self, call: str, request: Callable[..., Message], **fields: object) -> v1.SettleResponse:
-        return await self._write(call, request, v1.SettleResponse, **fields)
-
-    async def _write(self, call: str, request: Callable[..., Message], answer: type[A], **fields: object) -> A:
-        queue = self._queue
-        message = request(
-            group=queue.group,
-            partition_group=queue.partition_group,
-            queue=queue.name,
-            task=self.id,
-            attempt=self.attempt,
-            **fields,
-        )
-        within = SETTLE_TIMEOUTS * queue.connection.timeout
-        return await queue.connection.write(f"Tasks/{call}", message, answer, within=within)
+    key: str
+    max_attempts: int | None
+    priority: int
+    complete_when: CompleteWhen
+    delay: float
+    retention: float | None
+    hold: float | None
+    member: MemberId | None
+    everyone: bool
+    sequence: str
 
 
-class Consumer(ReconnectingIterator[v1.ConsumeResponse, Task]):
-    """An async iterator over tasks, returned by `Queue.consume`. Closing it returns its unsettled tasks to the queue.
+class ScheduleOptions(TypedDict, total=False):
+    """The keyword parameters of `Queue.set_schedule`."""
 
-    The consumer registers again after a broken connection, a sidecar restart or a lost session. It ends when the group
-    is deleted, and fails with `group_unknown` if the group does not exist when it first registers.
-    """
+    cron: str
+    time_zone: str
+    interval: float | None
+    missed: Missed
+    grace: float | None
+    forbid_overlap: bool
+    max_attempts: int | None
+    priority: int
+    retention: float | None
+    hold: float | None
 
-    ends = frozenset({"group_unknown"})
 
-    def __init__(self, queue: Queue, credit: int, member: int, tag: str = "") -> None:
-        super().__init__(queue.connection)
-        self._queue = queue
-        self._credit = credit
-        self._member = member
-        self._tag = tag
+@dataclass(frozen=True)
+class TypedQueue(Generic[T, R]):
+    """A handle that submits values of type `T` and reads replies of type `R`, returned by `Queue.typed`."""
 
-    def _open(self) -> Stream[v1.ConsumeResponse]:
-        queue = self._queue
-        message = v1.ConsumeRequest(
-            group=queue.group,
-            partition_group=queue.partition_group,
-            queue=queue.name,
-            credit=self._credit,
-            member=self._member,
-            tag=self._tag,
-        )
-        return self._connection.open("Tasks/Consume", message, v1.ConsumeResponse)
+    _queue: Queue
+    _codec: Codec[T]
+    _reply_codec: Codec[R]
 
-    def _decode(self, response: v1.ConsumeResponse) -> Iterable[Task]:
-        # The only other response reports a lost session, and the stream ends after it.
-        if response.WhichOneof("kind") == "task":
-            task = response.task
-            yield Task(
-                task.task,
-                task.attempt,
-                task.value,
-                self._queue,
-                task.schedule,
-                limit_from_wire(task.due_ms),
-                task.attempts_used,
-                task.max_attempts,
-                task.heartbeat_timeout_ms / 1000,
-                task.sequence,
-                task.sequence_token,
-            )
+    async def submit(self, value: T, **options: Unpack[SubmitOptions]) -> TypedSubmitted[R]:
+        """Submits a task like `Queue.submit`, and returns once the cluster has committed it."""
+        return TypedSubmitted(await self._queue.submit(self._codec.encode(value), **options), self._reply_codec)
+
+    def submitted(self, task: int) -> TypedSubmitted[R]:
+        """Returns a handle to the task with this ID, like `Queue.submitted`. Sends no request."""
+        return TypedSubmitted(self._queue.submitted(task), self._reply_codec)
+
+    async def call(self, value: T, **options: Unpack[SubmitOptions]) -> R:
+        """Submits a task, and waits for its reply. Cancelling the wait does not cancel the task."""
+        return await (await self.submit(value, **options)).end()
+
+    async def set_schedule(self, name: str, value: T, **options: Unpack[ScheduleOptions]) -> Schedule:
+        """Creates or replaces a schedule that submits `value`, like `Queue.set_schedule`."""
+        return await self._queue.set_schedule(name, self._codec.encode(value), **options)
+
+
+@dataclass(frozen=True)
+class TypedSubmitted(Generic[R]):
+    """A handle to a submitted task whose reply has the type `R`."""
+
+    _submitted: Submitted
+    _reply_codec: Codec[R]
+
+    @property
+    def id(self) -> int:
+        """The task's ID within its queue."""
+        return self._submitted.id
+
+    async def end(self) -> R:
+        """Waits like `Submitted.end`, and decodes the reply. The codec reads a missing reply as no bytes."""
+        return self._reply_codec.decode(await self._submitted.end() or b"")

@@ -9,23 +9,18 @@ import asyncio
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
-from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from coterie import group_event, map_event
+from coterie._consumer import Task
 from coterie._entrant import until_open
+from coterie._entries import MapEntries
 from coterie._error import TASK_LOST, Error
-from coterie._follow import follow
+from coterie._handle import Handle
+from coterie._member import Member
 from coterie._number import number_in
+from coterie._retry import RetryPolicy
+from coterie._watch import follow
 from coterie.v1 import coterie_pb2 as v1
-
-if TYPE_CHECKING:
-    from coterie._counter import RateLimiter
-    from coterie._group import Group
-    from coterie._map import Map
-    from coterie._member import Member
-    from coterie._queue import Task
-    from coterie._retry import RetryPolicy
 
 ATTEMPTS_JUMP = 2**20
 """The step by which a restore raises the attempt numbers of all tasks."""
@@ -33,6 +28,10 @@ EXTEND_INTERVAL_MIN = 0.25
 """Seconds until a hold is first extended, and the least between two extensions. The shortest hold is 1 s."""
 DELAY_MAX = 366 * 24 * 3_600
 """The longest delay of a requeue that a sidecar accepts, in seconds."""
+SHARD_STARTS = 8
+"""On how many shards work may start after a SelfShards response without `starts`."""
+SHARD_RETRY_PAUSE = 1.0
+"""Seconds until a shard's failed work runs again, if the sidecar lacks FailShard."""
 
 
 async def extend(task: Task, on_lost: Callable[[], None]) -> None:
@@ -55,7 +54,7 @@ def pause_after(task: Task, policy: RetryPolicy) -> float | None:
     return None if policy.attempts and used >= policy.attempts else min(policy.pause(used), DELAY_MAX)
 
 
-async def wait_for_number(entries: Map, key: str, is_reached: Callable[[int], bool]) -> None:
+async def wait_for_number(entries: MapEntries, key: str, is_reached: Callable[[int], bool]) -> None:
     # A watch ends when its map is dropped.
     while True:
         async with entries.watch(key) as watch:
@@ -76,14 +75,7 @@ async def wait_for_number(entries: Map, key: str, is_reached: Callable[[int], bo
                     return
 
 
-async def take_permits(limiter: RateLimiter, permits: int) -> None:
-    # With the ID of a rejected request, the cluster would repeat its rejection.
-    limiter = replace(limiter, _map=replace(limiter._map, request=None))
-    while not await limiter.try_acquire(permits):
-        await wait_for_number(limiter._map, limiter.key, lambda used: used + permits <= limiter.limit)
-
-
-async def lacks_barriers(group: Group) -> bool:
+async def lacks_barriers(group: Handle) -> bool:
     """An entrant must know this before it joins: a later watch could miss members that have passed and left."""
     probe = v1.WaitForMembersRequest(group=group.name, partition_group=group.partition_group, members=1, wait_ms=1)
     deadline = time.monotonic() + group.connection.timeout
@@ -97,15 +89,16 @@ async def lacks_barriers(group: Group) -> bool:
     return False
 
 
-async def wait_for_members(group: Group, count: int) -> None:
+async def wait_for_members(group: Handle, count: int) -> None:
     async with aclosing(_members(group)) as changes:
         await _filled(changes, count, None)
 
 
 @asynccontextmanager
-async def enter_barrier(group: Group, count: int, join: AbstractAsyncContextManager[Member]) -> AsyncIterator[Member]:
+async def enter_barrier(group: Handle, count: int, join: AbstractAsyncContextManager[Member]) -> AsyncIterator[Member]:
     # The watch needs the group.
-    await group.create()
+    message = v1.CreateGroupRequest(group=group.name, partition_group=group.partition_group)
+    await group.connection.write("Groups/Create", message, v1.Group)
     async with aclosing(_members(group)) as changes:
         await anext(changes)
         async with join as member:
@@ -120,9 +113,9 @@ async def _filled(changes: AsyncIterator[set[int]], count: int, own: int | None)
             return
 
 
-async def _members(group: Group) -> AsyncGenerator[set[int]]:
+async def _members(group: Handle) -> AsyncGenerator[set[int]]:
     members: set[int] = set()
-    async with aclosing(follow(group.watch)) as changes:
+    async with aclosing(follow(group)) as changes:
         async for change in changes:
             match change:
                 case group_event.Snapshot(state) | group_event.Resync(state):

@@ -34,6 +34,7 @@ class Schedule:
     """The due time of the last task that it submitted, in Unix seconds; `None` before the first."""
     last_task: int | None
     """The ID of that task."""
+    forbid_overlap: bool = False
 
 
 def schedule_from_wire(schedule: v1.Schedule) -> Schedule:
@@ -52,4 +53,5 @@ def schedule_from_wire(schedule: v1.Schedule) -> Schedule:
         next_due=limit_from_wire(schedule.next_due_ms),
         last_due=limit_from_wire(schedule.last_due_ms),
         last_task=schedule.last_task or None,
+        forbid_overlap=schedule.forbid_overlap,
     )

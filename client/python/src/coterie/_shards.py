@@ -47,6 +47,22 @@ class ShardOwner:
 
 
 @dataclass(frozen=True, slots=True)
+class ShardFailure:
+    """The last time that an owner gave up a shard, because its work kept failing."""
+
+    shard: int
+    member: MemberId
+    sidecar: str
+    """The name of that member's sidecar."""
+    error: str
+    """The last error of its work."""
+    count: int
+    """How often in a row the shard was given up."""
+    failed: float
+    """When, in Unix seconds."""
+
+
+@dataclass(frozen=True, slots=True)
 class Shards:
     """The owners of a group's shards, or their changes."""
 
@@ -60,6 +76,8 @@ class Shards:
     """Ordered by shard."""
     revision: Revision
     """The revision of the change, or of the partition at the time of the read."""
+    failures: tuple[ShardFailure, ...] = ()
+    """In a read, the shards that their owners have given up lately."""
 
 
 def shards_from_wire(shards: v1.Shards) -> Shards:
@@ -67,7 +85,13 @@ def shards_from_wire(shards: v1.Shards) -> Shards:
     owners = tuple(
         ShardOwner(item.shard, members.get(item.member), Token(item.token), item.releasing) for item in shards.owners
     )
-    return Shards(shards.count, shards.rebalance_delay_ms / 1_000, shards.whole, owners, Revision(shards.revision))
+    failures = tuple(
+        ShardFailure(item.shard, MemberId(item.member), item.sidecar, item.error, item.count, item.failed_ms / 1_000)
+        for item in shards.failures
+    )
+    return Shards(
+        shards.count, shards.rebalance_delay_ms / 1_000, shards.whole, owners, Revision(shards.revision), failures
+    )
 
 
 class ShardWatch(ReconnectingIterator[v1.ShardsEvent, Shards]):

@@ -9,17 +9,15 @@ from collections.abc import Callable
 from contextlib import aclosing
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from coterie._callback import Raised, outcome
 from coterie._error import Error
-from coterie._follow import follow
+from coterie._handle import Handle
 from coterie._traces import create_untraced_task
 from coterie._types import MemberId, Term
+from coterie._watch import follow
 from coterie.group_event import Deleted, Elected, Resync, Snapshot, Vacated
-
-if TYPE_CHECKING:
-    from coterie._group import Group
 
 LeaderCallback = Callable[[MemberId | None, Term], object]
 
@@ -32,7 +30,7 @@ _running: set[asyncio.Task[None]] = set()
 class Subscription:
     """The registration of a callback, returned by `Group.on_leader`. The end of a `with` block stops it."""
 
-    def __init__(self, group: Group, callback: LeaderCallback) -> None:
+    def __init__(self, group: Handle, callback: LeaderCallback) -> None:
         self._is_stopped = False
         self._task = create_untraced_task(group.connection.tracer, self._listen(group, callback))
         _running.add(self._task)
@@ -51,10 +49,10 @@ class Subscription:
     ) -> None:
         self.stop()
 
-    async def _listen(self, group: Group, callback: LeaderCallback) -> None:
+    async def _listen(self, group: Handle, callback: LeaderCallback) -> None:
         reported, term = None, Term(0)
         try:
-            async with aclosing(follow(lambda: group.watch(brief=True))) as changes:
+            async with aclosing(follow(group, brief=True)) as changes:
                 async for change in changes:
                     # A cancellation takes effect only at a wait, and events may be buffered.
                     if self._is_stopped:

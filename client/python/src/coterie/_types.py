@@ -111,6 +111,8 @@ class MemberInfo:
     """The name of the sidecar through which the member joined."""
     candidate: bool
     """Whether the member can be elected."""
+    suspension: str = ""
+    """In the result of `Group.get`, why the member is suspended, and so no candidate; empty if it is not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +155,9 @@ def config_to_wire(config: GroupConfig) -> v1.GroupConfig:
 
 
 def member_from_wire(member: v1.Member) -> MemberInfo:
-    return MemberInfo(MemberId(member.id), dict(member.metadata), member.zone, member.sidecar, member.candidate)
+    return MemberInfo(
+        MemberId(member.id), dict(member.metadata), member.zone, member.sidecar, member.candidate, member.suspension
+    )
 
 
 def group_from_wire(group: v1.Group) -> GroupInfo:
@@ -190,6 +194,13 @@ def period_to_wire(field: str, seconds: float | None) -> int:
     if seconds is not None and not PERIOD_MS_MIN <= period_ms <= PERIOD_MS_MAX:
         raise Error("invalid_argument", f"{field}: is {seconds} seconds; give 0.1 seconds to 366 days")
     return period_ms
+
+
+def confirm_timeout_to_wire(seconds: float | None) -> int:
+    """Encodes how long an application may be silent. On the wire, 0 means the sidecar's default."""
+    if seconds and not (isinstance(seconds, int | float) and 1 <= seconds <= 3_600):
+        raise Error("invalid_argument", f"confirm_timeout: is {seconds!r}; give 1 to 3,600 seconds, or None")
+    return milliseconds(seconds or 0)
 
 
 def limit_from_wire(milliseconds: int) -> float | None:

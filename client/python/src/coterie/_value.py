@@ -3,6 +3,9 @@
 Value = bytes | bytearray | memoryview | str
 """Text is sent as UTF-8. Values are read back as bytes."""
 
+REASON_LENGTH_MAX = 1_024
+"""The characters of an error's text that are sent. The sidecar keeps fewer."""
+
 
 def to_bytes(value: Value, field: str = "value") -> bytes:
     """Encodes a value. Rejects `None`, which protobuf would turn into an empty value."""
@@ -27,3 +30,7 @@ def key_to_wire(key: str) -> str:
     if not isinstance(key, str) and not isinstance(key, bytes | None):
         check_text("key", key)
     return key
+
+
+def reason_to_wire(text: str) -> str:
+    return text[:REASON_LENGTH_MAX].encode(errors="replace").decode()

@@ -57,6 +57,7 @@ from coterie import (
     Schedule,
     SessionState,
     Shard,
+    ShardFailure,
     ShardOwner,
     Shards,
     Term,
@@ -68,7 +69,7 @@ from coterie import (
     map_event,
     shard_of,
 )
-from coterie.sync._call import Cancelled, is_cancelled, shield, sleep, timeout
+from coterie.sync._call import Cancelled, is_cancelled, shield, sleep, timeout, until_cancelled
 from coterie.sync._client import Client
 from coterie.sync._group import Barrier, Group, Member, ShardWatch, Subscription, Watch
 from coterie.sync._lock import Lock, LockGuard, ReadWriteLock, Semaphore, Share
@@ -134,6 +135,7 @@ __all__ = [
     "Semaphore",
     "SessionState",
     "Shard",
+    "ShardFailure",
     "ShardOwner",
     "ShardWatch",
     "Shards",
@@ -158,4 +160,5 @@ __all__ = [
     "shield",
     "sleep",
     "timeout",
+    "until_cancelled",
 ]

@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Generic, TypeVar
 
-from coterie import _fork
+from coterie import _fork, _run
 from coterie._callback import describe
 from coterie._error import Error
 from coterie.sync import _loop
@@ -97,6 +97,12 @@ def is_cancelled() -> bool:
     """Returns whether the callback that calls this was cancelled. Check it between steps that do not call the SDK."""
     scope = _scope.get()
     return scope is not None and scope.is_cancelled
+
+
+def until_cancelled() -> None:
+    """Waits until the work or handler whose context this thread has was cancelled, has returned or has failed."""
+    with shield():
+        run(_run.until_cancelled)
 
 
 def sleep(seconds: float) -> None:
@@ -267,9 +273,15 @@ class _Callback(Generic[T]):
                 await self._ended.wait()
             except asyncio.CancelledError:
                 self._scope.cancel()
-        if self._error is not None and (reports_late_errors or not self._scope.is_cancelled):
+
+        was_cancelled, supervised = self._scope.is_cancelled, _run.current_run()
+        if not was_cancelled and supervised is not None and supervised.task is asyncio.current_task():
+            # The end of a run reaches the threads that it has given its context.
+            self._scope.cancel()
+
+        if self._error is not None and (reports_late_errors or not was_cancelled):
             raise self._error
-        if self._scope.is_cancelled or not self._result:
+        if was_cancelled or not self._result:
             raise asyncio.CancelledError
         return self._result[0]
 

@@ -27,6 +27,7 @@ class Member(Owned[aio.Member]):
     info = Field[aio.MemberInfo]()
     leadership = Field[aio.Leadership]()
     session = Field[aio.SessionState]()
+    suspension = Field[str]()
     fence = direct(aio.Member.fence)
     elected = blocking(aio.Member.elected)
     release = cleanup(aio.Member.release)
@@ -106,11 +107,18 @@ class Group(Handle[aio.Group]):
     barrier = handle(aio.Group.barrier, Barrier)
     worker = handle(aio.Group.worker, Worker)
 
-    def lead(self, work: Callable[[aio.Term], T], metadata: Mapping[str, str] | None = None, *, zone: str = "") -> T:
+    def lead(
+        self,
+        work: Callable[[aio.Term], T],
+        metadata: Mapping[str, str] | None = None,
+        *,
+        zone: str = "",
+        confirm_timeout: float | None = None,
+    ) -> T:
         """Joins, and runs `work(term)` in this thread as `Member.lead` does; see `coterie.Group.lead`."""
         check_plain("work", work)
-        group = self._unwrap()
-        return run(lambda: group.lead(lambda term: in_caller(lambda: work(term)), metadata, zone=zone))
+        lead = partial(self._unwrap().lead, metadata=metadata, zone=zone, confirm_timeout=confirm_timeout)
+        return run(lambda: lead(lambda term: in_caller(lambda: work(term))))
 
     def own_shards(  # noqa: PLR0913
         self,
@@ -121,6 +129,8 @@ class Group(Handle[aio.Group]):
         rebalance_delay: float | None = None,
         metadata: Mapping[str, str] | None = None,
         receivers: Mapping[str, Callable[[aio.Shard, Message], object]] | None = None,
+        wait_for_ready: bool = False,
+        confirm_timeout: float | None = None,
     ) -> None:
         """Runs `work(shard)` in a thread for each owned shard; see `coterie.Group.own_shards`.
 
@@ -145,6 +155,8 @@ class Group(Handle[aio.Group]):
             rebalance_delay=rebalance_delay,
             metadata=metadata,
             receivers={name: partial(run_handler, handler) for name, handler in (receivers or {}).items()},
+            wait_for_ready=wait_for_ready,
+            confirm_timeout=confirm_timeout,
         )
         with closing(ThreadPool(f"coterie-{self.name}", 1, grows=True)) as pool:
             run_to_its_end(own)

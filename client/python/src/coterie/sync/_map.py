@@ -55,6 +55,7 @@ class Map(Handle[aio.Map]):
     fence = Field[aio.Fence | None]()
     create = blocking(aio.Map.create)
     get = blocking(aio.Map.get)
+    get_fenced = blocking(aio.Map.get_fenced)
     get_with_expiry = blocking(aio.Map.get_with_expiry)
     put = blocking(aio.Map.put)
     put_if = blocking(aio.Map.put_if)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, Unpack
+from typing import Generic, Unpack
 
 import coterie as aio
-from coterie._typed_queue import ScheduleOptions, SubmitOptions
+from coterie._queue import R, ScheduleOptions, SubmitOptions, T
 from coterie.sync._call import run
 from coterie.sync._wrap import (
     Field,
@@ -18,18 +18,6 @@ from coterie.sync._wrap import (
     handle,
     listing,
 )
-
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar
-
-    # Without a codec, the values are any JSON. Python has such defaults from 3.13 on.
-    T = TypeVar("T", default=Any)
-    R = TypeVar("R", default=Any)
-else:
-    from typing import TypeVar
-
-    T = TypeVar("T")
-    R = TypeVar("R")
 
 
 class Task(Wrapper[aio.Task]):
@@ -111,6 +99,7 @@ class Queue(Handle[aio.Queue]):
     submitted = handle(aio.Queue.submitted, Submitted)
     consume = handle(aio.Queue.consume, Consumer)
     get = blocking(aio.Queue.get)
+    configure = blocking(aio.Queue.configure)
     waiting_tasks = listing(aio.Queue.waiting_tasks)
     cancel = blocking(aio.Queue.cancel)
     purge_waiting = blocking(aio.Queue.purge_waiting)

@@ -26,8 +26,8 @@ class Worker(Wrapper[aio.Worker]):
         """Runs the handlers until `stop`; see `coterie.Worker.run`. Ctrl-C cancels them without a grace time."""
         with ExitStack() as open_pools:
             pools = {
-                queue: open_pools.enter_context(closing(ThreadPool(f"coterie-{queue}", runner.concurrency)))
-                for queue, runner in self._inner._runners.items()
+                queue: open_pools.enter_context(closing(ThreadPool(f"coterie-{queue}", handler.concurrency)))
+                for queue, handler in self._inner._handlers.items()
             }
 
             async def run_in_pools() -> None:

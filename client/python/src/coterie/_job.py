@@ -1,0 +1,175 @@
+"""Calls a worker's handler for one task, and settles the task with its outcome."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Generic, TypeVar
+
+from coterie import _released
+from coterie._callback import describe, text_of
+from coterie._codec import Codec, encode_reply
+from coterie._consumer import Task
+from coterie._error import TASK_LOST, Error
+from coterie._fence import Fence
+from coterie._handle import GroupPart
+from coterie._heartbeat import Hold, Settlement
+from coterie._retry import CALL_BACKOFF, RetryPolicy
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+REASON_BYTES_MAX = 253
+"""The longest reason of a dead letter that a sidecar accepts."""
+
+log = logging.getLogger("coterie")
+
+
+class PermanentError(Exception):
+    """Raise this in a handler to make its task a dead letter without another attempt. The message is the reason."""
+
+
+@dataclass(frozen=True)
+class Job(Generic[T]):
+    """A task with its decoded value, as a handler gets it. The worker settles it."""
+
+    value: T
+    id: int
+    """The task's ID within its queue."""
+    attempt: int
+    """The fencing token of this delivery. Above 1, an earlier attempt may have done part of the work."""
+    schedule: str
+    """The schedule that submitted the task; empty if a producer did."""
+    due: float | None
+    """For the task of a schedule, its due time in Unix seconds."""
+    _fence: Fence = field(repr=False)
+    attempts_used: int = 0
+    """How many attempts are used, including this one; 0 with an older sidecar or cluster."""
+    max_attempts: int = 0
+    """How many attempts the producer and the handler's `retry` allow; 0 with an older sidecar or cluster."""
+    sequence: str = ""
+    """The task's sequence; empty if it has none."""
+    sequence_token: int = 0
+    """A fencing token that rises with every delivery in the sequence; 0 without one."""
+
+    def fence(self) -> Fence:
+        """Returns the fence of this attempt, for `Map.fenced`. In a sequence, it also fences the earlier tasks."""
+        return self._fence
+
+
+@dataclass(frozen=True)
+class TaskHandler(Generic[T, R]):
+    """The handler of one queue, with its options."""
+
+    queue: GroupPart
+    handler: Callable[[Job[T]], Awaitable[R]]
+    concurrency: int
+    codec: Codec[T]
+    reply_codec: Codec[R]
+    retry: RetryPolicy | None
+
+    async def settle(self, hold: Hold) -> None:
+        """Settles the task of a run that has ended or hangs."""
+        if (settlement := self._settlement(hold)) is None:
+            return
+        try:
+            await _through_outage(settlement)
+        except Error as error:
+            log.warning("settlement failed queue=%s task=%d error=%s", self.queue.name, hold.task.id, error)
+            if error.code not in TASK_LOST:
+                # Only the end of the stream frees the task and its credit. The consumer registers again.
+                hold.stream.cancel()
+
+    def _settlement(self, hold: Hold) -> Settlement | None:
+        """Returns the call that settles the task, unless the end of its stream does so."""
+        task, run, error = hold.task, hold.run, hold.run.error()
+        if isinstance(error, PermanentError):
+            return partial(self._fail, task, text_of(error) or type(error).__name__)
+        if error is None and run.task.done():
+            return run.result()
+        if error is None or run.is_cancelled:
+            return task.requeue if hold.is_lost and hold.stream.is_open() else None
+
+        message = "handler failed queue=%s task=%d attempt=%d"
+        log.warning(message, self.queue.name, task.id, task.attempt, exc_info=error)
+        return partial(self._requeue, task, describe(error))
+
+    async def call(self, task: Task, fence: Fence) -> Settlement:
+        """Starts the task, calls the handler, and returns the call that settles the task."""
+        try:
+            await _through_outage(task.start)
+        except Error as error:
+            log.warning("start rejected, skipping the task queue=%s task=%d error=%s", self.queue.name, task.id, error)
+            # A task that was lost takes up credit until it is settled.
+            return task.requeue
+
+        try:
+            value = self.codec.decode(task.value)
+        except Exception as error:
+            raise PermanentError(f"cannot decode the value: {text_of(error)}") from error
+        allowed = self.retry.attempts if self.retry is not None else None
+        counts = task.attempts_used, min(task.max_attempts, allowed or task.max_attempts)
+        sequence = task.sequence, task.sequence_token
+        job = Job(value, task.id, task.attempt, task.schedule, task.due, fence, *counts, *sequence)
+        called = self.handler(job)
+        if not inspect.isawaitable(called):
+            # Another attempt would only repeat what the function has done.
+            raise PermanentError("the handler returned no awaitable; make it `async def`, or use coterie.sync")
+        result = await called
+
+        try:
+            reply = encode_reply(self.reply_codec, result)
+        except Exception as error:
+            raise PermanentError(f"cannot encode the reply: {text_of(error)}") from error
+        return partial(self._ack if result is None else self._reply, task, reply)
+
+    async def _ack(self, task: Task, empty_reply: bytes) -> None:
+        """Sends no reply unless the producer waits for one."""
+        try:
+            await task.ack()
+        except Error as error:
+            if error.code != "invalid_argument":
+                raise
+            await self._reply(task, empty_reply)
+
+    async def _reply(self, task: Task, reply: bytes) -> None:
+        try:
+            await task.reply(reply)
+        except Error as error:
+            if error.code not in ("too_large", "invalid_argument"):
+                raise
+            await self._fail(task, f"the reply was rejected: {error.message}")
+
+    async def _requeue(self, task: Task, reason: str) -> None:
+        if task.max_attempts or self.retry is None:
+            await task._requeue(reason, policy=self.retry)
+        elif (pause := _released.pause_after(task, self.retry)) is not None:
+            await task.requeue(pause)
+        else:
+            await self._fail(task, reason)
+
+    async def _fail(self, task: Task, reason: str) -> None:
+        log.warning("task failed, making it a dead letter queue=%s task=%d reason=%r", self.queue.name, task.id, reason)
+        await task.fail(_dead_letter_reason(reason))
+
+
+async def _through_outage(settle: Callable[[], Awaitable[None]]) -> None:
+    """Repeats a start or a settlement until it has a final result. Each names its attempt, and so applies once."""
+    while True:
+        try:
+            return await settle()
+        except Error as error:
+            if error.retry == "never" and error.code not in ("unknown", "expired"):
+                raise
+        await asyncio.sleep(CALL_BACKOFF.longest_pause)
+
+
+def _dead_letter_reason(text: str) -> str:
+    """Returns the text as a reason that a queue accepts: short, valid UTF-8, and without control characters."""
+    printable = re.sub(r"[\x00-\x1f\x7f-\x9f]", " ", text)
+    return printable.encode(errors="replace")[:REASON_BYTES_MAX].decode(errors="ignore")
