@@ -7,9 +7,19 @@ import { fileURLToPath, URL } from "node:url";
 import protobuf from "protobufjs";
 
 /** The unsigned 64-bit fields that are far below 2^53. */
-const QUANTITY = /Ms$|^(ready|held|dead|delayed|blocked|consumers|count|entries|permits|limit|dataLosses)$/;
+const QUANTITY =
+  /Ms$|^(ready|held|dead|delayed|blocked|consumers|count|entries|permits|limit|dataLosses|haltedSequences)$/;
 /** The message fields that a sidecar may leave out. */
 const OPTIONAL = new Set([".coterie.v1.GetEntryResponse.entry"]);
+/** The fields that a released type lacks. They are always set, but optional, so that its literals keep compiling. */
+const ADDITIONS = new Set([
+  "DeadLetter.haltsSequence",
+  "Member.suspension",
+  "Queue.haltOnDeadLetter",
+  "Queue.haltedSequences",
+  "Schedule.forbidOverlap",
+  "Shards.failures",
+]);
 const SCALARS = {
   string: ["string", '""'],
   bytes: ["Buffer", "EMPTY"],
@@ -44,6 +54,7 @@ function once(name, emit) {
 
 const doc = ({ comment }) => (comment ? `/** ${comment.replaceAll("\n", " ").replaceAll("*/", "* /")} */\n` : "");
 const isMessage = (field) => field.resolvedType instanceof protobuf.Type;
+const isAddition = (field) => ADDITIONS.has(`${field.parent.name}.${field.name}`);
 const isVariant = (field) => Boolean(field.partOf) && !field.partOf.name.startsWith("_");
 const tag = (field) => field.id * 8 + (isMessage(field) || ["string", "bytes"].includes(field.type) ? 2 : 0);
 const packedTag = (field) => field.id * 8 + 2;
@@ -107,7 +118,7 @@ function element(field) {
 /** Returns the type of a response's field, its default, and the statement that reads it. */
 function output(field) {
   const [kind, initial, value] = element(field);
-  const target = `message.${field.name}`;
+  const target = `message.${field.name}${isAddition(field) && field.repeated ? "!" : ""}`;
   if (field.map) return ["Record<string, string>", "{}", `read.pair(reader, ${target})`];
   if (field.repeated && tag(field) !== packedTag(field))
     return [`${kind}[]`, "[]", `read.numbers(reader, tag, () => ${target}.push(${value}))`];
@@ -121,7 +132,7 @@ function decoder(type) {
   return once(`decode${type.name}`, () => {
     const fields = type.fieldsArray.map((field) => [field, ...output(field)]);
     const [variants, plain] = [true, false].map((wanted) => fields.filter(([field]) => isVariant(field) === wanted));
-    const member = ([field, kind]) => `\n${doc(field)}${field.name}: ${kind};`;
+    const member = ([field, kind]) => `\n${doc(field)}${field.name}${isAddition(field) ? "?" : ""}: ${kind};`;
 
     const cases = variants.map((variant) => `{ kind: "${variant[0].name}"; ${member(variant)} }`);
     const union = cases.length ? ` & ({ kind?: undefined } | ${cases.join(" | ")})` : "";

@@ -18,6 +18,8 @@ export interface WriteOptions extends CallOptions {
   requestId?: RequestId | undefined;
 }
 
+const REASON_BYTES_MAX = 253;
+
 export const CALL = ["signal"] as const;
 export const READ = ["signal", "consistency"] as const;
 export const WRITE = ["signal", "requestId"] as const;
@@ -82,4 +84,19 @@ export function checkNotZero<T>(options: T, ...names: (keyof T & string)[]): voi
   for (const name of names) {
     if (options[name] === 0 || options[name] === 0n) throw invalid(name, "above 0 or left out", options[name]);
   }
+}
+
+/** 0 stands for the sidecar's default. */
+export function checkConfirmTimeout(timeoutMs: unknown = 0): number {
+  return timeoutMs === 0 ? 0 : checkNumber("confirmTimeoutMs", timeoutMs, 1_000, 3_600_000);
+}
+
+/** Cuts a reason to one line that the sidecar accepts. */
+export function shorten(reason: unknown): string {
+  const text = checkText(
+    "reason",
+    typeof reason === "string" ? reason.slice(0, REASON_BYTES_MAX).toWellFormed() : reason,
+  );
+  const line = text.replace(/\p{Cc}/gu, " ");
+  return line.slice(0, new TextEncoder().encodeInto(line, new Uint8Array(REASON_BYTES_MAX)).read);
 }

@@ -25,6 +25,7 @@ export type {
   Replication,
   Schedule,
   SessionState,
+  ShardFailure,
   StatusResponse as ClusterStatus,
   TermRecord,
   TransactResponse as TransactionResult,
@@ -39,17 +40,17 @@ export type { CreateOptions, Fence, HandleOptions } from "./handle";
 export type { AcquireOptions, LeaseOptions } from "./lock/acquire";
 export type { Guard, LockGuard } from "./lock/guard";
 export type { Lock, ReadWriteLock, Semaphore } from "./lock/lock";
-export type { Counter, Latch, RateLimit, RateLimiter } from "./map/counter";
-export type { DistributedMap, MapWatchOptions, PutOptions, RunCoordinator, TouchOptions } from "./map/map";
+export type { Latch, RateLimit, RateLimiter } from "./map/counter";
+export type { Counter, DistributedMap, MapWatchOptions, PutOptions, RunCoordinator, TouchOptions } from "./map/map";
 export type { Bounds, Change, Condition, Lifetime } from "./map/transaction";
 export type { MapEvent } from "./map/watch";
 export type { Handler, HandlerOptions, Job } from "./queue/handler";
-export type { ConsumeOptions, Queue, ScheduleOptions, SubmitOptions, TypedQueue } from "./queue/queue";
+export type { ConsumeOptions, Queue, QueueOptions, ScheduleOptions, SubmitOptions, TypedQueue } from "./queue/queue";
 export type { Submitted } from "./queue/submitted";
 export type { Task } from "./queue/task";
 export type { Worker, WorkerOptions } from "./queue/worker";
 export type { ShardOptions } from "./shard/own";
-export type { Shard, ShardHandler, ShardWork } from "./shard/run";
+export type { RunningShard, Shard, ShardHandler, ShardWork } from "./shard/run";
 export type { Subscription } from "./subscription";
 export type { Logger, RequestSpan, Tracer } from "./telemetry";
 export type { Deadline } from "./validity";

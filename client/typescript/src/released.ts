@@ -1,20 +1,24 @@
-// Does for a released sidecar what a current one does itself: it extends holds, counts attempts, and waits.
+// Does for a released sidecar what a current one does itself: it extends holds, counts attempts, paces, and waits.
 //
 // Such a sidecar delivers tasks with `maxAttempts` 0, and rejects a wait with `not_in_this_version`.
 import type { CallOptions } from "./arguments";
 import { hasCode, unless } from "./errors";
 import { Groups } from "./generated/methods";
-import type { Group } from "./group/group";
+import type { GroupAddress } from "./group/member";
 import { follow } from "./group/watch";
-import type { Counter, RateLimiter } from "./map/counter";
-import { numberIn } from "./map/number";
+import { type NumberEntry, numberIn } from "./map/number";
 import type { Task } from "./queue/task";
 import type { Backoff } from "./retry";
-import { outlasts, Scope } from "./signals";
+import { onAbort, outlasts, Scope } from "./signals";
+import type { Connection } from "./transport/connection";
 import { now } from "./validity";
 
 /** The step by which a restore raises the attempt numbers of all tasks. */
 const ATTEMPTS_JUMP = 2 ** 20;
+/** How many shards may start after a response without `starts`. */
+export const SHARD_STARTS = 8;
+/** The pause after a failure of a shard's work, if the sidecar has no `FailShard`. */
+export const SHARD_RETRY_MS = 1_000;
 
 type MemberSets = AsyncGenerator<Set<bigint>, void>;
 
@@ -29,15 +33,23 @@ export async function isUnsupported(call: Promise<unknown>): Promise<boolean> {
 }
 
 /** Extends a task until the result is disposed. A task does not say how long its hold is; an extension does. */
-export function keepExtended(task: Task, intervalMs: number, signal: AbortSignal, lose: () => void): Disposable {
-  const scope = new Scope(signal);
+export function keepExtended(
+  task: Task,
+  intervalMs: number,
+  ended: AbortSignal,
+  lose: (cause: string) => void,
+): Disposable {
+  const unsubscribe = onAbort(ended, () => lose("its connection has ended"));
+  const scope = new Scope(ended);
+  onAbort(scope.signal, unsubscribe);
+
   const extend = async (): Promise<void> => {
     for (let validMs = 0; await outlasts(Math.max(validMs / 3, intervalMs), scope.signal);) {
       try {
         validMs = (await task.extend()).remainingMs();
       } catch (error) {
         validMs = 0;
-        if (!scope.signal.aborted && hasCode(error, "task_unknown", "group_unknown")) lose();
+        if (!scope.signal.aborted && hasCode(error, "task_unknown", "group_unknown")) return lose(error.message);
       }
     }
   };
@@ -51,7 +63,7 @@ export function requeueUnder(task: Task, backoff: Backoff, reason: string): Prom
 }
 
 export async function waitForNumber(
-  { map, key }: Counter,
+  { map, key }: NumberEntry,
   accepts: (number: bigint) => boolean,
   { signal }: CallOptions,
 ): Promise<void> {
@@ -67,8 +79,8 @@ export async function waitForNumber(
 }
 
 export async function takePermits(
-  limiter: RateLimiter,
-  taken: Counter,
+  limiter: { limit: number; tryAcquire(permits: number, options: CallOptions): Promise<boolean> },
+  taken: NumberEntry,
   permits: number,
   options: CallOptions,
 ): Promise<void> {
@@ -81,8 +93,11 @@ export async function takePermits(
  * Starts a watch, if the sidecar cannot wait for members. An entrant needs it before it joins: a later one could miss
  * members that have passed the barrier and left.
  */
-export async function watchEntrants(group: Group, signal: AbortSignal): Promise<MemberSets | undefined> {
-  const { connection, address } = group;
+export async function watchEntrants(
+  connection: Connection,
+  address: GroupAddress,
+  signal: AbortSignal,
+): Promise<MemberSets | undefined> {
   const deadline = now() + connection.timeoutMs;
   try {
     if (
@@ -95,15 +110,15 @@ export async function watchEntrants(group: Group, signal: AbortSignal): Promise<
     throw error;
   }
 
-  await group.create({ signal });
-  const sets = memberSets(group, signal);
+  await connection.write(Groups.Create, address, { signal });
+  const sets = memberSets(connection, address, signal);
   await sets.next();
   return sets;
 }
 
-export async function* memberSets(group: Group, signal: AbortSignal): MemberSets {
+export async function* memberSets(connection: Connection, address: GroupAddress, signal: AbortSignal): MemberSets {
   let members = new Set<bigint>();
-  for await (const change of follow(group.connection, group.address, signal)) {
+  for await (const change of follow(connection, address, signal)) {
     if ("group" in change) members = new Set(change.group.members.map(({ id }) => id));
     else if (change.kind === "joined") members.add(change.member.id);
     else if (change.kind === "left") members.delete(change.member);

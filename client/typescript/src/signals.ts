@@ -79,9 +79,13 @@ export async function untilAborted(event: AbortSignal, signal: AbortSignal | und
   signal?.throwIfAborted();
 }
 
-/** Waits until the promise has settled, at most for this time. */
-export async function settledWithin(delayMs: number, promise: Promise<unknown>): Promise<void> {
-  const settled = new AbortController();
+/** Waits until the promise has settled or the signal is aborted, at most for this time. Returns false after the time. */
+export async function settledWithin(
+  delayMs: number,
+  promise: Promise<unknown>,
+  signal?: AbortSignal,
+): Promise<boolean> {
+  using settled = new Scope(signal);
   void promise.catch(ignore).then(() => settled.abort());
-  await outlasts(delayMs, settled.signal);
+  return !(await outlasts(delayMs, settled.signal));
 }

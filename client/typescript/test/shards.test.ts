@@ -33,7 +33,14 @@ testWithSidecar("work that blocks the event loop sees its validity end, and runs
 
 testWithSidecar("a wrong argument for shards is named, and creates no group", async (client) => {
   const group = client.group("group");
-  const wrong = { maxShards: 1.5, rebalanceDelayMs: -1, rebalanceDelay: 5, receivers: { chat: "text" } };
+  const wrong = {
+    maxShards: 1.5,
+    rebalanceDelayMs: -1,
+    rebalanceDelay: 5,
+    waitForReady: 1,
+    confirmTimeoutMs: 5,
+    receivers: { chat: "text" },
+  };
   for (const [name, value] of Object.entries(wrong)) {
     const options: ShardOptions = { [name]: value };
     await assert.rejects(group.ownShards(2, String, options), {

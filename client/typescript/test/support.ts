@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { isDeepStrictEqual, promisify } from "node:util";
@@ -38,4 +38,12 @@ export async function output(program: string, args: string[], cwd = __dirname, e
 export function program(sidecar: Sidecar, code: string): string[] {
   const client = `const client = new Client("${sidecar.endpoint}", { timeoutMs: ${PATIENCE_MS} });`;
   return ["--input-type=module", "--eval", `import { Client } from "@coterie/client"; ${client} ${code}`];
+}
+
+/** Blocks the event loop until another process has run this code. */
+export function blockWhile(sidecar: Sidecar, code: string): void {
+  execFileSync(process.execPath, program(sidecar, `${code}; await client.close();`), {
+    cwd: __dirname,
+    timeout: PATIENCE_MS,
+  });
 }

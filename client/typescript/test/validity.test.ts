@@ -1,15 +1,5 @@
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import type { Sidecar } from "@coterie/client/testing";
-import { PATIENCE_MS, program, testWithSidecar } from "./support";
-
-/** Blocks the event loop until another process has run this code. */
-function blockWhile(sidecar: Sidecar, code: string): void {
-  execFileSync(process.execPath, program(sidecar, `${code}; await client.close();`), {
-    cwd: __dirname,
-    timeout: PATIENCE_MS,
-  });
-}
+import { blockWhile, testWithSidecar } from "./support";
 
 testWithSidecar("a busy event loop does not report a lock that another process has got", async (client, sidecar) => {
   // Each way to ask has its own guard, because the first question ends a guard for all of them.

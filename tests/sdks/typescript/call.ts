@@ -12,6 +12,7 @@ export type Arguments = Record<
   Record<"member" | "task" | "term" | "by" | "ifRevision", bigint> &
   Record<"candidate" | "panics" | "permanent" | "lingers", boolean> &
   Record<"argument" | "result", unknown> & {
+    blocksMs?: number;
     error?: string;
     code?: string;
     advice?: RetryAdvice;
@@ -101,6 +102,8 @@ export class Call extends AbortController {
 
   /** Reports that the SDK has called the application, and waits until the scenario says how that call ends. */
   callBack(event: object, signal?: AbortSignal): Promise<Arguments> {
+    if (this.args.blocksMs) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, this.args.blocksMs);
+
     return new Promise((resolve, reject) => {
       const cancel = (): void => {
         this.send("cancelled", callback);

@@ -40,6 +40,7 @@ function event(source: MapEvent): object {
 export const maps: Calls = {
   "client.maps": (call) => collect(call.client.maps(call.options("prefix")), (item) => pick(item, "name", "entries")),
   "map.get": (call, { key }) => map(call).get(key, call.options()),
+  "map.get_fenced": (call, { key }) => map(call).getFenced(key, call.options()),
   "map.expiry": async (call, { key }) => {
     const entry = await map(call).getWithExpiry(key, call.options());
     return entry && { atMs: entry.expiresMs, ephemeral: entry.ephemeral };

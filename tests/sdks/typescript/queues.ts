@@ -4,7 +4,7 @@ import { group } from "./groups";
 
 const TASK = ["maxAttempts", "priority", "retentionMs", "holdMs"];
 const SUBMIT = [...TASK, "key", "completeWhen", "delayMs", "member", "everyone", "sequence"];
-const SCHEDULE = [...TASK, "cron", "timeZone", "intervalMs", "missed", "graceMs"];
+const SCHEDULE = [...TASK, "cron", "timeZone", "intervalMs", "missed", "graceMs", "forbidOverlap"];
 
 const queue = (call: Call): Queue => group(call).queue(call.args.name);
 const submitted = (task: Submitted): object => ({ id: task.id, handle: keep(task) });
@@ -43,6 +43,8 @@ export const queues: Calls = {
   "queue.submitted": (call, { task }) => submitted(queue(call).submitted(task)),
   "queue.call": (call, { argument }) => queue(call).typed().call(argument, call.options("sequence")),
   "queue.get": (call) => queue(call).get(call.options()),
+  "queue.configure": async (call) => void (await queue(call).configure(call.options("haltOnDeadLetter"))),
+  "queue.halted_sequences": async (call) => (await queue(call).get(call.options())).haltedSequences,
   "queue.consume": (call, { count }) =>
     call.stream(queue(call).consume({ credit: count, ...call.options("member") }), (task) => ({
       ...delivery(task),
@@ -87,7 +89,7 @@ export const queues: Calls = {
   "task.extend": async (call, { holdMs }) => (await call.object<Task>().extend(holdMs)).remainingMs(),
 
   "worker.run": (call, args) => {
-    const worker = group(call).worker(pick(args, "graceMs"));
+    const worker = group(call).worker(pick(args, "graceMs", "confirmTimeoutMs"));
     for (const name of args.queues)
       worker.handle(name, handler(call, name), { concurrency: args.count, retry: args.retry });
     return worker.run(call.options());

@@ -1,4 +1,4 @@
-import { type Message, type Shard, shardOf, type ShardOwner, type Shards } from "@coterie/client";
+import { type Message, type RunningShard, type Shard, shardOf, type ShardOwner, type Shards } from "@coterie/client";
 import { type Call, type Calls, keep, pick } from "./call";
 import { group } from "./groups";
 
@@ -27,7 +27,7 @@ async function handle(call: Call, shard: Shard, message: Message): Promise<void>
 export const shards: Calls = {
   "group.own_shards": (call, { count, name }) =>
     group(call).ownShards(count, (shard) => work(call, shard), {
-      ...call.options("maxShards", "rebalanceDelayMs", "metadata"),
+      ...call.options("maxShards", "rebalanceDelayMs", "metadata", "waitForReady", "confirmTimeoutMs"),
       receivers: name ? { [name]: (shard, message) => handle(call, shard, message) } : undefined,
     }),
   "group.shards": async (call) => owners(await group(call).shards(call.options())),
@@ -35,6 +35,7 @@ export const shards: Calls = {
   "group.watch_shards": (call) => call.stream(group(call).watchShards(call.options()), owners),
 
   "shard.is_held": (call) => call.object<Shard>().isHeld(),
+  "shard.ready": (call) => call.object<RunningShard>().ready(),
   "shard.contains": (call, { key }) => call.object<Shard>().contains(key),
   "shard.of": (_, { key, count }) => shardOf(key, count),
 

@@ -3,13 +3,15 @@ import { Groups } from "../generated/methods";
 import * as released from "../released";
 import { WAIT_MS_MAX } from "../retry";
 import { onAbort, Scope } from "../signals";
-import type { Group } from "./group";
-import { JOIN, type JoinOptions, type Member } from "./member";
+import type { Connection } from "../transport/connection";
+import { type GroupAddress, JOIN, type JoinOptions, Member } from "./member";
 
 /** Opens when a group has `count` members. */
 export class Barrier {
+  /** @internal */
   constructor(
-    private readonly group: Group,
+    private readonly connection: Connection,
+    private readonly address: GroupAddress,
     readonly count: number,
   ) {
     checkInteger("count", count, 0);
@@ -21,13 +23,13 @@ export class Barrier {
    * Cancelling leaves the group. Fails with `member_unknown` if the membership ends first.
    */
   async enter(options: JoinOptions = {}): Promise<Member> {
-    const { group, count } = this;
+    const { connection, address, count } = this;
     const scope = new Scope(checkOptions(options, JOIN).signal);
     const { signal } = scope;
     let member: Member | undefined;
     try {
-      const watched = count > 0 ? await released.watchEntrants(group, signal) : undefined;
-      member = await group.join(options);
+      const watched = count > 0 ? await released.watchEntrants(connection, address, signal) : undefined;
+      member = await Member.join(connection, address, options, { outlastsDrain: true });
       const ended = member.signal;
       onAbort(
         signal,
@@ -48,13 +50,13 @@ export class Barrier {
   async wait(options: CallOptions = {}): Promise<void> {
     using scope = new Scope(checkOptions(options, CALL).signal);
     if (await released.isUnsupported(this.#filled(undefined, scope.signal))) {
-      await released.waitForMembers(released.memberSets(this.group, scope.signal), this.count);
+      await released.waitForMembers(released.memberSets(this.connection, this.address, scope.signal), this.count);
     }
   }
 
   async #filled(member: bigint | undefined, signal: AbortSignal): Promise<void> {
     if (this.count === 0) return;
-    const request = { ...this.group.address, members: this.count, member, waitMs: WAIT_MS_MAX };
-    await this.group.connection.wait(Groups.WaitForMembers, request, { signal });
+    const request = { ...this.address, members: this.count, member, waitMs: WAIT_MS_MAX };
+    await this.connection.wait(Groups.WaitForMembers, request, { signal });
   }
 }

@@ -21,7 +21,7 @@ import { Queue, SCHEDULE, type ScheduleOptions } from "../queue/queue";
 import { Worker, type WorkerOptions } from "../queue/worker";
 import { ShardWorker, type ShardOptions } from "../shard/own";
 import { ownerChanges, type ShardOwner, type Shards, shardsOf } from "../shard/owners";
-import type { ShardWork } from "../shard/run";
+import type { RunningShard } from "../shard/run";
 import { Scope } from "../signals";
 import { Subscription } from "../subscription";
 import { Barrier } from "./barrier";
@@ -167,13 +167,14 @@ export class Group extends Handle {
    * Joins, and runs `work` for each of the group's `count` shards that this process owns. Call it on every replica.
    *
    * A shard is released only after its work and handlers have settled. Work that ends early runs again after a second.
+   * If it keeps failing, the shard goes to another process.
    * The call waits and joins again as {@link lead} does. When the signal is aborted, it hands the shards over and resolves.
    *
    * A run waits up to 5 s for the shard's earlier one to settle. It then starts beside it, as in another process,
    * and always with a higher token: a shard whose token is unchanged is released first.
    */
-  async ownShards(count: number, work: ShardWork, options: ShardOptions = {}): Promise<void> {
-    const worker = new ShardWorker(this, count, work, options);
+  async ownShards(count: number, work: (shard: RunningShard) => unknown, options: ShardOptions = {}): Promise<void> {
+    const worker = new ShardWorker(this.connection, this.address, count, work, options);
     using stop = new Scope(options.signal, this.connection.closing);
     const own = async (): Promise<void> => {
       try {
@@ -182,7 +183,7 @@ export class Group extends Handle {
       } catch (error) {
         if (!stop.signal.aborted) throw error;
       } finally {
-        await worker.settled();
+        await worker.ownerships.settled();
       }
     };
 
@@ -215,7 +216,8 @@ export class Group extends Handle {
    * Runs a scheduled job on one replica for each due time. Call it on every replica, with `cron` or `intervalMs`.
    *
    * It creates the group, sets a schedule on the queue `name`, and runs a {@link Worker} until the signal is aborted. A
-   * run that fails or loses its replica is repeated. Runs for different due times may overlap on different replicas.
+   * run that fails or loses its replica is repeated. Runs for different due times may overlap on different replicas,
+   * unless you set `forbidOverlap`.
    */
   async runSchedule(
     name: string,
@@ -289,12 +291,12 @@ export class Group extends Handle {
 
   /** Returns a handle for direct messages. Senders and receivers use the same name. */
   messages(name: string): Messages {
-    return new Messages(this, name);
+    return new Messages(this.connection, this.address, name);
   }
 
   /** Returns a barrier that opens when this group has `count` members. */
   barrier(count: number): Barrier {
-    return new Barrier(this, count);
+    return new Barrier(this.connection, this.address, count);
   }
 
   #member(member: bigint): GroupAddress & { member: bigint } {
@@ -303,12 +305,14 @@ export class Group extends Handle {
 
   /** Repeats a step while the sidecar or its cluster is not ready. */
   async #throughStartup<T>(step: string, attempt: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-    for (;;) {
+    for (let isDraining = false; ;) {
       try {
         return await attempt();
       } catch (error) {
         if (signal?.aborted || !(isTransient(error) || hasCode(error, "partition_group_unknown"))) throw error;
-        this.connection.warn(`${step} failed, retrying group=${this.name} error=${messageOf(error)}`);
+        // A drain lasts until this process exits, and is logged once.
+        if (!isDraining) this.connection.warn(`${step} failed, retrying group=${this.name} error=${messageOf(error)}`);
+        isDraining = hasCode(error, "shutting_down");
       }
       await this.connection.pause(STARTUP_PAUSE_MS, signal);
     }

@@ -4,16 +4,18 @@
 //
 // Leadership is valid from *before* the Self call that confirmed it. A pushed state may have waited in a buffer while
 // the event loop was busy, so a push never grants leadership: it only triggers a Self call.
-import { CALL, type CallOptions, checkBigInt, checkFunction, checkOptions } from "../arguments";
+// Each Self call also shows the sidecar that this process lives.
+import { CALL, type CallOptions, checkBigInt, checkConfirmTimeout, checkFunction, checkOptions } from "../arguments";
 import { CoterieError, ignore } from "../errors";
 import type { JoinRequestInput, Member as MemberInfo, SelfState, SessionState } from "../generated/messages";
 import { Groups } from "../generated/methods";
 import type { Fence } from "../handle";
-import { onAbort, outlasts, Scope, untilAborted } from "../signals";
+import { onAbort, outlasts, untilAborted } from "../signals";
+import { supervise } from "../supervisor";
 import type { Call } from "../transport/call";
 import { type Connection, Retries, UPKEEP_TIMEOUT_MS } from "../transport/connection";
 import { decode, encode } from "../transport/fields";
-import { Deadline, now, refreshOnRead, Validity } from "../validity";
+import { ClockedScope, Deadline, NO_QUORUM, now, Validity } from "../validity";
 
 const FOLLOWER_INTERVAL_MS = 2_000;
 const INTERVAL_MS_MIN = 250;
@@ -36,9 +38,12 @@ export interface Leadership {
 
 export type LeaderWork<T> = (leadership: Leadership) => T | Promise<T>;
 
-export interface JoinOptions extends CallOptions, Pick<JoinRequestInput, "metadata" | "zone" | "candidate"> {}
+export interface JoinOptions extends CallOptions, Pick<JoinRequestInput, "metadata" | "zone" | "candidate"> {
+  /** How long this process may be frozen before another leads, 1,000 to 3,600,000. Default: the session timeout. */
+  confirmTimeoutMs?: number | undefined;
+}
 
-export const JOIN = [...CALL, "metadata", "zone", "candidate"] as const;
+export const JOIN = [...CALL, "metadata", "zone", "candidate", "confirmTimeoutMs"] as const;
 
 export interface GroupAddress {
   group: string;
@@ -50,7 +55,7 @@ interface Tenure {
   readonly term: bigint;
   readonly validity: Validity;
   /** Also ends when the member is asked to release. */
-  readonly work: Scope;
+  readonly work: ClockedScope;
 }
 
 /** A membership in a group. It ends with its connection or its sidecar's session, and so long keeps the process alive. */
@@ -67,6 +72,9 @@ export class Member implements AsyncDisposable {
   readonly #ended = new AbortController();
   #session: SessionState = "live";
   #tenure: Tenure | undefined;
+  #suspension = "";
+  /** The leaderships whose work was cancelled and is overdue. */
+  readonly #unfinished = new Set<Leadership>();
   /** The member must not act in this term or an earlier one, even if the sidecar still reports it as leader. */
   #releasedTerm = 0n;
   /** Each is aborted to wake its waiters, and then replaced. */
@@ -75,10 +83,16 @@ export class Member implements AsyncDisposable {
   #leaving: Promise<void> | undefined;
 
   /** @internal A join ends with its stream, so a retry cannot leave a second member. */
-  static async join(connection: Connection, address: GroupAddress, options: JoinOptions): Promise<Member> {
+  static async join(
+    connection: Connection,
+    address: GroupAddress,
+    options: JoinOptions,
+    { outlastsDrain = false } = {},
+  ): Promise<Member> {
     const { signal } = checkOptions(options, JOIN);
+    const confirmTimeoutMs = checkConfirmTimeout(options.confirmTimeoutMs);
     const method = Groups.JoinStream;
-    const request = encode(method, { ...address, ...options, brief: true });
+    const request = encode(method, { ...address, ...options, confirmTimeoutMs, outlastsDrain, brief: true });
     const [deadline, retries] = [now() + connection.timeoutMs, new Retries()];
 
     const attempt = async (traceparent?: string): Promise<Member> => {
@@ -123,6 +137,11 @@ export class Member implements AsyncDisposable {
     return this.signal.aborted ? "lost" : this.#session;
   }
 
+  /** Why the sidecar has suspended this member, which is then no candidate. Empty: it has not. */
+  get suspension(): string {
+    return this.#suspension;
+  }
+
   /**
    * Returns the term if this member may act as leader. It reads the clock, so a busy event loop extends no leadership.
    *
@@ -159,25 +178,27 @@ export class Member implements AsyncDisposable {
    * Runs `work` while this member leads, and settles as it does.
    *
    * If the signal of `work` is aborted first, its outcome is discarded, and it runs again in the member's next term.
-   * Leadership is released only after `work` has settled. Fails with `member_unknown` if the membership ends.
+   * Once `work` has settled, its signal is aborted and its term is released. Until then, the member is not elected again.
+   * Fails with `member_unknown` if the membership ends.
    */
   async lead<T>(work: LeaderWork<T>, options: CallOptions = {}): Promise<T> {
     checkFunction("work", work);
     for (;;) {
       this.#connection.closing.throwIfAborted();
       const leadership = await this.elected(options);
-      const scope = new Scope(leadership.signal, options.signal, this.#connection.closing);
-      refreshOnRead(scope.signal, () => this.guard());
-      try {
-        scope.signal.throwIfAborted();
-        const result = await this.#connection.keepOpenFor(work({ ...leadership, signal: scope.signal }));
-        if (!scope.signal.aborted) return result;
-      } catch (error) {
-        if (!scope.signal.aborted) throw error;
-      } finally {
-        // If this fails, the next confirmation repeats it.
-        if (!this.signal.aborted) await this.release(leadership.term).catch(ignore);
-      }
+      using claim = new ClockedScope(leadership.signal, options.signal, this.#connection.closing);
+      const running = supervise(
+        (signal) => work({ ...leadership, signal }),
+        claim.signal,
+        (isOverdue) => this.#reportUnfinished(leadership, isOverdue),
+      );
+      const outcome = await this.#connection.keepOpenFor(running);
+
+      // If this fails, the next confirmation repeats it.
+      if (!this.signal.aborted) await this.release(leadership.term).catch(ignore);
+      if (outcome.isCancelled) continue;
+      if (outcome.status === "rejected") throw outcome.reason;
+      return outcome.value;
     }
   }
 
@@ -187,7 +208,7 @@ export class Member implements AsyncDisposable {
     if (!isKnown && term > (await this.#connection.read(Groups.Get, this.#address)).term) return;
 
     if (term > this.#releasedTerm) this.#releasedTerm = term;
-    if (this.#tenure && this.#tenure.term <= term) this.#depose("it has released its term");
+    if (this.#tenure && this.#tenure.term <= term) this.#resign("it has released its term");
     await this.#connection.write(Groups.Release, { ...this.#address, term });
   }
 
@@ -207,6 +228,7 @@ export class Member implements AsyncDisposable {
 
   async #leaveOnce(): Promise<void> {
     if (this.signal.aborted) return;
+    this.#resign("it has left");
     this.#end();
     await this.#connection
       .write(Groups.Leave, { ...this.#address, member: this.id }, {}, UPKEEP_TIMEOUT_MS)
@@ -226,10 +248,21 @@ export class Member implements AsyncDisposable {
     }
   }
 
+  #reportUnfinished(leadership: Leadership, isOverdue: boolean): void {
+    if (isOverdue) {
+      this.#unfinished.add(leadership);
+      this.#connection.warn(`cancelled work has not returned group=${this.#address.group} term=${leadership.term}`);
+    } else {
+      this.#unfinished.delete(leadership);
+    }
+    this.#pushed.abort();
+  }
+
   /** Asks the sidecar repeatedly whether this member leads, and for how long. */
   async #confirm(): Promise<void> {
-    const request = { ...this.#address, member: this.id };
     while (!this.signal.aborted) {
+      const [unfinished] = this.#unfinished;
+      const request = { ...this.#address, member: this.id, confirms: true, unfinishedTerm: unfinished?.term };
       const pushed = (this.#pushed = new AbortController()).signal;
       const sent = new Deadline();
       const response = await this.#connection
@@ -243,13 +276,15 @@ export class Member implements AsyncDisposable {
       this.#setSession(state?.session ?? "suspended");
       if (state && this.session !== "lost") await this.#apply(state, sent.plus(state.validMs));
 
-      const leaderIntervalMs = confirmationIntervalMs(state?.validMs);
-      await outlasts(state?.leads === false ? FOLLOWER_INTERVAL_MS : leaderIntervalMs, pushed);
+      const followerIntervalMs = unfinished || this.#suspension ? INTERVAL_MS_MAX : FOLLOWER_INTERVAL_MS;
+      const intervalMs = state?.leads === false ? followerIntervalMs : confirmationIntervalMs(state?.validMs);
+      await outlasts(sent.plus(intervalMs).remainingMs(), pushed);
     }
   }
 
   async #apply(state: SelfState, deadline: Deadline): Promise<void> {
     const { term } = state;
+    this.#suspension = state.suspension;
     this.#restrict(state);
     if (!state.leads || this.signal.aborted) return;
 
@@ -257,10 +292,13 @@ export class Member implements AsyncDisposable {
       await this.release(term).catch(ignore);
     } else if (this.#tenure?.validity.holds()) {
       this.#tenure.validity.extend(deadline);
-    } else {
-      const validity = new Validity(deadline, () => this.#notLeader("its term was not confirmed in time"));
-      this.#tenure = { term, validity, work: new Scope(validity.signal) };
-      refreshOnRead(this.#tenure.work.signal, () => validity.holds());
+    } else if (!deadline.isPast()) {
+      const validity = new Validity(
+        deadline,
+        (cause) => this.#notLeader(cause),
+        (cause) => this.#connection.warn(`leadership lost group=${this.#address.group} term=${term} cause=${cause}`),
+      );
+      this.#tenure = { term, validity, work: new ClockedScope(validity.signal) };
       this.#restrict(state);
       this.#changed.abort();
       this.#changed = new AbortController();
@@ -268,9 +306,14 @@ export class Member implements AsyncDisposable {
   }
 
   /** Applies what a state takes away, which is safe however old it is. */
-  #restrict({ leads, term, releasing }: SelfState): void {
-    if (!leads || term !== this.#tenure?.term) this.#depose("its term has ended");
-    else if (releasing) this.#tenure.work.abort(this.#notLeader("it was asked to release"));
+  #restrict({ leads, term, releasing, session, suspension }: SelfState): void {
+    const tenure = this.#tenure;
+    if (!leads || term !== tenure?.term) {
+      tenure?.validity.lose(suspension || (session === "suspended" ? NO_QUORUM : "its term has ended"));
+    } else if (releasing) {
+      tenure.validity.limit = "its release has timed out";
+      tenure.work.abort(this.#notLeader("it was asked to release"));
+    }
   }
 
   #setSession(state: SessionState): void {
@@ -279,13 +322,13 @@ export class Member implements AsyncDisposable {
   }
 
   #end(): void {
-    this.#depose("its membership has ended");
+    this.#tenure?.validity.lose("the membership or its connection has ended");
     this.#ended.abort(new CoterieError("member_unknown", "the membership has ended; join again"));
     this.#changed.abort();
     this.#pushed.abort();
   }
 
-  #depose(cause: string): void {
+  #resign(cause: string): void {
     this.#tenure?.validity.abort(this.#notLeader(cause));
   }
 

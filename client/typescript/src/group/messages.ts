@@ -4,8 +4,9 @@ import { CoterieError } from "../errors";
 import type { DirectMessage } from "../generated/messages";
 import * as methods from "../generated/methods";
 import { Subscription } from "../subscription";
+import type { Connection } from "../transport/connection";
 import { reopening } from "../transport/resume";
-import type { Group } from "./group";
+import type { GroupAddress } from "./member";
 
 /** Half of the messages that a sidecar lets be in flight. */
 const FAN_OUT_MAX = 256;
@@ -29,8 +30,10 @@ export interface MemberReply {
 
 /** Direct messages to the members of a group. They are neither replicated nor stored. */
 export class Messages {
+  /** @internal */
   constructor(
-    private readonly group: Group,
+    private readonly connection: Connection,
+    private readonly address: GroupAddress,
     readonly name: string,
   ) {
     checkText("name", name);
@@ -53,7 +56,7 @@ export class Messages {
 
   /** Sends to the owner of a key's shard, like {@link send}. It waits while the shard moves or has no owner. */
   async sendToOwner(key: string, value: Value, options: CallOptions = {}): Promise<Buffer | undefined> {
-    const { connection, address } = this.group;
+    const { connection, address } = this;
     const request = {
       ...address,
       connection: this.name,
@@ -66,7 +69,7 @@ export class Messages {
   /** Sends to every member, and returns each reply or error, in join order. */
   async sendToAll(value: Value, options: CallOptions = {}): Promise<MemberReply[]> {
     checkValue("value", value);
-    const members = await this.group.members(checkOptions(options, CALL));
+    const { members } = await this.connection.read(methods.Groups.Get, this.address, checkOptions(options, CALL));
     const replies = members.map(({ id }): MemberReply => ({ member: id }));
 
     const unsent = replies.values();
@@ -87,7 +90,7 @@ export class Messages {
   /** Yields the messages for a member of this sidecar. It ends when the member leaves or another receiver replaces it. */
   receive(member: bigint, options: CallOptions = {}): Subscription<Message> {
     const deliveries = this.deliveries.bind(this, checkBigInt("member", member));
-    const signals = [checkOptions(options, CALL).signal, this.group.connection.closed];
+    const signals = [checkOptions(options, CALL).signal, this.connection.closed];
     return new Subscription<Message>(signals, async function* (signal) {
       for await (const [message] of deliveries(signal)) yield message;
     });
@@ -99,7 +102,7 @@ export class Messages {
     signal: AbortSignal,
     onRegistered?: () => void,
   ): AsyncGenerator<[Message, DirectMessage], void> {
-    const { connection, address } = this.group;
+    const { connection, address } = this;
     const request = { ...address, connection: this.name, member };
     const respond = async (message: bigint, value?: Value): Promise<void> => {
       await connection.once(methods.Messages.Reply, { message, value }, {});
@@ -125,7 +128,7 @@ export class Messages {
   }
 
   async #send(member: bigint | undefined, value: Value, options: CallOptions): Promise<Buffer | undefined> {
-    const request = { ...this.group.address, connection: this.name, member, value: checkValue("value", value) };
-    return (await this.group.connection.once(methods.Messages.Send, request, checkOptions(options, CALL))).reply;
+    const request = { ...this.address, connection: this.name, member, value: checkValue("value", value) };
+    return (await this.connection.once(methods.Messages.Send, request, checkOptions(options, CALL))).reply;
   }
 }

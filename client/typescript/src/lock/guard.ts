@@ -20,12 +20,15 @@ export class Guard implements AsyncDisposable {
   /** @internal */
   constructor(grant: Grant) {
     this.#grant = grant;
-    this.#validity = new Validity(grant.deadline, () => this.#ended("was lost: its lease was not renewed in time"));
+    const { lock, token, share } = grant.holder;
+    this.#validity = new Validity(
+      grant.deadline,
+      (cause) => this.#ended(`was lost: ${cause}`),
+      (cause) => grant.connection.warn(`lock lost lock=${lock} token=${token || share} cause=${cause}`),
+    );
     this.signal = this.#validity.signal;
 
-    const unsubscribe = onAbort(grant.call.ended, () =>
-      this.#validity.abort(this.#ended("was lost with its connection")),
-    );
+    const unsubscribe = onAbort(grant.call.ended, () => this.#validity.lose("its connection has ended"));
     onAbort(this.signal, unsubscribe);
     void grant.connection.untraced(() => this.#keep());
   }
@@ -78,7 +81,7 @@ export class Guard implements AsyncDisposable {
       try {
         validity.extend(await renew(this.#grant, this.signal, UPKEEP_TIMEOUT_MS));
       } catch (error) {
-        if (hasCode(error, "token_unknown")) validity.abort(error);
+        if (hasCode(error, "token_unknown")) validity.lose(error.message);
       }
     }
     // A long lease outlasts its validity, and would keep the waiters out.

@@ -1,4 +1,4 @@
-// Counters, rate limiters and latches. Each is one entry that holds a decimal number.
+// What is built on a counter: rate limiters and latches.
 import {
   CALL,
   type CallOptions,
@@ -13,37 +13,7 @@ import { unless } from "../errors";
 import { Maps } from "../generated/methods";
 import * as released from "../released";
 import { WAIT_MS_MAX } from "../retry";
-import type { DistributedMap } from "./map";
-import { numberIn } from "./number";
-import type { Bounds } from "./transaction";
-
-/** A signed 64-bit counter. A missing entry counts as 0. */
-export class Counter {
-  constructor(
-    readonly map: DistributedMap,
-    readonly key: string,
-  ) {}
-
-  /** Adds a number, and returns the sum. */
-  async add(by: bigint | number = 1, options: Bounds & WriteOptions = {}): Promise<bigint> {
-    return (await this.map.add(this.key, by, options)).value;
-  }
-
-  async get(options: ReadOptions = {}): Promise<bigint> {
-    return numberIn(await this.map.get(this.key, options));
-  }
-
-  /** Takes a block of numbers that no other call gets. The first block starts at 1. */
-  async reserve(count: number, options: WriteOptions = {}): Promise<{ first: bigint; last: bigint }> {
-    const last = await this.add(checkInteger("count", count, 1), options);
-    return { first: last - BigInt(count) + 1n, last };
-  }
-
-  /** Deletes the entry, so that the counter is 0. */
-  async reset(options: WriteOptions = {}): Promise<void> {
-    await this.map.delete(this.key, options);
-  }
-}
+import type { NumberEntry } from "./number";
 
 export interface RateLimit {
   /** The permits of one window. */
@@ -57,8 +27,9 @@ export class RateLimiter {
   readonly limit: number;
   readonly periodMs: number;
 
+  /** @internal */
   constructor(
-    private readonly taken: Counter,
+    private readonly taken: NumberEntry,
     rate: RateLimit,
   ) {
     checkOptions(rate, ["limit", "periodMs"], "rate");
@@ -87,8 +58,9 @@ export class RateLimiter {
 
 /** Opens after `count` calls of `countDown`. Its entry counts up from 0; delete that to close the latch again. */
 export class Latch {
+  /** @internal */
   constructor(
-    private readonly events: Counter,
+    private readonly events: NumberEntry,
     readonly count: number,
   ) {
     checkInteger("count", count, 0);

@@ -2,6 +2,7 @@ import {
   CALL,
   type CallOptions,
   checkBigInt,
+  checkInteger,
   checkNotZero,
   checkOptions,
   checkText,
@@ -11,12 +12,13 @@ import {
   type WriteOptions,
 } from "../arguments";
 import { checkValue, type Value } from "../codec";
-import { unless } from "../errors";
+import { CoterieError, unless } from "../errors";
 import type { AddResponse, Entry, GetEntryResponse, Replication, TransactResponse } from "../generated/messages";
 import { Maps } from "../generated/methods";
 import { CREATE, type CreateOptions, type Fence, Handle } from "../handle";
 import { Subscription } from "../subscription";
-import { Counter, Latch, type RateLimit, RateLimiter } from "./counter";
+import { Latch, type RateLimit, RateLimiter } from "./counter";
+import { numberIn } from "./number";
 import { type Bounds, type Change, checkChanges, checkConditions, type Condition, type Lifetime } from "./transaction";
 import { type MapEvent, transactions } from "./watch";
 
@@ -74,6 +76,13 @@ export class DistributedMap extends Handle {
   /** Reads an entry. Returns `undefined` if the key does not exist. */
   async get(key: string, options: ReadOptions = {}): Promise<Entry | undefined> {
     return (await this.#get(key, options)).entry;
+  }
+
+  /** Records this handle's fence, and then reads an entry. No write with an older token follows the read. */
+  async getFenced(key: string, options: WriteOptions = {}): Promise<Entry | undefined> {
+    if (!this.#fence)
+      throw new CoterieError("invalid_argument", "fence: is missing; use map.fenced(fence).getFenced(key)");
+    return (await this.connection.write(Maps.GetFenced, { ...this.address, key }, checkOptions(options, WRITE))).entry;
   }
 
   /** Reads an entry, and what ends it. */
@@ -221,5 +230,33 @@ export class DistributedMap extends Handle {
       checkOptions(options, WRITE),
     );
     return deleted.previousRevision !== 0n;
+  }
+}
+
+/** A signed 64-bit counter. A missing entry counts as 0. */
+export class Counter {
+  constructor(
+    readonly map: DistributedMap,
+    readonly key: string,
+  ) {}
+
+  /** Adds a number, and returns the sum. */
+  async add(by: bigint | number = 1, options: Bounds & WriteOptions = {}): Promise<bigint> {
+    return (await this.map.add(this.key, by, options)).value;
+  }
+
+  async get(options: ReadOptions = {}): Promise<bigint> {
+    return numberIn(await this.map.get(this.key, options));
+  }
+
+  /** Takes a block of numbers that no other call gets. The first block starts at 1. */
+  async reserve(count: number, options: WriteOptions = {}): Promise<{ first: bigint; last: bigint }> {
+    const last = await this.add(checkInteger("count", count, 1), options);
+    return { first: last - BigInt(count) + 1n, last };
+  }
+
+  /** Deletes the entry, so that the counter is 0. */
+  async reset(options: WriteOptions = {}): Promise<void> {
+    await this.map.delete(this.key, options);
   }
 }

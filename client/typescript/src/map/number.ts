@@ -1,5 +1,21 @@
+import type { CallOptions, ReadOptions, WriteOptions } from "../arguments";
 import { CoterieError } from "../errors";
-import type { Entry } from "../generated/messages";
+import type { AddRequestInput, Entry } from "../generated/messages";
+import type { Connection } from "../transport/connection";
+import type { Bounds } from "./transaction";
+import type { MapEvent } from "./watch";
+
+/** What a rate limiter and a latch need of their counter. */
+export interface NumberEntry {
+  readonly key: string;
+  readonly map: {
+    readonly connection: Connection;
+    readonly address: Pick<AddRequestInput, "map" | "partitionGroup" | "fence">;
+    watch(options: CallOptions & { prefix: string }): AsyncIterable<MapEvent>;
+  };
+  add(by: number, options: Bounds & WriteOptions): Promise<bigint>;
+  get(options: ReadOptions): Promise<bigint>;
+}
 
 /** Reads the number in an entry. As the sidecar does, it accepts what shells and editors add. */
 export function numberIn(entry: Entry | undefined): bigint {

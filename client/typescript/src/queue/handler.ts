@@ -2,15 +2,15 @@
 import { inspect } from "node:util";
 import { checkFunction, checkInteger, checkOptions } from "../arguments";
 import { checkValue, type Codec, type CodecOptions, codecOrJson, type Value } from "../codec";
-import { hasCode, isTransient, messageOf, PermanentError } from "../errors";
+import { CoterieError, hasCode, ignore, isTransient, messageOf, PermanentError } from "../errors";
 import type { Fence } from "../handle";
 import * as released from "../released";
 import { Backoff, CALL_BACKOFF, POLICY, type RetryPolicy } from "../retry";
 import { Scope } from "../signals";
-import type { Call } from "../transport/call";
+import { supervise } from "../supervisor";
 import type { Heartbeat } from "./heartbeat";
 import type { Queue } from "./queue";
-import { CREDIT_MAX, type Task } from "./task";
+import { CREDIT_MAX, type Delivery, type Task } from "./task";
 
 /** A task with its decoded value. The worker settles it. */
 export interface Job<T> extends Pick<
@@ -18,7 +18,10 @@ export interface Job<T> extends Pick<
   "id" | "attempt" | "attemptsUsed" | "maxAttempts" | "schedule" | "dueMs" | "sequence" | "sequenceToken"
 > {
   readonly value: T;
-  /** Is aborted when the task is lost, or the grace of a stop is over. The handler's outcome is then discarded. */
+  /**
+   * Is aborted when the task is lost, or the grace of a stop is over. The handler's outcome is then discarded.
+   * It is also aborted once the handler has settled.
+   */
   readonly signal: AbortSignal;
   /** Returns the fence of this attempt, for `map.fenced`. */
   readonly fence: () => Fence;
@@ -64,62 +67,70 @@ export class QueueHandler<T, R> {
   }
 
   /** Never rejects. After `cancelled`, it leaves the task to the end of its stream. */
-  async process(task: Task, call: Call, heartbeat: Heartbeat, cancelled: AbortSignal): Promise<void> {
-    using scope = new Scope(cancelled, call.ended);
-    let settle = await this.#attempt(task, heartbeat, scope);
-    if (cancelled.aborted) return;
-    if (scope.signal.aborted) {
-      this.#warn("task lost, discarding its outcome", task, messageOf(scope.signal.reason));
-      // A lost task takes up credit until it is settled.
-      settle = () => task.requeue();
-    }
+  async process(
+    delivery: Delivery,
+    heartbeat: Heartbeat,
+    cancelled: AbortSignal,
+    onOverdue: (isOverdue: boolean) => void,
+  ): Promise<void> {
+    const { task, call } = delivery;
+    using claim = new Scope(cancelled);
+    let isSettling = false;
+    // The heartbeats go on during the settlement, which may have to outlast an election.
+    using _hold = heartbeat.keep(delivery, (cause) => {
+      if (isSettling || claim.signal.aborted) return;
+      claim.abort(new CoterieError("task_unknown", `the task may have gone to another consumer: ${cause}`));
+      this.#warn("task lost", task, cause, "cause");
+    });
 
+    const settle = await this.#attempt(task, claim.signal, (isOverdue) => {
+      onOverdue(isOverdue);
+      if (!isOverdue) return;
+      this.#warn("cancelled work has not returned", task, messageOf(claim.signal.reason), "cause");
+      // The sidecar may still count the task as held, and the heartbeats would then keep it for ever.
+      if (call.isOpen && !cancelled.aborted) this.#throughOutage(() => task.requeue(), call.ended).catch(ignore);
+    });
+    if (cancelled.aborted || !call.isOpen) return;
+
+    isSettling = true;
     try {
-      if (call.isOpen) await this.#throughOutage(settle, call.ended);
+      await this.#throughOutage(settle, call.ended);
     } catch (error) {
-      if (!scope.signal.aborted) this.#warn("settlement failed", task, messageOf(error));
+      if (!claim.signal.aborted) this.#warn("settlement failed", task, messageOf(error));
       // Only the end of the stream frees the task and its credit. The consumer registers again.
       if (!hasCode(error, "task_unknown", "group_unknown")) call.end();
     }
   }
 
-  async #attempt(task: Task, heartbeat: Heartbeat, scope: Scope): Promise<Settlement> {
-    const { signal } = scope;
-    using _hold = heartbeat.keep(task, scope);
+  async #attempt(task: Task, claim: AbortSignal, onOverdue: (isOverdue: boolean) => void): Promise<Settlement> {
     try {
-      await this.#throughOutage(() => task.start(), signal);
-      signal.throwIfAborted();
+      await this.#throughOutage(() => task.start(), claim);
     } catch (error) {
-      this.#warn("start rejected, skipping the task", task, messageOf(error));
+      if (!claim.aborted) this.#warn("start rejected, skipping the task", task, messageOf(error));
       return () => task.requeue();
     }
 
-    try {
-      const { id, attempt, attemptsUsed, schedule, dueMs, sequence, sequenceToken } = task;
-      const maxAttempts = Math.min(task.maxAttempts, this.#backoff?.attempts ?? Infinity);
-      const value = convert("decode the value", () => this.#codec.decode(task.value));
-      const result = await this.handler({
-        id,
-        value,
-        attempt,
-        attemptsUsed,
-        maxAttempts,
-        schedule,
-        dueMs,
-        sequence,
-        sequenceToken,
-        signal,
-        fence: () => task.fence(),
-      });
+    const outcome = await supervise((signal) => this.#handle(task, signal), claim, onOverdue);
+    // A lost task takes up credit until it is settled.
+    if (outcome.isCancelled) return () => task.requeue();
+    if (outcome.status === "fulfilled") return outcome.value;
 
-      if (result === undefined || result === null) return () => this.#ack(task);
-      const reply = convert("encode the reply", () => checkValue("reply", this.#replyCodec.encode(result)));
-      return () => this.#reply(task, reply);
-    } catch (error) {
-      if (error instanceof PermanentError) return () => this.#fail(task, messageOf(error));
-      if (!signal.aborted) this.#warn("handler failed", task, inspect(error));
-      return () => this.#requeue(task, messageOf(error));
-    }
+    const error: unknown = outcome.reason;
+    if (error instanceof PermanentError) return () => this.#fail(task, messageOf(error));
+    this.#warn("handler failed", task, inspect(error));
+    return () => this.#requeue(task, messageOf(error));
+  }
+
+  async #handle(task: Task, signal: AbortSignal): Promise<Settlement> {
+    const { id, attempt, attemptsUsed, schedule, dueMs, sequence, sequenceToken } = task;
+    const maxAttempts = Math.min(task.maxAttempts, this.#backoff?.attempts ?? Infinity);
+    const details = { id, attempt, attemptsUsed, maxAttempts, schedule, dueMs, sequence, sequenceToken };
+    const value = convert("decode the value", () => this.#codec.decode(task.value));
+    const result = await this.handler({ ...details, value, signal, fence: () => task.fence() });
+
+    if (result === undefined || result === null) return () => this.#ack(task);
+    const reply = convert("encode the reply", () => checkValue("reply", this.#replyCodec.encode(result)));
+    return () => this.#reply(task, reply);
   }
 
   async #ack(task: Task): Promise<void> {
@@ -165,9 +176,9 @@ export class QueueHandler<T, R> {
     }
   }
 
-  #warn(event: string, task: Task, error: string): void {
+  #warn(event: string, task: Task, text: string, field = "error"): void {
     this.queue.connection.warn(
-      `${event} queue=${this.queue.name} task=${task.id} attempt=${task.attempt} error=${error}`,
+      `${event} queue=${this.queue.name} task=${task.id} attempt=${task.attempt} ${field}=${text}`,
     );
   }
 }

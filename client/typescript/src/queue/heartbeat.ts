@@ -1,22 +1,26 @@
-import { CoterieError, ignore } from "../errors";
+import { ignore } from "../errors";
+import type { HeartbeatResponse } from "../generated/messages";
 import { Tasks } from "../generated/methods";
 import * as released from "../released";
-import { outlasts } from "../signals";
+import { onAbort, outlasts } from "../signals";
 import { type Connection, UPKEEP_TIMEOUT_MS } from "../transport/connection";
-import { now } from "../validity";
-import type { Task } from "./task";
+import { blockedFor, NO_RESPONSE, now } from "../validity";
+import type { Delivery, Task } from "./task";
 
 /** The shortest hold is 1 s. */
 const INTERVAL_MS = 250;
+const CONSUMER_ENDED = "its consumer or connection has ended";
 
 interface Hold {
   readonly task: Task;
-  readonly lose: () => void;
+  readonly onLoss: (cause: string) => void;
+  /** When the last heartbeat with a response was sent. */
+  confirmedAt: number;
   /** For how long the heartbeats have had no response. */
   unansweredMs: number;
 }
 
-/** Shows the sidecar that a consumer's handlers are alive. It runs on their event loop, and so stalls with them. */
+/** @internal Shows the sidecar that a consumer's handlers are alive. It stalls with their event loop. */
 export class Heartbeat {
   readonly #holds = new Set<Hold>();
   #isBeating = false;
@@ -27,16 +31,20 @@ export class Heartbeat {
     private readonly stopped: AbortSignal,
   ) {}
 
-  /** Keeps a task until the result is disposed, and aborts its handler if it is lost. */
-  keep(task: Task, handler: AbortController): Disposable {
-    const lose = (): void =>
-      handler.abort(new CoterieError("task_unknown", "the task may have gone to another consumer"));
-    if (!task.maxAttempts) return released.keepExtended(task, INTERVAL_MS, handler.signal, lose);
+  /** Keeps a task until the result is disposed. */
+  keep({ task, call }: Delivery, onLoss: (cause: string) => void): Disposable {
+    if (!task.maxAttempts) return released.keepExtended(task, INTERVAL_MS, call.ended, onLoss);
 
-    const hold = { task, lose, unansweredMs: 0 };
+    const hold = { task, onLoss, confirmedAt: now(), unansweredMs: 0 };
+    const unsubscribe = onAbort(call.ended, () => lose(hold, CONSUMER_ENDED));
     this.#holds.add(hold);
     if (!this.#isBeating) void this.#run();
-    return { [Symbol.dispose]: () => this.#holds.delete(hold) };
+    return {
+      [Symbol.dispose]: () => {
+        unsubscribe();
+        this.#holds.delete(hold);
+      },
+    };
   }
 
   async #run(): Promise<void> {
@@ -53,14 +61,25 @@ export class Heartbeat {
       // A pause of this process does not count.
       const silenceMs = Math.min(Math.max(now() - sent, INTERVAL_MS), UPKEEP_TIMEOUT_MS);
       for (const hold of holds.filter((each) => this.#holds.has(each))) {
-        const { id, attempt, heartbeatTimeoutMs } = hold.task;
-        hold.unansweredMs = response ? 0 : hold.unansweredMs + silenceMs;
-        const isLost = response
-          ? response.consumers === 0 || response.lost.some((lost) => lost.task === id && lost.attempt === attempt)
-          : hold.unansweredMs >= heartbeatTimeoutMs;
-        if (isLost) hold.lose();
+        if (!response) hold.unansweredMs += silenceMs;
+        const cause = causeOfLoss(hold, response);
+        if (cause) lose(hold, cause);
+        else if (response) [hold.confirmedAt, hold.unansweredMs] = [sent, 0];
       }
     }
     this.#isBeating = false;
   }
+}
+
+function causeOfLoss({ task, unansweredMs }: Hold, response: HeartbeatResponse | undefined): string | undefined {
+  if (!response) return unansweredMs >= task.heartbeatTimeoutMs ? NO_RESPONSE : undefined;
+  if (response.consumers === 0) return CONSUMER_ENDED;
+  const isLost = response.lost.some((lost) => lost.task === task.id && lost.attempt === task.attempt);
+  return isLost ? "its hold time has ended" : undefined;
+}
+
+/** Time that no heartbeat accounts for was a pause of this process. */
+function lose({ onLoss, confirmedAt, unansweredMs }: Hold, cause: string): void {
+  const pauseMs = now() - confirmedAt - unansweredMs;
+  onLoss(pauseMs > INTERVAL_MS + UPKEEP_TIMEOUT_MS ? `${cause}: ${blockedFor(pauseMs)}` : cause);
 }

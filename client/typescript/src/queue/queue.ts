@@ -24,10 +24,11 @@ import { CREDIT_MAX, deliveries, type QueueAddress, type Task } from "./task";
 
 const TASK = ["maxAttempts", "priority", "retentionMs", "holdMs"] as const;
 const SUBMIT = [...TASK, "key", "completeWhen", "delayMs", "member", "everyone", "sequence"] as const;
-export const SCHEDULE = [...TASK, "cron", "timeZone", "intervalMs", "missed", "graceMs"] as const;
+export const SCHEDULE = [...TASK, "cron", "timeZone", "intervalMs", "missed", "graceMs", "forbidOverlap"] as const;
 
 export interface SubmitOptions extends Pick<wire.SubmitRequestInput, (typeof SUBMIT)[number]>, WriteOptions {}
 export interface ScheduleOptions extends Pick<wire.SetScheduleRequestInput, (typeof SCHEDULE)[number]>, WriteOptions {}
+export interface QueueOptions extends Pick<wire.ConfigureQueueRequestInput, "haltOnDeadLetter">, WriteOptions {}
 export interface ConsumeOptions extends Pick<wire.ConsumeRequestInput, "credit" | "member">, CallOptions {}
 
 /** Delivers each task to one consumer at a time, until one settles it. Its group must exist. */
@@ -67,13 +68,21 @@ export class Queue extends Handle {
     const { credit = 1, member } = checkOptions(options, [...CALL, "credit", "member"]);
     checkInteger("credit", credit, 1, CREDIT_MAX);
     return new Subscription([options.signal, connection.closed], async function* (signal) {
-      for await (const [task] of deliveries(connection, address, { credit, member }, signal)) yield task;
+      for await (const delivery of deliveries(connection, address, { credit, member }, signal)) {
+        if (delivery?.call.isOpen) yield delivery.task;
+      }
     });
   }
 
   /** Reads the counts of tasks and consumers. */
   async get(options: ReadOptions = {}): Promise<wire.Queue> {
     return this.connection.read(Tasks.Get, { ...this.address, ...checkOptions(options, READ) }, options);
+  }
+
+  /** Changes the given settings. Every process may call it when it starts. */
+  async configure(options: QueueOptions): Promise<wire.Queue> {
+    const request = { ...this.address, ...checkOptions(options, [...WRITE, "haltOnDeadLetter"]) };
+    return this.connection.write(Tasks.ConfigureQueue, request, options);
   }
 
   /** Yields the ready and delayed tasks, in submission order. */
@@ -122,7 +131,8 @@ export class Queue extends Handle {
   async setSchedule(name: string, value: Value, options: ScheduleOptions): Promise<wire.Schedule> {
     checkValue("value", value);
     checkNotZero(checkOptions(options, [...WRITE, ...SCHEDULE]), "maxAttempts");
-    return this.connection.write(Tasks.SetSchedule, { ...this.address, ...options, schedule: name, value }, options);
+    const method = options.forbidOverlap ? Tasks.SetExclusiveSchedule : Tasks.SetSchedule;
+    return this.connection.write(method, { ...this.address, ...options, schedule: name, value }, options);
   }
 
   /** Deletes a schedule, and returns whether it existed. The tasks that it has submitted stay. */
@@ -165,6 +175,10 @@ export class TypedQueue<T, R> {
 
   submitted(task: bigint): Submitted<R> {
     return this.#decoded(this.queue.submitted(task));
+  }
+
+  configure(options: QueueOptions): Promise<wire.Queue> {
+    return this.queue.configure(options);
   }
 
   async setSchedule(name: string, value: T, options: ScheduleOptions): Promise<wire.Schedule> {

@@ -2,18 +2,24 @@ import { CALL, type CallOptions, checkOptions } from "../arguments";
 import { CoterieError } from "../errors";
 import type { MemberState, TaskState } from "../generated/messages";
 import { Tasks } from "../generated/methods";
-import type { Queue } from "./queue";
+import type { Connection } from "../transport/connection";
+import type { QueueAddress } from "./task";
+
+interface QueueLocation {
+  readonly connection: Connection;
+  readonly address: QueueAddress;
+}
 
 /** A submitted task, for whose outcome a producer can wait. The waits have no time limit, and outlast outages. */
 export class Submitted<R = Buffer | undefined> {
   readonly id: bigint;
-  readonly #queue: Queue;
+  readonly #queue: QueueLocation;
   readonly #decode: (reply: Buffer | undefined) => R;
   /** The response to a submission may have an outcome that the queue has forgotten since. */
   readonly #known: TaskState | undefined;
 
   /** @internal */
-  constructor(queue: Queue, id: bigint, decode: (reply: Buffer | undefined) => R, known?: TaskState) {
+  constructor(queue: QueueLocation, id: bigint, decode: (reply: Buffer | undefined) => R, known?: TaskState) {
     this.id = id;
     this.#queue = queue;
     this.#decode = decode;

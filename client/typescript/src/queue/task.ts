@@ -1,4 +1,4 @@
-import { checkOptions, checkText } from "../arguments";
+import { checkOptions, shorten } from "../arguments";
 import type { Value } from "../codec";
 import type * as wire from "../generated/messages";
 import { Tasks } from "../generated/methods";
@@ -14,7 +14,6 @@ import { Deadline } from "../validity";
 export const CREDIT_MAX = 256;
 /** A settlement is retried for so many of the client's timeouts, which outlast an election. */
 const SETTLE_TIMEOUTS = 4;
-const REASON_BYTES_MAX = 253;
 
 export interface QueueAddress {
   group: string;
@@ -125,27 +124,23 @@ export class Task {
   }
 }
 
-function shorten(reason: unknown): string {
-  const text = checkText(
-    "reason",
-    typeof reason === "string" ? reason.slice(0, REASON_BYTES_MAX).toWellFormed() : reason,
-  );
-  const line = text.replace(/\p{Cc}/gu, " ");
-  return line.slice(0, new TextEncoder().encodeInto(line, new Uint8Array(REASON_BYTES_MAX)).read);
+/** @internal A task with the stream that holds it. If that has ended, the task has gone to another consumer. */
+export interface Delivery {
+  readonly task: Task;
+  readonly call: Call;
 }
 
-/** @internal Yields each task with the stream that holds it, until the group is deleted. */
+/** @internal Yields each delivery until the group is deleted, and `undefined` before it reopens its stream. */
 export async function* deliveries(
   connection: Connection,
   address: QueueAddress,
   consumer: wire.ConsumeRequestInput,
   signal: AbortSignal,
-): AsyncGenerator<[Task, Call], void> {
-  for await (const item of reopening(connection, Tasks.Consume, () => ({ ...address, ...consumer }), signal, [
-    "group_unknown",
-  ])) {
-    // A task that was buffered when its stream ended has gone to another consumer.
-    if (item?.response.kind === "task" && item.call.isOpen)
-      yield [new Task(connection, address, item.response.task), item.call];
+): AsyncGenerator<Delivery | undefined, void> {
+  const request = { ...address, ...consumer };
+  for await (const item of reopening(connection, Tasks.Consume, () => request, signal, ["group_unknown"])) {
+    if (!item) yield undefined;
+    if (item?.response.kind === "task")
+      yield { task: new Task(connection, address, item.response.task), call: item.call };
   }
 }

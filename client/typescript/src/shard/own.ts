@@ -14,21 +14,37 @@ import {
   checkNumber,
   checkObject,
   checkOptions,
+  invalid,
+  shorten,
 } from "../arguments";
-import { hasCode, ignore } from "../errors";
+import { hasCode, ignore, messageOf, unless } from "../errors";
 import type * as wire from "../generated/messages";
-import { Groups, Messages } from "../generated/methods";
-import type { Group } from "../group/group";
-import { confirmationIntervalMs, type GroupAddress, type JoinOptions, type Member } from "../group/member";
-import type { Message } from "../group/messages";
+import { Groups, Messages as MessageMethods } from "../generated/methods";
+import { confirmationIntervalMs, type GroupAddress, type JoinOptions, Member } from "../group/member";
+import { type Message, Messages } from "../group/messages";
+import * as released from "../released";
 import { STREAM_BACKOFF } from "../retry";
 import { onAbort, outlasts, Scope, settledWithin, untilAborted } from "../signals";
+import { RunSet } from "../supervisor";
 import { type Connection, UPKEEP_TIMEOUT_MS } from "../transport/connection";
 import { Deadline, Validity } from "../validity";
-import { type Grant, notOwner, type ShardHandler, ShardRun, type ShardWork } from "./run";
+import { type Grant, notOwner, type OwnerContext, Ownership, type ShardHandler } from "./run";
+import { StartQueue } from "./starts";
 
 /** The most shards that a group can have. */
 const SHARDS_MAX = 4_096;
+/** The pause between SelfShards calls while runs wait for their start. */
+const START_ROUND_MS = 50;
+const MEMBERSHIP_ENDED = "the membership or its connection has ended";
+const OWN = [
+  ...CALL,
+  "maxShards",
+  "rebalanceDelayMs",
+  "metadata",
+  "receivers",
+  "waitForReady",
+  "confirmTimeoutMs",
+] as const;
 
 export interface ShardOptions
   extends CallOptions, Pick<JoinOptions, "metadata">, Pick<wire.TakeShardsRequestInput, "rebalanceDelayMs"> {
@@ -36,50 +52,46 @@ export interface ShardOptions
   maxShards?: number | undefined;
   /** The handlers for `messages(name).sendToOwner`, by name. They run concurrently. */
   receivers?: Readonly<Record<string, ShardHandler>> | undefined;
+  /** Whether a shard's messages wait until its work has called `ready()`. Default: false. */
+  waitForReady?: boolean | undefined;
+  /** Lengthens the time for which this process may be frozen before its shards move, up to 3,600,000. */
+  confirmTimeoutMs?: number | undefined;
 }
 
 /** @internal One call of `ownShards`. It outlasts its memberships, as their work may. */
 export class ShardWorker {
-  /** Each shard's last run that has started. */
-  readonly lastRuns = new Map<number, ShardRun>();
-  readonly #unsettled = new Set<Promise<void>>();
+  readonly latest = new Map<number, Ownership>();
+  readonly ownerships = new RunSet();
 
   constructor(
-    readonly group: Group,
+    readonly connection: Connection,
+    readonly address: GroupAddress,
     readonly count: number,
-    readonly work: ShardWork,
+    readonly work: OwnerContext["work"],
     readonly options: ShardOptions,
   ) {
     checkInteger("count", count, 1, SHARDS_MAX);
     checkFunction("work", work);
-    checkOptions(options, [...CALL, "maxShards", "rebalanceDelayMs", "metadata", "receivers"]);
+    checkOptions(options, OWN);
 
-    const { maxShards = Infinity, rebalanceDelayMs = 0, receivers = {} } = options;
+    const { maxShards = Infinity, rebalanceDelayMs = 0, receivers = {}, waitForReady = false } = options;
     if (maxShards !== Infinity) checkInteger("maxShards", maxShards, 0);
     checkNumber("rebalanceDelayMs", rebalanceDelayMs, 0);
+    if (typeof waitForReady !== "boolean") throw invalid("waitForReady", "true or false", waitForReady);
     checkObject("receivers", receivers);
     for (const [name, handler] of Object.entries(receivers)) checkFunction(`receivers.${name}`, handler);
   }
 
   /** Owns shards until the membership ends, or the stop is complete. */
   async ownAsNewMember(stop: AbortSignal): Promise<void> {
-    const member = await this.group.join({ metadata: this.options.metadata, candidate: false, signal: stop });
+    const { metadata, confirmTimeoutMs } = this.options;
+    const options = { metadata, confirmTimeoutMs, candidate: false, signal: stop };
+    const member = await Member.join(this.connection, this.address, options);
     try {
       await new OwnedShards(this, member, stop).run();
     } catch (error) {
       if (!hasCode(error, "member_unknown", "group_unknown")) throw error;
     }
-  }
-
-  start(grant: Grant, validity: Validity, release: () => void): ShardRun {
-    const run = new ShardRun(this, grant, validity, release);
-    this.#unsettled.add(run.settled);
-    void run.settled.then(() => this.#unsettled.delete(run.settled));
-    return run;
-  }
-
-  async settled(): Promise<void> {
-    await Promise.all(this.#unsettled);
   }
 }
 
@@ -87,6 +99,7 @@ export class ShardWorker {
 class OwnedShards {
   readonly #connection: Connection;
   readonly #address: GroupAddress & { member: bigint };
+  readonly #context: OwnerContext;
   readonly #grants = new Map<number, Grant>();
   /** Ends with the membership, or at the stop. */
   readonly #active: Scope;
@@ -102,13 +115,24 @@ class OwnedShards {
     private readonly member: Member,
     stop: AbortSignal,
   ) {
-    this.#connection = worker.group.connection;
-    this.#address = { ...worker.group.address, member: member.id };
+    this.#connection = worker.connection;
+    this.#address = { ...worker.address, member: member.id };
     this.#active = new Scope(member.signal, stop);
+    this.#context = {
+      address: worker.address,
+      count: worker.count,
+      work: worker.work,
+      waitForReady: worker.options.waitForReady ?? false,
+      logger: worker.connection,
+      starts: new StartQueue(),
+      latest: worker.latest,
+      release: (grant) => void this.#release(grant, new Deadline()),
+      fail: (grant, error) => this.#fail(grant, error),
+    };
 
     member.onShardsPushed = () => this.#pushed.abort();
     onAbort(member.signal, () => {
-      this.#validity?.abort(notOwner("the membership has ended"));
+      this.#validity?.lose(MEMBERSHIP_ENDED);
       this.#pushed.abort();
       this.#refreshed.abort();
     });
@@ -144,84 +168,132 @@ class OwnedShards {
   async #drain(): Promise<void> {
     const asking = this.#untilAccepted((signal) => this.#take({ maxShards: 0 }, signal));
     const reason = notOwner("its owner stops");
-    for (const { run } of this.#grants.values()) run?.working.abort(reason);
-    await this.worker.settled();
+    for (const { ownership } of this.#grants.values()) ownership?.working.abort(reason);
+    await this.worker.ownerships.settled();
 
     // Until the sidecar has asked, it delivers messages, which must return to their senders.
     await settledWithin(UPKEEP_TIMEOUT_MS, asking);
   }
 
-  async #untilAccepted(call: (signal: AbortSignal) => Promise<object>): Promise<void> {
+  /** Returns `undefined` if the membership ends first. */
+  async #untilAccepted<A extends object>(call: (signal: AbortSignal) => Promise<A>): Promise<A | undefined> {
     const { signal } = this.member;
     for (let attempt = 1; !signal.aborted; attempt++) {
-      if (await call(signal).catch(ignore)) return;
+      const response = await call(signal).catch(ignore);
+      if (response) return response;
       await outlasts(STREAM_BACKOFF.pauseMs(attempt), signal);
     }
   }
 
   async #monitor(): Promise<void> {
     const { signal } = this.member;
+    const { starts } = this.#context;
     for (let after = 0n; !signal.aborted;) {
       const refreshed = this.#refreshed;
       [this.#pushed, this.#refreshed] = [new AbortController(), new AbortController()];
       const sent = new Deadline();
+      const started = starts.unreported;
       // If the member is unknown, the join stream reports its end.
       const report = await this.#connection
-        .read(Groups.SelfShards, { ...this.#address, after }, { signal }, UPKEEP_TIMEOUT_MS)
+        .read(Groups.SelfShards, { ...this.#address, after, started }, { signal }, UPKEEP_TIMEOUT_MS)
         .catch(ignore);
 
       if (report && !signal.aborted) {
         this.#apply(report, sent);
+        starts.allow(report.starts ?? released.SHARD_STARTS, started);
         after = report.cursor;
       }
       refreshed.abort();
-      await outlasts(confirmationIntervalMs(report?.validMs), this.#pushed.signal);
+      await this.#pause(sent.plus(confirmationIntervalMs(report?.validMs)));
     }
   }
 
-  #apply({ whole, shards, lost, validMs }: wire.OwnedShards, sent: Deadline): void {
-    const listed = new Set(shards.map(({ shard }) => shard));
-    for (const index of whole ? this.#grants.keys() : lost) if (!listed.has(index)) this.#forget(index);
-    let startable = shards.map((shard) => this.#update(shard, sent)).filter(({ run }) => !run);
+  /** A push ends the pause at once. A run that waits for its start ends it after a round. */
+  async #pause(until: Deadline): Promise<void> {
+    const { starts } = this.#context;
+    const pushed = this.#pushed;
+    await outlasts(START_ROUND_MS, pushed.signal);
 
+    starts.onWait = () => pushed.abort();
+    if (starts.isEmpty) await outlasts(until.remainingMs(), pushed.signal);
+  }
+
+  #apply(report: wire.OwnedShards, sent: Deadline): void {
+    if (report.validMs === 0 && report.session !== "suspended") this.#validity?.lose(MEMBERSHIP_ENDED);
+    this.#forgetMoved(report);
+    let startable = report.shards.map((shard) => this.#update(shard, sent)).filter(({ ownership }) => !ownership);
+
+    const deadline = sent.plus(report.validMs);
     if (this.#validity?.holds()) {
-      this.#validity.extend(sent.plus(validMs));
+      this.#validity.extend(deadline);
     } else {
-      this.#validity = new Validity(sent.plus(validMs), () => notOwner("it was not confirmed in time"));
+      this.#validity = new Validity(deadline, notOwner, (cause) => this.#logLoss([...this.#grants.values()], cause));
       startable = [...this.#grants.values()];
     }
     if (!this.#validity.holds() || this.#active.signal.aborted) return;
 
     for (const grant of startable.filter(({ releaseBy }) => !releaseBy)) {
-      grant.run = this.worker.start(grant, this.#validity, () => void this.#release(grant, new Deadline()));
+      grant.ownership = new Ownership(this.#context, grant, this.#validity);
+      void this.worker.ownerships.track(grant.ownership.settled);
     }
+  }
+
+  #forgetMoved({ whole, shards, lost }: wire.OwnedShards): void {
+    const tokens = new Map(shards.map(({ shard, token }) => [shard, token]));
+    const changed = whole ? [...this.#grants.keys()] : [...lost, ...tokens.keys()];
+    const grants = changed.flatMap((index) => this.#grants.get(index) ?? []);
+    const moved = grants.filter(({ index, token }) => token !== tokens.get(index));
+    if (this.#validity?.holds()) this.#logLoss(moved, "they moved before their work had returned");
+
+    for (const { index, ownership } of moved) {
+      ownership?.held.abort(notOwner("it has moved"));
+      this.#grants.delete(index);
+    }
+  }
+
+  #logLoss(grants: Grant[], cause: string): void {
+    const lost = grants.flatMap(({ ownership }) => (ownership?.isInUse ? ownership : []));
+    for (const ownership of lost) ownership.isInUse = false;
+    if (lost.length > 0)
+      this.#connection.warn(`shards lost group=${this.#address.group} count=${lost.length} cause=${cause}`);
   }
 
   #update({ shard: index, token, releasing, releaseMs }: wire.OwnedShard, sent: Deadline): Grant {
-    let grant = this.#grants.get(index);
-    if (grant?.token !== token) {
-      this.#forget(index);
-      grant = { index, token };
-      this.#grants.set(index, grant);
-    }
-
-    if (releasing && !grant.releaseBy) void this.#release(grant, sent.plus(releaseMs), this.worker.lastRuns.get(index));
+    const grant = this.#grants.get(index) ?? { index, token };
+    this.#grants.set(index, grant);
+    if (releasing && !grant.releaseBy) void this.#release(grant, sent.plus(releaseMs), this.worker.latest.get(index));
     return grant;
   }
 
-  #forget(index: number): void {
-    this.#grants.get(index)?.run?.held.abort(notOwner("it has moved"));
-    this.#grants.delete(index);
+  /** A call without a response may have given the shard away, so nothing runs until one has a response. */
+  async #fail(grant: Grant, error: unknown): Promise<void> {
+    const request = {
+      ...this.#address,
+      shard: grant.index,
+      token: grant.token,
+      error: shorten(String(messageOf(error))),
+    };
+    const response = await this.#untilAccepted(async (signal) => {
+      const failing = this.#connection.read(Groups.FailShard, request, { signal });
+      return (await unless("not_in_this_version", failing)) ?? { retryMs: released.SHARD_RETRY_MS };
+    });
+
+    if (response?.retryMs) {
+      await outlasts(response.retryMs, this.member.signal);
+    } else {
+      grant.releaseBy = new Deadline();
+      grant.ownership?.held.abort(notOwner("it was given up"));
+    }
   }
 
-  /** Stops the work and releases the shard. It waits for the run `after`, if that belongs to this grant. */
-  async #release(grant: Grant, by: Deadline, after?: ShardRun): Promise<void> {
-    const { index, token, run } = grant;
+  /** Stops the work and releases the shard. It waits for the ownership `after`, if that belongs to this grant. */
+  async #release(grant: Grant, by: Deadline, after?: Ownership): Promise<void> {
+    const { index, token, ownership } = grant;
     grant.releaseBy = by;
     const reason = notOwner("its owner was asked to release it");
-    run?.working.abort(reason);
+    ownership?.working.abort(reason);
     if (after?.grant === grant) await after.settled;
-    run?.held.abort(reason);
+    ownership?.held.abort(reason);
 
     // No timeout completes a release that the sidecar has not asked for.
     const request = { ...this.#address, shards: [{ shard: index, token }] };
@@ -229,15 +301,14 @@ class OwnedShards {
   }
 
   async #register(name: string, handler: ShardHandler): Promise<void> {
-    const { group } = this.worker;
+    const { connection, address } = this.worker;
     const registered = new AbortController();
-    const deliveries = group
-      .messages(name)
-      .deliveries(this.member.id, this.#receiving.signal, () => registered.abort());
+    const messages = new Messages(connection, address, name);
+    const deliveries = messages.deliveries(this.member.id, this.#receiving.signal, () => registered.abort());
     const receive = async (): Promise<void> => {
       for await (const [message, addressed] of deliveries) {
         if (message.key) void this.#deliver(message, addressed, handler);
-        else this.#connection.warn(`message without a key dropped, use sendToOwner group=${group.name}`);
+        else this.#connection.warn(`message without a key dropped, use sendToOwner group=${address.group}`);
       }
     };
 
@@ -245,21 +316,21 @@ class OwnedShards {
     await Promise.race([receive(), untilAborted(registered.signal, this.#active.signal)]);
   }
 
-  /** Starts the handler, or returns the message to its sender, who tries the next owner. */
+  /** Starts the handler, or returns the message to its sender, whose sidecar tries again. */
   async #deliver(message: Message, addressed: wire.DirectMessage, handler: ShardHandler): Promise<void> {
-    if (!this.#runFor(addressed) && !this.#active.signal.aborted) {
+    if (!this.#ownershipFor(addressed) && !this.#active.signal.aborted) {
       // The message may have overtaken the grant.
       this.#pushed.abort();
       await outlasts(Infinity, this.#refreshed.signal);
     }
 
-    if (await this.#runFor(addressed)?.deliver(message, handler)) return;
+    if (this.#ownershipFor(addressed)?.deliver(message, handler)) return;
     // If this fails, the sender has given up or will.
-    await this.#connection.once(Messages.Reply, { message: addressed.message, notOwner: true }, {}).catch(ignore);
+    await this.#connection.once(MessageMethods.Reply, { message: addressed.message, notOwner: true }, {}).catch(ignore);
   }
 
-  #runFor({ shard, token }: wire.DirectMessage): ShardRun | undefined {
+  #ownershipFor({ shard, token }: wire.DirectMessage): Ownership | undefined {
     const grant = this.#grants.get(shard);
-    return grant?.token === token && this.#validity?.holds() ? grant.run : undefined;
+    return grant?.token === token && this.#validity?.holds() ? grant.ownership : undefined;
   }
 }

@@ -1,31 +1,48 @@
+// The runs of one shard's work.
+//
+//   the work     messages                                 the next run starts
+//   returns      go on                                    after 1 s
+//   fails        are refused; running handlers get 5 s    when the sidecar says so, unless it gives the shard away
+//   is aborted   are refused                              in a later ownership
 import { inspect } from "node:util";
 import { CoterieError } from "../errors";
-import type { Group } from "../group/group";
+import type { GroupAddress } from "../group/member";
 import type { Message } from "../group/messages";
 import type { Fence } from "../handle";
-import { outlasts, Scope } from "../signals";
-import { type Deadline, refreshOnRead, type Validity } from "../validity";
+import { outlasts, Scope, settledWithin } from "../signals";
+import { type Outcome, RunSet, supervise } from "../supervisor";
+import type { Logger } from "../telemetry";
+import { ClockedScope, type Deadline, refreshOnRead, type Validity } from "../validity";
 import { shardOf } from "./owners";
+import type { StartQueue } from "./starts";
 
 /** How long a shard's work pauses after it has ended by itself. */
 const RERUN_PAUSE_MS = 1_000;
 /** How long a run waits for the shard's earlier one. It equals the default release timeout. */
 const EARLIER_RUN_TIMEOUT_MS = 5_000;
+/** How long running handlers get to finish after the work has failed. */
+const HANDLER_GRACE_MS = 5_000;
 
-/** One ownership of a shard. */
+/** A shard as one run of its work or of a handler sees it. */
 export interface Shard {
   /** From 0. */
   readonly index: number;
   /** The fencing token, which is greater than that of every earlier owner of the shard. */
   readonly token: bigint;
-  /** Is aborted when the work must stop; for a handler, only when the shard is lost. Reading it checks the clock. */
+  /** Is aborted when the run must stop or has settled. A release lets handlers finish. Reading it checks the clock. */
   readonly signal: AbortSignal;
-  /** Returns the fence for `map.fenced`. A map learns of it only from a write, so write before you read a checkpoint. */
+  /** Returns the fence for `map.fenced`. Read a checkpoint with `getFenced`. */
   readonly fence: () => Fence;
   /** Returns whether a key belongs to this shard. */
   readonly contains: (key: string) => boolean;
-  /** Returns whether this process may act for the shard. It stays true during the last checkpoint before a release. */
+  /** Returns whether this run may act for the shard. It stays true during the last checkpoint before a release. */
   readonly isHeld: () => boolean;
+}
+
+/** The shard that the work gets. */
+export interface RunningShard extends Shard {
+  /** With the option `waitForReady`, lets the shard's messages in. Each run begins not ready. */
+  readonly ready: () => void;
 }
 
 export type ShardWork = (shard: Shard) => unknown;
@@ -36,9 +53,26 @@ export type ShardHandler = (shard: Shard, message: Message) => unknown;
 export interface Grant {
   readonly index: number;
   readonly token: bigint;
-  /** Set once the member is asked to release it. */
+  /** Set once the member must give it up. No run starts afterwards. */
   releaseBy?: Deadline;
-  run?: ShardRun;
+  /** Resolves when the pause after a failure is over. It outlasts a lapse of the validity. */
+  backoff?: Promise<void>;
+  ownership?: Ownership;
+}
+
+/** @internal What the shards of one membership share. */
+export interface OwnerContext {
+  readonly address: GroupAddress;
+  readonly count: number;
+  readonly work: (shard: RunningShard) => unknown;
+  readonly waitForReady: boolean;
+  readonly logger: Logger;
+  readonly starts: StartQueue;
+  /** Each shard's last ownership that may have run its work, also in an earlier membership. */
+  readonly latest: Map<number, Ownership>;
+  release(grant: Grant): void;
+  /** Reports a failure. Resolves when the work may start again, or the grant is over. */
+  fail(grant: Grant, error: unknown): Promise<void>;
 }
 
 /** @internal */
@@ -47,93 +81,117 @@ export function notOwner(cause: string): CoterieError {
 }
 
 /** @internal A shard's work and handlers during one unbroken period of validity. */
-export class ShardRun {
+export class Ownership {
   readonly held: Scope;
   /** Also ends at a stop, and when the member is asked to release. */
   readonly working: Scope;
   /** Resolves when the work and the handlers have ended. */
   readonly settled: Promise<void>;
-  readonly #group: Group;
-  readonly #shard: Shard;
-  /** Is aborted after the wait for the earlier run, or when this one has stopped. */
-  readonly #waiting: Scope;
-  readonly #handlers = new Set<Promise<void>>();
+  /** Whether its end is a loss to log. That is false once the work has stopped, or a loss was logged. */
+  isInUse = true;
+  readonly #handlers = new RunSet();
+  /** The claim of the handlers. A failure of the work ends and replaces it. */
+  #serving: Scope;
+  #isReady = false;
 
-  /** Calls `release` instead of the work if an earlier run with the same token hangs: only a new token fences that. */
   constructor(
-    { group, count, work, lastRuns }: { group: Group; count: number; work: ShardWork; lastRuns: Map<number, ShardRun> },
+    private readonly owner: OwnerContext,
     readonly grant: Grant,
     validity: Validity,
-    private readonly release: () => void,
   ) {
-    this.#group = group;
     this.held = new Scope(validity.signal);
-    this.working = new Scope(this.held.signal);
-    this.#waiting = new Scope(this.working.signal);
-    const checkClock = (): void => {
+    refreshOnRead(this.held.signal, () => {
       if (validity.holds() && grant.releaseBy?.isPast()) this.held.abort(notOwner("its release has timed out"));
-    };
-    refreshOnRead(this.held.signal, checkClock);
-    refreshOnRead(this.working.signal, checkClock);
-
-    const { index, token } = grant;
-    this.#shard = {
-      index,
-      token,
-      signal: this.working.signal,
-      fence: () => ({ ...group.address, shard: index, token }),
-      contains: (key) => shardOf(key, count) === index,
-      isHeld: () => !this.held.signal.aborted,
-    };
-    this.settled = this.#repeat(work, lastRuns);
+    });
+    this.working = new ClockedScope(this.held.signal);
+    this.#serving = new ClockedScope(this.held.signal);
+    this.settled = this.#repeat();
   }
 
-  /** Starts a handler after the wait for the earlier run. Returns false if this one has stopped by then. */
-  async deliver(message: Message, handler: ShardHandler): Promise<boolean> {
-    await outlasts(Infinity, this.#waiting.signal);
-    if (this.working.signal.aborted) return false;
-
-    const handling = this.#call("handler", { ...this.#shard, signal: this.held.signal }, (shard) =>
-      handler(shard, message),
-    );
-    this.#handlers.add(handling);
-    void handling.then(() => this.#handlers.delete(handling));
+  /** Starts a handler. Returns false if the shard takes no messages. */
+  deliver(message: Message, handler: ShardHandler): boolean {
+    if (!this.#isReady || this.working.signal.aborted) return false;
+    void this.#handlers.track(this.#run("handler", this.#serving.signal, (shard) => handler(shard, message)));
     return true;
   }
 
-  /** Waits for the shard's earlier run, and stops this one if it must not start. */
-  async #waitFor(earlier: ShardRun | undefined): Promise<void> {
-    if (!earlier) return;
-    const waiting = new Scope(this.working.signal);
-    void earlier.settled.then(() => waiting.abort());
-    await outlasts(EARLIER_RUN_TIMEOUT_MS, waiting.signal);
-    if (this.working.signal.aborted || waiting.signal.aborted) return;
+  async #repeat(): Promise<void> {
+    const { owner, grant } = this;
+    const { signal } = this.working;
+    await this.#waitFor(owner.latest.get(grant.index));
+    if (!signal.aborted) owner.latest.set(grant.index, this);
 
-    this.#group.connection.warn(`earlier shard work hangs group=${this.#group.name} shard=${this.grant.index}`);
-    if (earlier.grant === this.grant) this.release();
-  }
+    while (!signal.aborted) {
+      if (grant.backoff) await settledWithin(Infinity, grant.backoff, signal);
+      await owner.starts.turn(signal);
 
-  async #repeat(work: ShardWork, lastRuns: Map<number, ShardRun>): Promise<void> {
-    await this.#waitFor(lastRuns.get(this.grant.index));
-    if (!this.working.signal.aborted) lastRuns.set(this.grant.index, this);
-    this.#waiting.abort();
-
-    while (!this.working.signal.aborted) {
-      await this.#call("work", this.#shard, work);
-      await outlasts(RERUN_PAUSE_MS, this.working.signal);
+      const outcome = await this.#run("work", signal, (shard) => this.#work(shard));
+      if (outcome.status === "rejected" && !outcome.isCancelled) await this.#fail(outcome.reason);
+      else await outlasts(RERUN_PAUSE_MS, signal);
     }
-    await Promise.all(this.#handlers);
+
+    await this.#handlers.settled();
+    this.isInUse = false;
   }
 
-  async #call(what: string, shard: Shard, callback: ShardWork): Promise<void> {
-    try {
-      await callback(shard);
-    } catch (error) {
-      const isAbort = error === shard.signal.reason || (error as Partial<Error> | undefined)?.name === "AbortError";
-      if (shard.signal.aborted && isAbort) return;
-      this.#group.connection.warn(
-        `shard ${what} failed group=${this.#group.name} shard=${shard.index} error=${inspect(error)}`,
-      );
-    }
+  /** Releases the shard if earlier work with the same token hangs: only a new token fences that. */
+  async #waitFor(earlier: Ownership | undefined): Promise<void> {
+    const { signal } = this.working;
+    if (!earlier || (await settledWithin(EARLIER_RUN_TIMEOUT_MS, earlier.settled, signal)) || signal.aborted) return;
+
+    this.owner.logger.warn(`earlier shard work hangs group=${this.owner.address.group} shard=${this.grant.index}`);
+    if (earlier.grant === this.grant) this.owner.release(this.grant);
   }
+
+  #work(shard: Shard): unknown {
+    const { work, waitForReady } = this.owner;
+    this.isInUse = true;
+    this.#isReady = !waitForReady;
+    const ready = (): void => {
+      if (!shard.signal.aborted) this.#isReady = true;
+    };
+    return work({ ...shard, ready });
+  }
+
+  /** Nothing may act for the shard once the sidecar knows of the failure, because it may give the shard away. */
+  async #fail(error: unknown): Promise<void> {
+    this.#isReady = false;
+    await settledWithin(HANDLER_GRACE_MS, this.#handlers.settled(), this.held.signal);
+    this.#serving.abort(notOwner("its work has failed"));
+    this.#serving = new ClockedScope(this.held.signal);
+
+    this.isInUse = false;
+    this.grant.backoff = this.owner.fail(this.grant, error);
+  }
+
+  /** Runs the work or a handler with a shard of its own. Logs every error but the cancellation itself. */
+  async #run(kind: string, claim: AbortSignal, callback: ShardWork): Promise<Outcome<unknown>> {
+    const { address, count, logger } = this.owner;
+    const { index, token } = this.grant;
+    const serving = this.#serving.signal;
+    let hasSettled = false;
+    const shard = {
+      index,
+      token,
+      fence: () => ({ ...address, shard: index, token }),
+      contains: (key: string) => shardOf(key, count) === index,
+      isHeld: () => !hasSettled && !serving.aborted,
+    };
+    const outcome = await supervise(async (signal) => {
+      try {
+        await callback({ ...shard, signal });
+      } finally {
+        // Whatever reacts to the end of the run must not take it for a last checkpoint.
+        hasSettled = true;
+      }
+    }, claim);
+
+    if (outcome.status === "rejected" && !(outcome.isCancelled && isAbort(outcome.reason, claim)))
+      logger.warn(`shard ${kind} failed group=${address.group} shard=${index} error=${inspect(outcome.reason)}`);
+    return outcome;
+  }
+}
+
+function isAbort(error: unknown, signal: AbortSignal): boolean {
+  return error === signal.reason || (error as Partial<Error> | undefined)?.name === "AbortError";
 }

@@ -4,6 +4,7 @@ import { CoterieError, hasCode, isTransient } from "../errors";
 import { Groups, Locks, Maps, Messages, Tasks } from "../generated/methods";
 import { CALL_BACKOFF, STREAM_BACKOFF } from "../retry";
 import { settledWithin, sleep } from "../signals";
+import { RunSet } from "../supervisor";
 import type { Logger, Tracer } from "../telemetry";
 import { now } from "../validity";
 import { Call } from "./call";
@@ -29,6 +30,7 @@ const LANES = new Map([
   ...inLane(
     "settlements",
     Groups.ReleaseShards,
+    Groups.FailShard,
     Messages.Reply,
     Tasks.Start,
     Tasks.Ack,
@@ -84,7 +86,7 @@ export class Connection {
   readonly #closed = new AbortController();
   readonly #lanes: Record<Lane, OperationStream[]> = { calls: [], settlements: [], upkeep: [], waits: [] };
   readonly #channels = new Set<Channel>();
-  readonly #leaderWork = new Set<Promise<unknown>>();
+  readonly #leaderWork = new RunSet();
   readonly #credentials: OutgoingHttpHeaders;
 
   constructor(
@@ -107,17 +109,15 @@ export class Connection {
   }
 
   /** Delays a close until the work of a leader or shard owner has settled, because its successor starts then. */
-  keepOpenFor<T>(work: T | Promise<T>): Promise<T> {
-    const running: Promise<T> = Promise.resolve(work).finally(() => this.#leaderWork.delete(running));
-    this.#leaderWork.add(running);
-    return running;
+  keepOpenFor<T>(work: Promise<T>): Promise<T> {
+    return this.#leaderWork.track(work);
   }
 
   async close(): Promise<void> {
     const error = new CoterieError("closed", "this client was closed");
     this.#closing.abort(error);
     if (this.#leaderWork.size > 0 && !this.closed.aborted)
-      await settledWithin(this.timeoutMs, Promise.allSettled(this.#leaderWork));
+      await settledWithin(this.timeoutMs, this.#leaderWork.settled());
 
     this.#closed.abort(error);
     for (const channel of this.#channels) channel.close(error);
