@@ -54,6 +54,7 @@ const (
 	Groups_TakeShards_FullMethodName     = "/coterie.v1.Groups/TakeShards"
 	Groups_SelfShards_FullMethodName     = "/coterie.v1.Groups/SelfShards"
 	Groups_ReleaseShards_FullMethodName  = "/coterie.v1.Groups/ReleaseShards"
+	Groups_FailShard_FullMethodName      = "/coterie.v1.Groups/FailShard"
 	Groups_GetShards_FullMethodName      = "/coterie.v1.Groups/GetShards"
 	Groups_WatchShards_FullMethodName    = "/coterie.v1.Groups/WatchShards"
 )
@@ -117,6 +118,9 @@ type GroupsClient interface {
 	// Confirms that a member has stopped working on shards. This is the owner's response to `releasing`. Call it on the
 	// sidecar through which the member joined. A late or repeated release frees nothing and is not an error.
 	ReleaseShards(ctx context.Context, in *ReleaseShardsRequest, opts ...grpc.CallOption) (*ReleaseShardsResponse, error)
+	// Reports that the work on a shard has failed, and has stopped. The sidecar decides whether the member tries again or
+	// gives the shard up. Call it on the sidecar through which the member joined, which responds without asking the cluster.
+	FailShard(ctx context.Context, in *FailShardRequest, opts ...grpc.CallOption) (*FailShardResponse, error)
 	// Returns the owners of a group's shards, or the owner of one key. A key's shard is the CRC-32 (IEEE, as in zlib) of
 	// its UTF-8 bytes, modulo the number of shards.
 	GetShards(ctx context.Context, in *GetShardsRequest, opts ...grpc.CallOption) (*Shards, error)
@@ -370,6 +374,16 @@ func (c *groupsClient) ReleaseShards(ctx context.Context, in *ReleaseShardsReque
 	return out, nil
 }
 
+func (c *groupsClient) FailShard(ctx context.Context, in *FailShardRequest, opts ...grpc.CallOption) (*FailShardResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FailShardResponse)
+	err := c.cc.Invoke(ctx, Groups_FailShard_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *groupsClient) GetShards(ctx context.Context, in *GetShardsRequest, opts ...grpc.CallOption) (*Shards, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Shards)
@@ -458,6 +472,9 @@ type GroupsServer interface {
 	// Confirms that a member has stopped working on shards. This is the owner's response to `releasing`. Call it on the
 	// sidecar through which the member joined. A late or repeated release frees nothing and is not an error.
 	ReleaseShards(context.Context, *ReleaseShardsRequest) (*ReleaseShardsResponse, error)
+	// Reports that the work on a shard has failed, and has stopped. The sidecar decides whether the member tries again or
+	// gives the shard up. Call it on the sidecar through which the member joined, which responds without asking the cluster.
+	FailShard(context.Context, *FailShardRequest) (*FailShardResponse, error)
 	// Returns the owners of a group's shards, or the owner of one key. A key's shard is the CRC-32 (IEEE, as in zlib) of
 	// its UTF-8 bytes, modulo the number of shards.
 	GetShards(context.Context, *GetShardsRequest) (*Shards, error)
@@ -538,6 +555,9 @@ func (UnimplementedGroupsServer) SelfShards(context.Context, *SelfShardsRequest)
 }
 func (UnimplementedGroupsServer) ReleaseShards(context.Context, *ReleaseShardsRequest) (*ReleaseShardsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReleaseShards not implemented")
+}
+func (UnimplementedGroupsServer) FailShard(context.Context, *FailShardRequest) (*FailShardResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FailShard not implemented")
 }
 func (UnimplementedGroupsServer) GetShards(context.Context, *GetShardsRequest) (*Shards, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetShards not implemented")
@@ -948,6 +968,24 @@ func _Groups_ReleaseShards_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Groups_FailShard_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FailShardRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).FailShard(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_FailShard_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).FailShard(ctx, req.(*FailShardRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Groups_GetShards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetShardsRequest)
 	if err := dec(in); err != nil {
@@ -1065,6 +1103,10 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Groups_ReleaseShards_Handler,
 		},
 		{
+			MethodName: "FailShard",
+			Handler:    _Groups_FailShard_Handler,
+		},
+		{
 			MethodName: "GetShards",
 			Handler:    _Groups_GetShards_Handler,
 		},
@@ -1093,6 +1135,7 @@ const (
 	Maps_Create_FullMethodName        = "/coterie.v1.Maps/Create"
 	Maps_Put_FullMethodName           = "/coterie.v1.Maps/Put"
 	Maps_Get_FullMethodName           = "/coterie.v1.Maps/Get"
+	Maps_GetFenced_FullMethodName     = "/coterie.v1.Maps/GetFenced"
 	Maps_Delete_FullMethodName        = "/coterie.v1.Maps/Delete"
 	Maps_List_FullMethodName          = "/coterie.v1.Maps/List"
 	Maps_Watch_FullMethodName         = "/coterie.v1.Maps/Watch"
@@ -1118,6 +1161,9 @@ type MapsClient interface {
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutResponse, error)
 	// Returns the entry of a key.
 	Get(ctx context.Context, in *GetEntryRequest, opts ...grpc.CallOption) (*GetEntryResponse, error)
+	// Records the token of a leader, a lock or a shard, and then returns the entry of a key. No write with an older token
+	// follows the read. Fails with `stale_term` if the map has seen a newer token.
+	GetFenced(ctx context.Context, in *GetFencedRequest, opts ...grpc.CallOption) (*GetEntryResponse, error)
 	// Deletes a key, optionally on a condition. Deleting a missing key is not an error.
 	Delete(ctx context.Context, in *DeleteEntryRequest, opts ...grpc.CallOption) (*DeleteEntryResponse, error)
 	// Lists entries in key order. A page ends early when it reaches 1 MiB.
@@ -1179,6 +1225,16 @@ func (c *mapsClient) Get(ctx context.Context, in *GetEntryRequest, opts ...grpc.
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetEntryResponse)
 	err := c.cc.Invoke(ctx, Maps_Get_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *mapsClient) GetFenced(ctx context.Context, in *GetFencedRequest, opts ...grpc.CallOption) (*GetEntryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetEntryResponse)
+	err := c.cc.Invoke(ctx, Maps_GetFenced_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1307,6 +1363,9 @@ type MapsServer interface {
 	Put(context.Context, *PutRequest) (*PutResponse, error)
 	// Returns the entry of a key.
 	Get(context.Context, *GetEntryRequest) (*GetEntryResponse, error)
+	// Records the token of a leader, a lock or a shard, and then returns the entry of a key. No write with an older token
+	// follows the read. Fails with `stale_term` if the map has seen a newer token.
+	GetFenced(context.Context, *GetFencedRequest) (*GetEntryResponse, error)
 	// Deletes a key, optionally on a condition. Deleting a missing key is not an error.
 	Delete(context.Context, *DeleteEntryRequest) (*DeleteEntryResponse, error)
 	// Lists entries in key order. A page ends early when it reaches 1 MiB.
@@ -1352,6 +1411,9 @@ func (UnimplementedMapsServer) Put(context.Context, *PutRequest) (*PutResponse, 
 }
 func (UnimplementedMapsServer) Get(context.Context, *GetEntryRequest) (*GetEntryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
+}
+func (UnimplementedMapsServer) GetFenced(context.Context, *GetFencedRequest) (*GetEntryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetFenced not implemented")
 }
 func (UnimplementedMapsServer) Delete(context.Context, *DeleteEntryRequest) (*DeleteEntryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
@@ -1454,6 +1516,24 @@ func _Maps_Get_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MapsServer).Get(ctx, req.(*GetEntryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Maps_GetFenced_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetFencedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MapsServer).GetFenced(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maps_GetFenced_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MapsServer).GetFenced(ctx, req.(*GetFencedRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1649,6 +1729,10 @@ var Maps_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Get",
 			Handler:    _Maps_Get_Handler,
+		},
+		{
+			MethodName: "GetFenced",
+			Handler:    _Maps_GetFenced_Handler,
 		},
 		{
 			MethodName: "Delete",
@@ -2012,28 +2096,30 @@ var Locks_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Tasks_Submit_FullMethodName           = "/coterie.v1.Tasks/Submit"
-	Tasks_SubmitInSequence_FullMethodName = "/coterie.v1.Tasks/SubmitInSequence"
-	Tasks_Wait_FullMethodName             = "/coterie.v1.Tasks/Wait"
-	Tasks_Consume_FullMethodName          = "/coterie.v1.Tasks/Consume"
-	Tasks_Drain_FullMethodName            = "/coterie.v1.Tasks/Drain"
-	Tasks_Start_FullMethodName            = "/coterie.v1.Tasks/Start"
-	Tasks_Heartbeat_FullMethodName        = "/coterie.v1.Tasks/Heartbeat"
-	Tasks_Ack_FullMethodName              = "/coterie.v1.Tasks/Ack"
-	Tasks_Fail_FullMethodName             = "/coterie.v1.Tasks/Fail"
-	Tasks_Requeue_FullMethodName          = "/coterie.v1.Tasks/Requeue"
-	Tasks_Extend_FullMethodName           = "/coterie.v1.Tasks/Extend"
-	Tasks_Get_FullMethodName              = "/coterie.v1.Tasks/Get"
-	Tasks_ListQueues_FullMethodName       = "/coterie.v1.Tasks/ListQueues"
-	Tasks_ListDead_FullMethodName         = "/coterie.v1.Tasks/ListDead"
-	Tasks_Redrive_FullMethodName          = "/coterie.v1.Tasks/Redrive"
-	Tasks_Purge_FullMethodName            = "/coterie.v1.Tasks/Purge"
-	Tasks_ListWaiting_FullMethodName      = "/coterie.v1.Tasks/ListWaiting"
-	Tasks_CancelTask_FullMethodName       = "/coterie.v1.Tasks/CancelTask"
-	Tasks_PurgeWaiting_FullMethodName     = "/coterie.v1.Tasks/PurgeWaiting"
-	Tasks_SetSchedule_FullMethodName      = "/coterie.v1.Tasks/SetSchedule"
-	Tasks_DeleteSchedule_FullMethodName   = "/coterie.v1.Tasks/DeleteSchedule"
-	Tasks_ListSchedules_FullMethodName    = "/coterie.v1.Tasks/ListSchedules"
+	Tasks_Submit_FullMethodName               = "/coterie.v1.Tasks/Submit"
+	Tasks_SubmitInSequence_FullMethodName     = "/coterie.v1.Tasks/SubmitInSequence"
+	Tasks_Wait_FullMethodName                 = "/coterie.v1.Tasks/Wait"
+	Tasks_Consume_FullMethodName              = "/coterie.v1.Tasks/Consume"
+	Tasks_Drain_FullMethodName                = "/coterie.v1.Tasks/Drain"
+	Tasks_Start_FullMethodName                = "/coterie.v1.Tasks/Start"
+	Tasks_Heartbeat_FullMethodName            = "/coterie.v1.Tasks/Heartbeat"
+	Tasks_Ack_FullMethodName                  = "/coterie.v1.Tasks/Ack"
+	Tasks_Fail_FullMethodName                 = "/coterie.v1.Tasks/Fail"
+	Tasks_Requeue_FullMethodName              = "/coterie.v1.Tasks/Requeue"
+	Tasks_Extend_FullMethodName               = "/coterie.v1.Tasks/Extend"
+	Tasks_Get_FullMethodName                  = "/coterie.v1.Tasks/Get"
+	Tasks_ConfigureQueue_FullMethodName       = "/coterie.v1.Tasks/ConfigureQueue"
+	Tasks_ListQueues_FullMethodName           = "/coterie.v1.Tasks/ListQueues"
+	Tasks_ListDead_FullMethodName             = "/coterie.v1.Tasks/ListDead"
+	Tasks_Redrive_FullMethodName              = "/coterie.v1.Tasks/Redrive"
+	Tasks_Purge_FullMethodName                = "/coterie.v1.Tasks/Purge"
+	Tasks_ListWaiting_FullMethodName          = "/coterie.v1.Tasks/ListWaiting"
+	Tasks_CancelTask_FullMethodName           = "/coterie.v1.Tasks/CancelTask"
+	Tasks_PurgeWaiting_FullMethodName         = "/coterie.v1.Tasks/PurgeWaiting"
+	Tasks_SetSchedule_FullMethodName          = "/coterie.v1.Tasks/SetSchedule"
+	Tasks_SetExclusiveSchedule_FullMethodName = "/coterie.v1.Tasks/SetExclusiveSchedule"
+	Tasks_DeleteSchedule_FullMethodName       = "/coterie.v1.Tasks/DeleteSchedule"
+	Tasks_ListSchedules_FullMethodName        = "/coterie.v1.Tasks/ListSchedules"
 )
 
 // TasksClient is the client API for Tasks service.
@@ -2074,6 +2160,8 @@ type TasksClient interface {
 	Extend(ctx context.Context, in *ExtendRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// Returns the counts of a queue. A queue that was never used is empty.
 	Get(ctx context.Context, in *GetQueueRequest, opts ...grpc.CallOption) (*Queue, error)
+	// Changes the settings of a queue. Fields that are not set keep their values, so every pod may call it when it starts.
+	ConfigureQueue(ctx context.Context, in *ConfigureQueueRequest, opts ...grpc.CallOption) (*Queue, error)
 	// Lists queues, ordered by partition group, group and name.
 	ListQueues(ctx context.Context, in *ListQueuesRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error)
 	// Lists dead letters in submission order. These are tasks that failed, expired or used up their attempts.
@@ -2093,6 +2181,8 @@ type TasksClient interface {
 	// Creates or replaces a schedule, which submits at most one task for each due time. Setting it again with the same
 	// times neither repeats nor skips a due time, so every pod may set it when it starts.
 	SetSchedule(ctx context.Context, in *SetScheduleRequest, opts ...grpc.CallOption) (*Schedule, error)
+	// The same as SetSchedule with `forbid_overlap`, except that an older sidecar rejects it instead of ignoring that field.
+	SetExclusiveSchedule(ctx context.Context, in *SetScheduleRequest, opts ...grpc.CallOption) (*Schedule, error)
 	// Deletes a schedule. The tasks that it has submitted stay. Deleting a missing schedule is not an error.
 	DeleteSchedule(ctx context.Context, in *DeleteScheduleRequest, opts ...grpc.CallOption) (*DeleteScheduleResponse, error)
 	// Lists the schedules of a queue, ordered by name.
@@ -2236,6 +2326,16 @@ func (c *tasksClient) Get(ctx context.Context, in *GetQueueRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *tasksClient) ConfigureQueue(ctx context.Context, in *ConfigureQueueRequest, opts ...grpc.CallOption) (*Queue, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Queue)
+	err := c.cc.Invoke(ctx, Tasks_ConfigureQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *tasksClient) ListQueues(ctx context.Context, in *ListQueuesRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListQueuesResponse)
@@ -2316,6 +2416,16 @@ func (c *tasksClient) SetSchedule(ctx context.Context, in *SetScheduleRequest, o
 	return out, nil
 }
 
+func (c *tasksClient) SetExclusiveSchedule(ctx context.Context, in *SetScheduleRequest, opts ...grpc.CallOption) (*Schedule, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Schedule)
+	err := c.cc.Invoke(ctx, Tasks_SetExclusiveSchedule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *tasksClient) DeleteSchedule(ctx context.Context, in *DeleteScheduleRequest, opts ...grpc.CallOption) (*DeleteScheduleResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteScheduleResponse)
@@ -2374,6 +2484,8 @@ type TasksServer interface {
 	Extend(context.Context, *ExtendRequest) (*SettleResponse, error)
 	// Returns the counts of a queue. A queue that was never used is empty.
 	Get(context.Context, *GetQueueRequest) (*Queue, error)
+	// Changes the settings of a queue. Fields that are not set keep their values, so every pod may call it when it starts.
+	ConfigureQueue(context.Context, *ConfigureQueueRequest) (*Queue, error)
 	// Lists queues, ordered by partition group, group and name.
 	ListQueues(context.Context, *ListQueuesRequest) (*ListQueuesResponse, error)
 	// Lists dead letters in submission order. These are tasks that failed, expired or used up their attempts.
@@ -2393,6 +2505,8 @@ type TasksServer interface {
 	// Creates or replaces a schedule, which submits at most one task for each due time. Setting it again with the same
 	// times neither repeats nor skips a due time, so every pod may set it when it starts.
 	SetSchedule(context.Context, *SetScheduleRequest) (*Schedule, error)
+	// The same as SetSchedule with `forbid_overlap`, except that an older sidecar rejects it instead of ignoring that field.
+	SetExclusiveSchedule(context.Context, *SetScheduleRequest) (*Schedule, error)
 	// Deletes a schedule. The tasks that it has submitted stay. Deleting a missing schedule is not an error.
 	DeleteSchedule(context.Context, *DeleteScheduleRequest) (*DeleteScheduleResponse, error)
 	// Lists the schedules of a queue, ordered by name.
@@ -2443,6 +2557,9 @@ func (UnimplementedTasksServer) Extend(context.Context, *ExtendRequest) (*Settle
 func (UnimplementedTasksServer) Get(context.Context, *GetQueueRequest) (*Queue, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
 }
+func (UnimplementedTasksServer) ConfigureQueue(context.Context, *ConfigureQueueRequest) (*Queue, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfigureQueue not implemented")
+}
 func (UnimplementedTasksServer) ListQueues(context.Context, *ListQueuesRequest) (*ListQueuesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListQueues not implemented")
 }
@@ -2466,6 +2583,9 @@ func (UnimplementedTasksServer) PurgeWaiting(context.Context, *PurgeWaitingReque
 }
 func (UnimplementedTasksServer) SetSchedule(context.Context, *SetScheduleRequest) (*Schedule, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetSchedule not implemented")
+}
+func (UnimplementedTasksServer) SetExclusiveSchedule(context.Context, *SetScheduleRequest) (*Schedule, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetExclusiveSchedule not implemented")
 }
 func (UnimplementedTasksServer) DeleteSchedule(context.Context, *DeleteScheduleRequest) (*DeleteScheduleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteSchedule not implemented")
@@ -2703,6 +2823,24 @@ func _Tasks_Get_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Tasks_ConfigureQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfigureQueueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).ConfigureQueue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_ConfigureQueue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).ConfigureQueue(ctx, req.(*ConfigureQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Tasks_ListQueues_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListQueuesRequest)
 	if err := dec(in); err != nil {
@@ -2847,6 +2985,24 @@ func _Tasks_SetSchedule_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Tasks_SetExclusiveSchedule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetScheduleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TasksServer).SetExclusiveSchedule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tasks_SetExclusiveSchedule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TasksServer).SetExclusiveSchedule(ctx, req.(*SetScheduleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Tasks_DeleteSchedule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DeleteScheduleRequest)
 	if err := dec(in); err != nil {
@@ -2935,6 +3091,10 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Tasks_Get_Handler,
 		},
 		{
+			MethodName: "ConfigureQueue",
+			Handler:    _Tasks_ConfigureQueue_Handler,
+		},
+		{
 			MethodName: "ListQueues",
 			Handler:    _Tasks_ListQueues_Handler,
 		},
@@ -2965,6 +3125,10 @@ var Tasks_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetSchedule",
 			Handler:    _Tasks_SetSchedule_Handler,
+		},
+		{
+			MethodName: "SetExclusiveSchedule",
+			Handler:    _Tasks_SetExclusiveSchedule_Handler,
 		},
 		{
 			MethodName: "DeleteSchedule",
