@@ -69,7 +69,7 @@ func (l *Lock) request(ctx context.Context, claim lockClaim, waitMs uint64) (*lo
 		_ = lease.Release(ctx) // if this fails, the lease expires
 		return nil, unsupported("shares of a lock (semaphores and read locks)")
 	}
-	if err := lease.start(ctx, at.after(milliseconds(granted.TtlMs))); err != nil {
+	if err := lease.start(ctx, newValidity(at, granted.TtlMs)); err != nil {
 		return nil, err
 	}
 	return lease, nil

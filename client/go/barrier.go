@@ -42,7 +42,9 @@ func (b *Barrier) enter(ctx context.Context, options JoinOptions) (*Member, erro
 		return nil, err
 	}
 
-	member, err := b.group.Join(ctx, options)
+	request := b.group.joinRequest(options)
+	request.OutlastsDrain = true
+	member, err := b.group.joinWithRetries(ctx, request)
 	if err != nil {
 		return nil, err
 	}

@@ -93,10 +93,11 @@ func (c *Client) Queues(ctx context.Context, group string, options ListOptions) 
 	})
 }
 
-// paged yields the items of all pages. fetch returns the page after a cursor and the next cursor, which is empty on the last page.
-func paged[W, T any](convert func(W) T, fetch func(after string) ([]W, string, error)) iter.Seq2[T, error] {
+// paged yields the items of all pages. fetch returns the page after a cursor and the next cursor, which is zero on the last page.
+func paged[W, T any, C comparable](convert func(W) T, fetch func(after C) ([]W, C, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		for after, more := "", true; more; {
+		var none C
+		for after, more := none, true; more; {
 			page, next, err := fetch(after)
 			if err != nil {
 				var nothing T
@@ -108,7 +109,15 @@ func paged[W, T any](convert func(W) T, fetch func(after string) ([]W, string, e
 					return
 				}
 			}
-			after, more = next, next != ""
+			after, more = next, next != none
 		}
 	}
+}
+
+// lastIfMore returns the item after which a listing continues, or nil on its last page.
+func lastIfMore[W any](page []*W, more bool) *W {
+	if !more || len(page) == 0 {
+		return nil
+	}
+	return page[len(page)-1]
 }

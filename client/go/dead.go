@@ -22,36 +22,25 @@ type DeadLetter struct {
 	Member MemberID
 	// Sequence is the task's sequence, or empty.
 	Sequence string
+	// HaltsSequence says whether the later tasks of its sequence wait for it; see [QueueConfig].
+	HaltsSequence bool
 }
 
 // DeadLetters yields the dead letters in submission order. The list is read page by page, so it may reflect concurrent
 // changes. It ends after an error.
 func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
-	return func(yield func(DeadLetter, error) bool) {
-		after := uint64(0)
-		for {
-			request := &wire.ListDeadRequest{
-				Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
-			}
-			page, err := q.group.client.tasks.ListDead(ctx, request)
-			if err != nil {
-				yield(DeadLetter{}, err)
-				return
-			}
-			for _, found := range page.Letters {
-				letter := DeadLetter{
-					ID: found.Task, Value: found.Value, Attempts: int(found.Attempts), Reason: found.Reason,
-					Member: MemberID(found.Member), Sequence: found.Sequence,
-				}
-				if !yield(letter, nil) {
-					return
-				}
-				after = found.Task
-			}
-			if !page.More {
-				return
-			}
-		}
+	return paged(deadLetter, func(after uint64) ([]*wire.DeadLetter, uint64, error) {
+		page, err := q.group.client.tasks.ListDead(ctx, &wire.ListDeadRequest{
+			Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
+		})
+		return page.GetLetters(), lastIfMore(page.GetLetters(), page.GetMore()).GetTask(), err
+	})
+}
+
+func deadLetter(found *wire.DeadLetter) DeadLetter {
+	return DeadLetter{
+		ID: found.Task, Value: found.Value, Attempts: int(found.Attempts), Reason: found.Reason,
+		Member: MemberID(found.Member), Sequence: found.Sequence, HaltsSequence: found.HaltsSequence,
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"strings"
+	"time"
 	"unicode"
 
 	"coterie.dev/client/go/internal/wire"
@@ -37,17 +37,19 @@ type HandlerOptions struct {
 //     be decoded, and a result that cannot be encoded or is too large.
 //
 // The task stays held while the handler runs, unless this process is paused. The handler's context is cancelled when the
-// worker has lost the task or cannot confirm it, and at the end of the grace time. The handler must then return. A task
-// can start more than once, so make the work safe to repeat, or write with [Task.Fence].
+// worker has lost the task or cannot confirm it, and at the end of the grace time. The handler must then return: it counts
+// against the concurrency until it does. The context also ends when the handler returns. A task can start more than once,
+// so make the work safe to repeat, or write with [Task.Fence].
 func Handle[T, R any](
 	worker *Worker, queue string, options HandlerOptions, handler func(ctx context.Context, task *Task, value T) (R, error),
 ) {
 	codec := codecOrDefault(options.Codec)
 	worker.handlers = append(worker.handlers, &queueHandler{
-		queue:       worker.group.Queue(queue),
-		concurrency: cmp.Or(options.Concurrency, 1),
-		retry:       options.Retry,
-		logger:      worker.options.Logger,
+		queue:          worker.group.Queue(queue),
+		concurrency:    cmp.Or(options.Concurrency, 1),
+		retry:          options.Retry,
+		logger:         worker.options.Logger,
+		confirmTimeout: worker.options.ConfirmTimeout,
 		handle: func(ctx context.Context, task *Task) ([]byte, error) {
 			var value T
 			if err := codec.Unmarshal(task.Value(), &value); err != nil {
@@ -81,25 +83,26 @@ func (e permanentError) Unwrap() error { return e.error }
 
 // queueHandler runs and settles the tasks of one queue.
 type queueHandler struct {
-	queue       *Queue
-	concurrency int
-	retry       *RetryPolicy
-	logger      *slog.Logger
-	handle      func(context.Context, *Task) ([]byte, error)
+	queue          *Queue
+	concurrency    int
+	retry          *RetryPolicy
+	logger         *slog.Logger
+	confirmTimeout time.Duration
+	handle         func(context.Context, *Task) ([]byte, error)
 }
 
 // process starts, runs and settles a task. Once the context ends, the end of the stream returns the task to the queue.
-func (h *queueHandler) process(ctx context.Context, task *Task, beats *heartbeat) {
+func (h *queueHandler) process(ctx context.Context, task *Task, beats *heartbeat, slots *handlerSlots) {
 	// held ends with the consumer's stream, which takes the task away and frees its credit.
 	held, drop := context.WithCancelCause(ctx)
 	defer drop(nil)
 	defer context.AfterFunc(task.stream, func() { drop(taskLost("the consumer's stream has ended")) })()
-	running, cancel := context.WithCancelCause(held)
-	defer cancel(nil)
 
 	if err := repeatUntilDecided(held, task.Start); err != nil {
 		if held.Err() == nil { // the task takes up the consumer's credit until it is settled
-			h.settleFailure(held, task, fmt.Errorf("the start was rejected: %w", err))
+			err = fmt.Errorf("the start was rejected: %w", err)
+			h.warn(ctx, "task failed", task, "error", err)
+			_ = h.settleFailure(held, task, err)
 		}
 		return
 	}
@@ -107,58 +110,61 @@ func (h *queueHandler) process(ctx context.Context, task *Task, beats *heartbeat
 		return
 	}
 
-	if allowed := h.retry.wire().GetMaxAttempts(); allowed != 0 {
-		task.task.MaxAttempts = min(task.task.MaxAttempts, allowed)
-	}
-	if task.isFromOlderSidecar() {
-		beats.goroutines.Go(func() { keepExtended(running, task, cancel) })
-	} else {
-		defer beats.keepHeld(task, cancel)()
-	}
-	var reply []byte
-	err := contain(func() (err error) {
-		reply, err = h.handle(running, task)
-		return err
+	claim, lose := context.WithCancelCause(held)
+	defer lose(nil)
+	context.AfterFunc(claim, func() {
+		if cause := context.Cause(claim); isTaskLost(cause) && ctx.Err() == nil && !h.queue.group.client.work.isStopped() {
+			h.warn(ctx, "task lost", task, "cause", cause)
+		}
 	})
-	cancel(nil)
+
+	reply, err := h.run(claim, lose, task, beats, slots)
 	if ctx.Err() != nil {
 		return
 	}
 
 	// A task that is lost is settled too, for its credit.
 	if err == nil {
-		rejection := h.settle(held, task, func(ctx context.Context) error { return task.Reply(ctx, reply) })
-		if rejection == nil {
+		err = repeatUntilDecided(held, func(ctx context.Context) error { return task.Reply(ctx, reply) })
+		if !isRejection(held, err) {
+			lose(err)
 			return
 		}
-		err = Permanent(fmt.Errorf("the reply was rejected: %w", rejection))
+		err = Permanent(fmt.Errorf("the reply was rejected: %w", err))
 	}
-	h.settleFailure(held, task, err)
+	if !isCancellation(claim, err) {
+		h.warn(ctx, "task failed", task, "error", err)
+	}
+	lose(h.settleFailure(held, task, err))
 }
 
-// contain calls a function of the application, and turns its panic or the end of its goroutine into an error.
-func contain(function func() error) (err error) {
-	err = errors.New("the handler called runtime.Goexit")
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		defer func() {
-			if cause := recover(); cause != nil {
-				err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
-			}
-		}()
-		if err = function(); err != nil {
-			_, _ = err.Error(), errors.As(err, new(permanentError)) // these panic if the error is a nil pointer
+// run calls the handler of a started task. It calls lose if the task is lost meanwhile.
+func (h *queueHandler) run(
+	claim context.Context, lose context.CancelCauseFunc, task *Task, beats *heartbeat, slots *handlerSlots,
+) (reply []byte, _ error) {
+	if allowed := h.retry.wire().GetMaxAttempts(); allowed != 0 {
+		task.task.MaxAttempts = min(task.task.MaxAttempts, allowed)
+	}
+	runs := supervisor{onHang: func() func() {
+		h.warn(claim, "cancelled work has not returned", task)
+		return slots.markHung()
+	}}
+
+	err := runs.contain(claim, func(ctx context.Context) (err error) {
+		if task.isFromOlderSidecar() {
+			go keepExtended(ctx, task, lose)
+		} else {
+			defer beats.watch(task, lose)()
 		}
-	}()
-	<-done
-	return err
+		reply, err = h.handle(ctx, task)
+		return err
+	})
+	return reply, err
 }
 
-// settleFailure logs why a task failed, and requeues or fails it.
-func (h *queueHandler) settleFailure(ctx context.Context, task *Task, failure error) {
-	h.warn(ctx, "task failed", task, failure)
-	rejection := h.settle(ctx, task, func(ctx context.Context) error {
+// settleFailure requeues or fails a task.
+func (h *queueHandler) settleFailure(ctx context.Context, task *Task, failure error) error {
+	err := repeatUntilDecided(ctx, func(ctx context.Context) error {
 		switch {
 		case errors.As(failure, new(permanentError)):
 			return task.Fail(ctx, deadLetterReason(failure))
@@ -168,23 +174,19 @@ func (h *queueHandler) settleFailure(ctx context.Context, task *Task, failure er
 			return task.requeue(ctx, &wire.RequeueRequest{Reason: failure.Error(), Retry: h.retry.wire()})
 		}
 	})
-	if rejection != nil {
-		h.warn(ctx, "task settlement rejected", task, rejection)
+	if isRejection(ctx, err) {
+		h.warn(ctx, "task settlement rejected", task, "error", err)
 	}
+	return err
 }
 
 func isTaskLost(err error) bool {
 	return errors.Is(err, ErrTaskUnknown) || errors.Is(err, ErrGroupUnknown)
 }
 
-// settle repeats a settlement until the task is settled or lost. It returns any other permanent rejection.
-func (h *queueHandler) settle(ctx context.Context, task *Task, settlement func(context.Context) error) error {
-	err := repeatUntilDecided(ctx, settlement)
-	if err != nil && (isTaskLost(err) || ctx.Err() != nil) {
-		h.warn(ctx, "task not held any more, discarding its outcome", task, err)
-		return nil
-	}
-	return err
+// isRejection reports whether a settlement has failed although the task is still held.
+func isRejection(held context.Context, err error) bool {
+	return err != nil && !isTaskLost(err) && held.Err() == nil
 }
 
 // repeatUntilDecided repeats a start or a settlement until it is accepted or permanently rejected, or the context ends. A
@@ -199,9 +201,9 @@ func repeatUntilDecided(ctx context.Context, request func(context.Context) error
 	return context.Cause(ctx)
 }
 
-func (h *queueHandler) warn(ctx context.Context, message string, task *Task, err error) {
-	cmp.Or(h.logger, slog.Default()).WarnContext(ctx, "coterie worker: "+message,
-		"group", h.queue.group.name, "queue", h.queue.name, "task", task.ID(), "attempt", task.Attempt(), "error", err)
+func (h *queueHandler) warn(ctx context.Context, event string, task *Task, fields ...any) {
+	names := []any{"group", h.queue.group.name, "queue", h.queue.name, "task", task.ID(), "attempt", task.Attempt()}
+	cmp.Or(h.logger, slog.Default()).WarnContext(ctx, "coterie worker: "+event, append(names, fields...)...)
 }
 
 // deadLetterReason turns an error into a text that a queue accepts: short, valid UTF-8, and without control characters.

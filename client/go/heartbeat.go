@@ -3,24 +3,23 @@ package coterie
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"coterie.dev/client/go/internal/wire"
 )
 
-// heartbeatInterval is a quarter of the shortest hold time. A faster handler costs no heartbeat.
+// heartbeatInterval is a quarter of the shortest hold time.
 const heartbeatInterval = 250 * time.Millisecond
 
-// heartbeat tells the sidecar that a consumer is alive while it runs tasks, and cancels those that it has lost.
+// heartbeat tells the sidecar that a consumer is alive while it holds tasks, and cancels those that it has lost.
 type heartbeat struct {
-	client     *Client
-	tag        string
-	lifetime   context.Context
-	goroutines *waitGroup
+	tasks wire.TasksClient
+	tag   string
+	held  atomic.Int64 // the tasks that wait for a slot, run or are being settled
 
-	mu        sync.Mutex
-	running   map[attemptID]*runningTask
-	isBeating bool
+	mu      sync.Mutex
+	running map[attemptID]*runningTask
 }
 
 // runningTask is a task whose handler runs.
@@ -36,16 +35,12 @@ type attemptID struct {
 	attempt uint32
 }
 
-// keepHeld keeps a task held until stop is called. It calls cancel if the task is lost.
-func (h *heartbeat) keepHeld(task *Task, cancel context.CancelCauseFunc) (stop func()) {
+// watch calls cancel if the task is lost before stop is called.
+func (h *heartbeat) watch(task *Task, cancel context.CancelCauseFunc) (stop func()) {
 	id := attemptID{task.task.Task, task.task.Attempt}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.running[id] = &runningTask{cancel: cancel, timeout: milliseconds(task.task.HeartbeatTimeoutMs)}
-	if !h.isBeating {
-		h.isBeating = true
-		h.goroutines.Go(h.beatWhileRunning)
-	}
 
 	return func() {
 		h.mu.Lock()
@@ -54,35 +49,22 @@ func (h *heartbeat) keepHeld(task *Task, cancel context.CancelCauseFunc) (stop f
 	}
 }
 
-func (h *heartbeat) beatWhileRunning() {
-	ticker := time.NewTicker(heartbeatInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-h.lifetime.Done():
-			return
+func (h *heartbeat) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		next := now().after(heartbeatInterval)
+		if h.held.Load() > 0 {
+			h.beat(ctx)
 		}
-		if h.stopIfIdle() {
-			return
-		}
-		h.beat()
+		sleep(ctx, next.remaining())
 	}
 }
 
-func (h *heartbeat) stopIfIdle() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.isBeating = len(h.running) > 0
-	return !h.isBeating
-}
-
-func (h *heartbeat) beat() {
-	ctx, cancel := context.WithTimeout(h.lifetime, confirmTimeout)
+func (h *heartbeat) beat(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	sent := time.Now()
-	response, err := h.client.tasks.Heartbeat(ctx, &wire.HeartbeatRequest{Tag: h.tag}) // the next beat follows a failure
-	waited := min(time.Since(sent), confirmTimeout)                                    // a pause of this process does not count
+	response, err := h.tasks.Heartbeat(ctx, &wire.HeartbeatRequest{Tag: h.tag}) // the next beat follows a failure
+	waited := min(time.Since(sent), confirmTimeout)                             // a pause of this process does not count
 
 	h.mu.Lock()
 	defer h.mu.Unlock()

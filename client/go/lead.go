@@ -16,43 +16,41 @@ const failedJoinPause = time.Second
 // Lead waits for a sidecar, a quorum or a partition group that is not there yet, and joins again whenever the membership
 // ends. It logs each failed join with [slog.Default]. It fails only if the context ends or no retry can help.
 func (g *Group) Lead(ctx context.Context, options JoinOptions, work func(ctx context.Context, term Term) error) error {
-	for {
-		hasEnded, err := g.leadAsNewMember(ctx, options, work)
-		if !hasEnded {
-			return err
-		}
-		if ctx.Err() != nil {
-			return contextError(ctx, "no member of this call was elected")
-		}
-	}
-}
-
-// leadAsNewMember reports whether the membership has ended, or has not begun, for a reason that passes.
-func (g *Group) leadAsNewMember(
-	ctx context.Context, options JoinOptions, work func(ctx context.Context, term Term) error,
-) (hasEnded bool, _ error) {
-	joining, cancel := context.WithTimeout(ctx, defaultTimeout)
-	defer cancel()
-	member, err := g.Join(joining, options)
-	if err != nil {
-		if !joinMayPass(err) || ctx.Err() != nil {
+	return g.keepJoining(ctx, options, func(member *Member) (bool, error) {
+		// The membership ends with its stream even if the call fails.
+		defer func() { _ = cleanUp(ctx, member.Leave) }()
+		if hasEnded, err := member.lead(ctx, work); !hasEnded {
 			return false, err
 		}
-		g.pauseAfterFailedJoin(ctx, err)
-		return true, err
+		return true, nil
+	})
+}
+
+// keepJoining passes one new member after another to use, for as long as that asks for another.
+func (g *Group) keepJoining(ctx context.Context, options JoinOptions, use func(*Member) (again bool, _ error)) error {
+	for ctx.Err() == nil {
+		joining, cancel := context.WithTimeout(ctx, defaultTimeout)
+		member, err := g.Join(joining, options)
+		cancel()
+
+		again := joinMayPass(err)
+		if err == nil {
+			again, err = use(member)
+		}
+
+		switch {
+		case !again, err != nil && ctx.Err() != nil:
+			return err
+		case err != nil && errorCode(err) != "shutting_down": // a drain lasts until this process exits
+			slog.WarnContext(ctx, "coterie: join failed, retrying", "group", g.name, "error", err)
+			sleep(ctx, failedJoinPause)
+		}
 	}
-	// The membership ends with its stream even if the call fails.
-	defer func() { _ = cleanUp(ctx, member.Leave) }()
-	return member.lead(ctx, work)
+	return contextError(ctx, "no member of this call was elected")
 }
 
 func joinMayPass(err error) bool {
 	return !isPermanent(err) || errorCode(err) == "partition_group_unknown"
-}
-
-func (g *Group) pauseAfterFailedJoin(ctx context.Context, err error) {
-	slog.WarnContext(ctx, "coterie: join failed, retrying", "group", g.name, "error", err)
-	sleep(ctx, failedJoinPause)
 }
 
 // Lead runs work while this member leads, and returns its result. work receives the term, for use as a fencing token.
@@ -60,6 +58,8 @@ func (g *Group) pauseAfterFailedJoin(ctx context.Context, err error) {
 // If leadership is lost or the member is asked to release it, work's context is cancelled with the cause
 // [ErrLeadershipEnded]. work must then return, and its result is discarded. Lead releases leadership after work has
 // returned, so that the next member can lead. When this member is elected again, work restarts with a higher term.
+//
+// The context also ends when work returns or panics. While cancelled work does not return, the member is no candidate.
 //
 // Lead fails with [ErrMemberUnknown] if the membership has ended. [Group.Lead] joins again instead.
 func (m *Member) Lead(ctx context.Context, work func(ctx context.Context, term Term) error) error {
@@ -85,29 +85,29 @@ func (m *Member) leadIn(
 	ctx context.Context, term Term, work func(ctx context.Context, term Term) error,
 ) (lost bool, err error) {
 	leading, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	end, ok := m.group.client.work.begin(func() {
 		stop(&Error{Code: ErrLeadershipEnded, Message: "the client closes", Retry: RetryNow})
 	})
 	if !ok {
-		stop(nil)
 		<-m.Done() // Close ends the membership after the other work
 		return true, nil
 	}
 
-	stopped := make(chan struct{})
 	go func() {
-		defer close(stopped)
 		m.whileLeading(leading, term)
 		stop(&Error{Code: ErrLeadershipEnded, Message: "this member lost leadership or was asked to release it", Retry: RetryNow})
 	}()
-	defer func() { // also if work panics
-		stop(nil)
-		<-stopped
-	}()
+	runs := supervisor{onHang: func() func() {
+		m.setUnfinished(term)
+		slog.WarnContext(ctx, "coterie: cancelled work has not returned", "group", m.group.name, "term", term)
+		return func() { m.setUnfinished(0) }
+	}}
 
 	func() {
 		defer end()
-		err = work(leading, term)
+		defer m.markReleased(term) // after a panic, the monitor sends the release
+		err = runs.run(leading, func(ctx context.Context) error { return work(ctx, term) })
 		guarded, _ := m.Guard() // work may notice the end before its context does
 		lost = guarded != term && ctx.Err() == nil || errors.Is(context.Cause(leading), ErrLeadershipEnded)
 	}()

@@ -29,8 +29,8 @@ type lockLease struct {
 	tasks    waitGroup
 
 	mu     sync.Mutex
-	until  instant // the lock is guaranteed to be held until then
-	reason error   // why the lock is not held any more
+	valid  validity
+	reason error // why the lock is not held any more
 }
 
 // newLockLease returns the lease of a grant. It is not valid before [lockLease.start].
@@ -41,15 +41,15 @@ func newLockLease(lock *Lock, granted *wire.AcquireResponse, stream *operationSt
 }
 
 // start renews the lease in the background from here on. If it fails, it releases the lock.
-func (l *lockLease) start(ctx context.Context, validUntil instant) error {
-	l.until = validUntil
+func (l *lockLease) start(ctx context.Context, valid validity) error {
+	l.valid = valid
 	l.stream.attach(l)
 	starting, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
 
 	// Validity counts from the request, so little of it is left after a long wait. Renew first.
 	var err error
-	if validUntil.remaining() < lockTTL/2 {
+	if valid.until.remaining() < lockTTL/2 {
 		err = l.renew(starting)
 	}
 	if err = cmp.Or(l.Err(), err); err != nil {
@@ -73,7 +73,7 @@ func (l *lockLease) streamBroke(cause *Error) {
 func (l *lockLease) IsHeld() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.reason == nil && !l.until.isPast()
+	return l.reason == nil && !l.valid.until.isPast()
 }
 
 // Lost returns a channel that is closed when the lock is lost. Stop the protected work immediately. Release
@@ -147,37 +147,42 @@ func (l *lockLease) renew(ctx context.Context) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.until = at.after(milliseconds(renewed.TtlMs))
+	l.valid = newValidity(at, renewed.TtlMs)
 	return nil
 }
 
 // renewLoop renews the lease until the lock is released or lost.
 func (l *lockLease) renewLoop() {
 	defer l.stream.detach(l)
-	for left := l.validFor(); left > 0; left = l.validFor() {
+	for l.validFor() > 0 && l.Err() == nil && l.lifetime.Err() == nil {
+		left := l.validFor()
 		select {
 		case <-time.After(min(max(left/3, renewMin), left)):
+			renewing, cancel := context.WithTimeout(l.lifetime, min(confirmTimeout, l.validFor()))
+			// After any other error, retry until the validity ends.
+			if err := l.renew(renewing); errors.Is(err, ErrTokenUnknown) {
+				l.markLost(err)
+			}
+			cancel()
 		case <-l.lost:
-			// An older sidecar keeps the lease of a broken stream. If this fails, the lease expires.
-			_ = l.sendRelease(l.lifetime)
-			return
 		case <-l.lifetime.Done():
-			return
-		}
-
-		renewing, cancel := context.WithTimeout(l.lifetime, min(confirmTimeout, l.validFor()))
-		err := l.renew(renewing)
-		cancel()
-		// After any other error, retry until the validity ends.
-		if errors.Is(err, ErrTokenUnknown) {
-			l.markLost(err)
-			return
 		}
 	}
 
-	expired := "the lock was not renewed in time: another process may hold it"
-	l.markLost(&Error{Code: ErrTokenUnknown, Message: expired, Retry: RetryNever})
-	// This process has stopped using the lock, so pass it on. If this fails, the lease expires.
+	var cause string
+	switch {
+	case l.validFor() == 0:
+		cause = l.valid.lapseCause() // only this goroutine changes the validity
+		expired := "the lock was not renewed in time: another process may hold it"
+		l.markLost(&Error{Code: ErrTokenUnknown, Message: expired, Retry: RetryNever})
+	case l.Err() != nil:
+		cause = l.Err().Error()
+	default:
+		return
+	}
+	l.lock.client.logLoss("lock lost", "lock", l.lock.name, "token", l.token, "cause", cause)
+
+	// The sidecar may still hold the lease, as an older one does after a broken stream. If this fails, the lease expires.
 	_ = l.sendRelease(l.lifetime)
 }
 
@@ -185,5 +190,5 @@ func (l *lockLease) renewLoop() {
 func (l *lockLease) validFor() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.until.remaining()
+	return l.valid.until.remaining()
 }

@@ -105,6 +105,22 @@ func (m *Map) Read(ctx context.Context, key string, consistency Consistency) (En
 	return found, err
 }
 
+// GetFenced is like [Map.Get], and first records the fence of a leader, a lock or a shard. So no write with an older token
+// follows the read. It fails with [ErrStaleTerm] if the map has seen a newer one.
+func (m *Map) GetFenced(ctx context.Context, key string) (Entry, error) {
+	if m.fence == nil {
+		return Entry{}, invalidArgument("fence: is missing; call GetFenced on the result of Fenced")
+	}
+
+	request := &wire.GetFencedRequest{Map: m.name, PartitionGroup: m.partitionGroup, Key: key, Fence: m.fence.wire()}
+	response, err := m.client.maps.GetFenced(ctx, request)
+	if err != nil {
+		return Entry{}, nameFeature("fenced reads", err)
+	}
+	found, _, err := m.foundEntry(key, response)
+	return found, err
+}
+
 func (m *Map) get(ctx context.Context, key string, consistency Consistency) (Entry, Expiry, error) {
 	read := entryReads.Get().(*entryRead)
 	defer func() {
@@ -121,7 +137,10 @@ func (m *Map) get(ctx context.Context, key string, consistency Consistency) (Ent
 	if err := call.run(ctx); err != nil {
 		return Entry{}, Expiry{}, err
 	}
-	found := &read.response
+	return m.foundEntry(key, &read.response)
+}
+
+func (m *Map) foundEntry(key string, found *wire.GetEntryResponse) (Entry, Expiry, error) {
 	if found.GetEntry().GetRevision() == 0 { // no entry has that revision
 		message := fmt.Sprintf("the map %q has no entry %q", m.name, key)
 		return Entry{}, Expiry{}, &Error{Code: ErrEntryUnknown, Message: message, Retry: RetryNever}
@@ -173,24 +192,9 @@ func (m *Map) delete(ctx context.Context, key string, revision Revision) error {
 // Each page is a separate linearizable read, so later entries may reflect concurrent changes. The list ends after an
 // error.
 func (m *Map) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
-	return func(yield func(Entry, error) bool) {
-		after := ""
-		for {
-			request := &wire.ListEntriesRequest{Map: m.name, PartitionGroup: m.partitionGroup, Prefix: prefix, After: after}
-			page, err := m.client.maps.List(ctx, request)
-			if err != nil {
-				yield(Entry{}, err)
-				return
-			}
-			for _, found := range page.Entries {
-				if !yield(entry(found), nil) {
-					return
-				}
-				after = found.Key
-			}
-			if !page.More {
-				return
-			}
-		}
-	}
+	return paged(entry, func(after string) ([]*wire.Entry, string, error) {
+		request := &wire.ListEntriesRequest{Map: m.name, PartitionGroup: m.partitionGroup, Prefix: prefix, After: after}
+		page, err := m.client.maps.List(ctx, request)
+		return page.GetEntries(), lastIfMore(page.GetEntries(), page.GetMore()).GetKey(), err
+	})
 }

@@ -1,10 +1,12 @@
 package coterie
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,6 +22,9 @@ type JoinOptions struct {
 	Zone string
 	// Declines excludes the member from elections. [Group.SetCandidate] changes this later.
 	Declines bool
+	// ConfirmTimeout is how long this process may be frozen as the leader before it is replaced, 1 s to an hour. Zero
+	// means the session timeout. Lengthen it for a debugger.
+	ConfirmTimeout time.Duration
 }
 
 // Leadership is a member's leadership and session state.
@@ -33,6 +38,8 @@ type Leadership struct {
 	Releasing bool
 	// Session is the state of the sidecar's session. If the session is lost, so is the membership.
 	Session SessionState
+	// Suspension says why the member is no candidate for the moment. It is empty if the member is not suspended.
+	Suspension string
 }
 
 // Member is a membership in a group. Call [Member.Leave] when you are done with it.
@@ -45,24 +52,42 @@ type Member struct {
 	lifetime context.Context // ends with the membership
 	end      context.CancelFunc
 	tasks    waitGroup
-	// shardsChanged has a value if a SelfShards call is due.
-	shardsChanged chan struct{}
+	// selfDue and shardsDue have a value if a Self or a SelfShards call is due.
+	selfDue, shardsDue chan struct{}
+	// unfinished is a term whose cancelled work has not returned, or 0.
+	unfinished atomic.Uint64
 
-	mu         sync.Mutex
-	current    Leadership
-	validUntil instant       // current.Leads holds until then without another confirmation
-	released   Term          // the highest released term, in which the member must never act again
-	changed    chan struct{} // closed at the next change
+	mu       sync.Mutex
+	current  Leadership
+	valid    validity      // of current.Leads
+	released Term          // the highest released term, in which the member must never act again
+	changed  chan struct{} // closed at the next change
 }
 
 // Join joins the group, and creates it if it does not exist. Each call adds a separate member. The context limits only
 // the join: the membership outlives it.
 func (g *Group) Join(ctx context.Context, options JoinOptions) (*Member, error) {
+	return g.joinWithRetries(ctx, g.joinRequest(options))
+}
+
+func (g *Group) joinRequest(options JoinOptions) *wire.JoinRequest {
+	confirmTimeoutMs := wireMilliseconds(options.ConfirmTimeout)
+	request := &wire.JoinRequest{
+		Group: g.name, PartitionGroup: g.partitionGroup, Metadata: options.Metadata, Zone: options.Zone, Brief: true,
+		ConfirmTimeoutMs: &confirmTimeoutMs,
+	}
+	if options.Declines {
+		request.Candidate = new(bool)
+	}
+	return request
+}
+
+func (g *Group) joinWithRetries(ctx context.Context, request *wire.JoinRequest) (*Member, error) {
 	ctx, cancel := withTimeout(ctx)
 	defer cancel()
 	var last *Error
 	for backoff := newBackoff(); ctx.Err() == nil; backoff.wait(ctx) {
-		member, err := g.join(ctx, options)
+		member, err := g.join(ctx, request)
 		if err == nil {
 			return member, nil
 		}
@@ -78,19 +103,13 @@ func (g *Group) Join(ctx context.Context, options JoinOptions) (*Member, error) 
 }
 
 // join makes one attempt.
-func (g *Group) join(ctx context.Context, options JoinOptions) (_ *Member, failed *Error) {
+func (g *Group) join(ctx context.Context, request *wire.JoinRequest) (_ *Member, failed *Error) {
 	span := g.client.startSpan(ctx, wire.Groups_JoinStream_FullMethodName)
 	defer func() { span.finish(failed) }()
 	id := g.client.ids.mint()
 	defer g.client.ids.finish(id)
 	lifetime, end := context.WithCancel(context.Background())
 	inTime := context.AfterFunc(ctx, end)
-	request := &wire.JoinRequest{
-		Group: g.name, PartitionGroup: g.partitionGroup, Metadata: options.Metadata, Zone: options.Zone, Brief: true,
-	}
-	if options.Declines {
-		request.Candidate = new(bool)
-	}
 	deadline, _ := ctx.Deadline() // Join sets one
 	streamContext := withMetadata(lifetime, &id, "coterie-timeout-ms", fmt.Sprint(sidecarTimeoutMs(time.Until(deadline))))
 	stream, err := g.client.groups.JoinStream(span.inject(streamContext), request)
@@ -119,7 +138,8 @@ func (g *Group) join(ctx context.Context, options JoinOptions) (_ *Member, faile
 		current:  Leadership{Term: Term(joined.GetGroup().GetTerm()), Session: SessionLive},
 		changed:  make(chan struct{}),
 
-		shardsChanged: make(chan struct{}, 1),
+		selfDue:   make(chan struct{}, 1),
+		shardsDue: make(chan struct{}, 1),
 	}
 	pushed := make(chan *wire.JoinStreamResponse)
 	member.tasks.Go(func() { member.receive(stream, pushed) })
@@ -164,7 +184,7 @@ func (m *Member) Done() <-chan struct{} { return m.lifetime.Done() }
 func (m *Member) Guard() (Term, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.current.Leads || m.current.Term <= m.released || m.validUntil.isPast() {
+	if !m.current.Leads || m.valid.until.isPast() {
 		return 0, false
 	}
 	return m.current.Term, true
@@ -216,19 +236,45 @@ func (m *Member) Leave(ctx context.Context) error {
 
 // markReleased stops the member from acting in this term and all earlier ones.
 func (m *Member) markReleased(term Term) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.released = max(m.released, term)
-	m.set(m.current, m.validUntil)
+	m.update(func(*Leadership) { m.released = max(m.released, term) })
 }
 
-// set stores the member's state. A change of the deadline alone does not wake waiters. The caller holds the mutex.
-func (m *Member) set(next Leadership, validUntil instant) {
+// update changes the member's state under its mutex, and ends a leadership that has lapsed or is released. A change of
+// the validity alone does not wake waiters.
+func (m *Member) update(change func(next *Leadership)) {
+	m.mu.Lock()
+	before, next, valid := m.current, m.current, m.valid
+	hasLapsed := before.Leads && valid.until.isPast()
+	change(&next)
+
+	if hasLapsed {
+		next.Leads, next.Releasing = false, false
+	}
 	next.Leads = next.Leads && next.Term > m.released
-	changed := next != m.current
-	m.current, m.validUntil = next, validUntil
-	if changed {
+	isTaken := before.Leads && before.Term > m.released && (!next.Leads || next.Term != before.Term)
+
+	if m.current = next; next != before {
 		close(m.changed)
 		m.changed = make(chan struct{})
+	}
+	m.mu.Unlock()
+
+	if hasLapsed || isTaken {
+		m.group.client.logLoss("leadership lost", "group", m.group.name, "term", before.Term, "cause", lossCause(before, next, valid))
+	}
+}
+
+func lossCause(before, next Leadership, valid validity) string {
+	switch {
+	case before.Releasing && next.Session == SessionLive:
+		return "the release timeout has passed"
+	case valid.until.isPast():
+		return valid.lapseCause()
+	case next.Session == SessionLost:
+		return causeMembershipEnded
+	case next.Session == SessionSuspended:
+		return causeNoQuorum
+	default:
+		return cmp.Or(next.Suspension, "the sidecar has ended the term")
 	}
 }

@@ -55,15 +55,18 @@ func (m *Member) monitor(pushed <-chan *wire.JoinStreamResponse) {
 				m.setSession(sessionState(response.GetSession()))
 			}
 			if response.GetOwnedShards() != nil {
-				m.askForShards()
+				wake(m.shardsDue)
 			}
 			if state := response.GetSelf(); state != nil {
 				m.onPush(state)
 				// A response that is in flight may be older than this push.
-				if query.drop() || state.Leads {
+				if query.drop() || state.Leads || state.Suspension != "" {
 					nextQuery.Reset(0)
 				}
 			}
+		case <-m.selfDue:
+			query.drop()
+			nextQuery.Reset(0)
 		case <-nextQuery.C:
 			query = m.querySelf()
 		case report := <-query.reports:
@@ -72,9 +75,9 @@ func (m *Member) monitor(pushed <-chan *wire.JoinStreamResponse) {
 			if isGone {
 				return
 			}
-			nextQuery.Reset(delay)
+			nextQuery.Reset(report.at.after(delay).remaining())
 		case <-expiry.C:
-			m.expire()
+			m.update(func(*Leadership) {})
 		}
 		expiry.Reset(m.validFor())
 	}
@@ -90,14 +93,17 @@ func (q *selfQuery) drop() bool {
 	return true
 }
 
-// querySelf asks the sidecar whether this member leads.
+// querySelf asks the sidecar whether this member leads, and confirms that this process lives.
 func (m *Member) querySelf() selfQuery {
 	ctx, cancel := context.WithTimeout(m.lifetime, confirmTimeout)
 	reports := make(chan selfReport, 1)
 	group := m.group
 	m.tasks.Go(func() {
 		at := now()
-		request := &wire.SelfRequest{Group: group.name, PartitionGroup: group.partitionGroup, Member: uint64(m.info.ID)}
+		request := &wire.SelfRequest{
+			Group: group.name, PartitionGroup: group.partitionGroup, Member: uint64(m.info.ID),
+			Confirms: true, UnfinishedTerm: m.unfinished.Load(),
+		}
 		response, err := group.client.groups.Self(ctx, request)
 		report := selfReport{at: at, err: err}
 		for _, state := range response.GetMembers() {
@@ -125,20 +131,27 @@ func (m *Member) onReport(report selfReport) (time.Duration, bool) {
 	if session == SessionLost {
 		return 0, true
 	}
-	granted := milliseconds(state.ValidMs)
-	validUntil := report.at.after(granted)
-	leads := state.Leads && !validUntil.isPast()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if state.Leads && Term(state.Term) == m.released {
-		// The release was cancelled or failed. Repeat it, because no other member can lead until it arrives.
-		m.tasks.Go(func() { _ = m.Release(m.lifetime, Term(state.Term)) })
+
+	m.update(func(next *Leadership) {
+		if state.Leads && Term(state.Term) == m.released {
+			// The release was cancelled or failed. Repeat it, because no other member can lead until it arrives.
+			m.tasks.Go(func() { _ = m.Release(m.lifetime, Term(state.Term)) })
+		}
+		m.valid = newValidity(report.at, state.ValidMs)
+		*next = Leadership{
+			Leads: state.Leads && !m.valid.until.isPast(), Term: Term(state.Term), Releasing: state.Releasing,
+			Session: session, Suspension: state.Suspension,
+		}
+	})
+
+	switch {
+	case state.Leads:
+		return confirmationInterval(milliseconds(state.ValidMs)), false
+	case state.Suspension != "", m.unfinished.Load() != 0:
+		return leaderIntervalMax, false
+	default:
+		return followerInterval, false
 	}
-	m.set(Leadership{Leads: leads, Term: Term(state.Term), Releasing: state.Releasing, Session: session}, validUntil)
-	if leads {
-		return confirmationInterval(granted), false
-	}
-	return followerInterval, false
 }
 
 // confirmationInterval returns the delay until a validity of this length is confirmed again.
@@ -146,33 +159,25 @@ func confirmationInterval(granted time.Duration) time.Duration {
 	return min(max(granted/3, queryRetryDelay), leaderIntervalMax)
 }
 
-// askForShards triggers a SelfShards call.
-func (m *Member) askForShards() {
-	select {
-	case m.shardsChanged <- struct{}{}:
-	default:
-	}
+func (m *Member) setUnfinished(term Term) {
+	m.unfinished.Store(uint64(term))
+	wake(m.selfDue)
 }
 
 // onPush applies a pushed state. A push can end leadership at once, but only a Self call can start or extend it.
 func (m *Member) onPush(state *wire.SelfState) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	next := m.current
-	next.Leads = next.Leads && state.Leads && next.Term == Term(state.Term)
-	next.Releasing = state.Leads && state.Releasing
-	if !state.Leads {
-		next.Term = Term(state.Term)
-	}
-	m.set(next, m.validUntil)
+	m.update(func(next *Leadership) {
+		next.Leads = next.Leads && state.Leads && next.Term == Term(state.Term)
+		next.Releasing = state.Leads && state.Releasing
+		next.Suspension = state.Suspension
+		if !state.Leads {
+			next.Term = Term(state.Term)
+		}
+	})
 }
 
 func (m *Member) setSession(session SessionState) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	next := m.current
-	next.Session = session
-	m.set(next, m.validUntil)
+	m.update(func(next *Leadership) { next.Session = session })
 }
 
 // validFor returns the time until the leadership's validity ends, or a long time if the member does not lead.
@@ -182,24 +187,13 @@ func (m *Member) validFor() time.Duration {
 	if !m.current.Leads {
 		return time.Hour // the monitor recomputes this after every event
 	}
-	return m.validUntil.remaining()
-}
-
-// expire ends a leadership that was not confirmed in time.
-func (m *Member) expire() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.current.Leads && m.validUntil.isPast() {
-		next := m.current
-		next.Leads, next.Releasing = false, false
-		m.set(next, m.validUntil)
-	}
+	return m.valid.until.remaining()
 }
 
 // markLost ends the membership.
 func (m *Member) markLost() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.set(Leadership{Term: m.current.Term, Session: SessionLost}, m.validUntil)
-	m.end()
+	m.update(func(next *Leadership) {
+		*next = Leadership{Term: next.Term, Session: SessionLost}
+		m.end()
+	})
 }

@@ -106,6 +106,10 @@ func TestAnOlderSidecarRejectsEachFeatureByName(t *testing.T) {
 	mustNameFeature(t, "latches", errorOf(entries.Latch("key", 1).CountDown(ctx)))
 	mustNameFeature(t, "schedules", errorOf(queue.SetSchedule(ctx, "daily", nil, ScheduleOptions{Cron: "@daily"})))
 	mustNameFeature(t, "schedules", errorOf(queue.DeleteSchedule(ctx, "daily")))
+	mustNameFeature(t, "overlap", errorOf(queue.SetSchedule(ctx, "daily", nil, ScheduleOptions{Cron: "@daily", ForbidOverlap: true})))
+	mustNameFeature(t, "queue settings", errorOf(queue.Configure(ctx, QueueConfig{})))
+	mustNameFeature(t, "fenced reads", errorOf(entries.Fenced(Fence{Lock: "lock", Token: 1}).GetFenced(ctx, "key")))
+	mustFail(t, errorOf(entries.GetFenced(ctx, "key")), ErrInvalidArgument)
 	var listed error
 	for _, listed = range queue.Schedules(ctx) {
 	}

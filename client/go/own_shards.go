@@ -4,20 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"time"
 
 	"coterie.dev/client/go/internal/wire"
 )
 
-const (
-	// shardsMax is the most shards that a group can have.
-	shardsMax = 4096
-	// rerunPause is how long a shard's work pauses after it has ended by itself.
-	rerunPause = time.Second
-	// earlierRunTimeout is how long a run waits for the shard's earlier one. It equals the default release timeout.
-	earlierRunTimeout = 5 * time.Second
-)
+// shardsMax is the most shards that a group can have.
+const shardsMax = 4096
 
 // ShardOptions holds the options of [Group.OwnShards].
 type ShardOptions struct {
@@ -30,6 +23,11 @@ type ShardOptions struct {
 	Metadata map[string]string
 	// Receivers has the handlers for [Messages.SendToOwner], by connection name.
 	Receivers map[string]ShardHandler
+	// WaitForReady makes a shard's messages wait at their senders until the current run has called [Shard.Ready].
+	WaitForReady bool
+	// ConfirmTimeout lengthens the time for which this process may be frozen before its shards move, up to an hour. That
+	// time is at least three session timeouts, and at least 15 s.
+	ConfirmTimeout time.Duration
 }
 
 // OwnShards joins the group, and runs work in a goroutine for each shard that this member owns. The group has count
@@ -37,8 +35,11 @@ type ShardOptions struct {
 //
 // If the member is asked to release a shard, loses it or cannot confirm it, work's context is cancelled with the cause
 // [ErrOwnershipEnded]. The shard is released after work has returned, or at the group's release timeout. So work can
-// write a last checkpoint, with [context.WithoutCancel]. Work that returns or panics while the shard is owned runs again
-// after a second. Errors are logged with [slog.Default].
+// write a last checkpoint, with [context.WithoutCancel].
+//
+// Runs start a few at a time, and each run's context ends when it returns. Work that returns or panics while the shard is
+// owned runs again after a second. Errors and panics are logged with [slog.Default], and after three of them in a row
+// the shard goes to another member.
 //
 // A run waits up to 5 s for the shard's earlier one to return. It then starts beside it, as in another process, and
 // always with a higher token: a shard whose token is unchanged is released first.
@@ -62,23 +63,23 @@ func (g *Group) OwnShards(
 
 	runner := &shardRunner{
 		group: g, count: count, options: options, work: work,
-		values: context.WithoutCancel(ctx), latest: map[int]*shardRun{},
+		values: context.WithoutCancel(ctx), latest: map[int]*shardPeriod{},
 	}
 	defer runner.runs.Wait()
-	for running.Err() == nil {
-		switch err := runner.ownAsNewMember(running); {
-		case err == nil, running.Err() != nil:
-		case joinMayPass(err), errors.Is(err, ErrMemberUnknown), errors.Is(err, ErrGroupUnknown):
-			g.pauseAfterFailedJoin(running, err)
-		default:
-			return err
-		}
-	}
+	joinOptions := JoinOptions{Metadata: options.Metadata, Declines: true, ConfirmTimeout: options.ConfirmTimeout}
+	err := g.keepJoining(running, joinOptions, func(member *Member) (bool, error) {
+		err := runner.own(running, member)
+		return err == nil || joinMayPass(err) || errors.Is(err, ErrMemberUnknown) || errors.Is(err, ErrGroupUnknown), err
+	})
 
-	if ctx.Err() == nil {
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case running.Err() != nil:
 		return clientClosed()
+	default:
+		return err
 	}
-	return nil
 }
 
 func (o ShardOptions) check(count int) error {
@@ -102,18 +103,14 @@ type shardRunner struct {
 	work    func(context.Context, *Shard) error
 	values  context.Context // has the caller's values, and never ends
 	runs    waitGroup
-	// latest has each shard's last run that has started. The mutex of the present membership guards it.
-	latest map[int]*shardRun
+	// latest has each shard's last period that has started. The mutex of the present membership guards it.
+	latest map[int]*shardPeriod
 }
 
-// ownAsNewMember owns shards until the membership or the context ends. It fails only before it has begun to.
-func (r *shardRunner) ownAsNewMember(ctx context.Context) error {
+// own owns shards until the membership or the context ends. It fails only before it has begun to.
+func (r *shardRunner) own(ctx context.Context, member *Member) error {
 	joining, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
-	member, err := r.group.Join(joining, JoinOptions{Metadata: r.options.Metadata, Declines: true})
-	if err != nil {
-		return err
-	}
 	// The membership ends with its stream even if the call fails.
 	defer func() { _ = member.Leave(r.values) }()
 
@@ -166,73 +163,4 @@ func (r *shardRunner) take(ctx context.Context, member *Member, most int, delay 
 
 	_, err := r.group.client.groups.TakeShards(ctx, request)
 	return nameFeature("shards", err)
-}
-
-// shardRun is a shard's work and handlers during one unbroken period of validity.
-type shardRun struct {
-	shard         *Shard
-	held, working context.Context // of the handlers, and of the work
-	abort, stop   context.CancelCauseFunc
-	started       chan struct{} // closed after the wait for the shard's earlier run
-	returned      chan struct{}
-	handlers      waitGroup
-}
-
-func (r *shardRunner) start(shard *Shard) *shardRun {
-	run := &shardRun{shard: shard, started: make(chan struct{}), returned: make(chan struct{})}
-	run.held, run.abort = context.WithCancelCause(r.values)
-	run.working, run.stop = context.WithCancelCause(run.held)
-	earlier := r.latest[shard.index]
-
-	r.runs.Go(func() {
-		defer close(run.returned)
-		if !r.takeTurn(run, earlier) {
-			return
-		}
-		close(run.started)
-
-		for ; run.working.Err() == nil; sleep(run.working, rerunPause) {
-			if shard.IsHeld() {
-				r.call(run.working, "work", shard, func() error { return r.work(run.working, shard) })
-			}
-		}
-		run.handlers.Wait()
-	})
-	return run
-}
-
-// takeTurn waits for the shard's earlier run, if any, and reports whether this one may start.
-func (r *shardRunner) takeTurn(run, earlier *shardRun) bool {
-	shard, isHung := run.shard, false
-	if earlier != nil {
-		select {
-		case <-earlier.returned:
-		case <-run.working.Done():
-		case <-time.After(earlierRunTimeout):
-			isHung = true
-			slog.WarnContext(run.working, "coterie: earlier shard work hangs", "group", r.group.name, "shard", shard.index)
-		}
-	}
-
-	shard.owned.mu.Lock()
-	defer shard.owned.mu.Unlock()
-	switch {
-	case run.working.Err() != nil:
-		return false
-	case isHung && earlier.shard == shard: // only a new token fences it
-		shard.owned.release(shard, now(), nil)
-		return false
-	default:
-		r.latest[shard.index] = run
-		return true
-	}
-}
-
-// call runs a function of the application, and logs its failure unless that is its cancellation.
-func (r *shardRunner) call(ctx context.Context, what string, shard *Shard, function func() error) {
-	err := contain(function)
-	isCancellation := ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, ErrOwnershipEnded))
-	if err != nil && !isCancellation {
-		slog.WarnContext(ctx, "coterie: shard "+what+" failed", "group", r.group.name, "shard", shard.index, "error", err)
-	}
 }

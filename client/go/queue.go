@@ -12,8 +12,8 @@ import (
 	"coterie.dev/client/go/internal/wire"
 )
 
-// requeueReasonBytesMax keeps the request of a requeue small. The sidecar cuts the reason further.
-const requeueReasonBytesMax = 2 << 10
+// errorTextBytesMax keeps the report of a failure small. The sidecar cuts the text further.
+const errorTextBytesMax = 2 << 10
 
 // creditMax is the most tasks that a consumer can hold at once.
 const creditMax = 256
@@ -151,6 +151,10 @@ type QueueInfo struct {
 	Oldest time.Time
 	// Blocked counts the tasks that wait for an earlier task of their sequence. They are not ready.
 	Blocked uint64
+	// HaltOnDeadLetter is the setting [QueueConfig.HaltOnDeadLetter].
+	HaltOnDeadLetter bool
+	// HaltedSequences counts the sequences that wait at a dead letter.
+	HaltedSequences uint64
 }
 
 // Get reads the queue's task and consumer counts.
@@ -163,10 +167,29 @@ func (q *Queue) Get(ctx context.Context) (QueueInfo, error) {
 	return queueInfo(found), nil
 }
 
+// QueueConfig holds the settings of a queue. A nil field keeps its value.
+type QueueConfig struct {
+	// HaltOnDeadLetter makes a sequence wait at its dead letter, until that is redriven in its place or purged. A new
+	// queue has it off.
+	HaltOnDeadLetter *bool
+}
+
+// Configure changes the queue's settings. Every process may call it when it starts.
+func (q *Queue) Configure(ctx context.Context, config QueueConfig) (QueueInfo, error) {
+	found, err := q.group.client.tasks.ConfigureQueue(ctx, &wire.ConfigureQueueRequest{
+		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, HaltOnDeadLetter: config.HaltOnDeadLetter,
+	})
+	if err != nil {
+		return QueueInfo{}, nameFeature("queue settings", err)
+	}
+	return queueInfo(found), nil
+}
+
 func queueInfo(found *wire.Queue) QueueInfo {
 	return QueueInfo{
 		Ready: found.Ready, Delayed: found.Delayed, Held: found.Held, Dead: found.Dead, Consumers: found.Consumers,
 		Oldest: optionalTime(found.OldestMs), Blocked: found.Blocked,
+		HaltOnDeadLetter: found.HaltOnDeadLetter, HaltedSequences: found.HaltedSequences,
 	}
 }
 
@@ -264,21 +287,20 @@ func (q *Queue) Consume(ctx context.Context, credit int) iter.Seq2[*Task, error]
 // ConsumeAs is like [Queue.Consume] for a group member. It also yields the tasks for that member and for everyone. If
 // it has to reconnect after the member has left, it ends with [ErrMemberUnknown].
 func (q *Queue) ConsumeAs(ctx context.Context, member MemberID, credit int) iter.Seq2[*Task, error] {
-	return q.consumeTagged(ctx, member, credit, "")
+	return q.consume(ctx, credit, &wire.ConsumeRequest{Member: uint64(member)})
 }
 
-// consumeTagged consumes with the tag by which a worker sends heartbeats and drains the consumer.
-func (q *Queue) consumeTagged(ctx context.Context, member MemberID, credit int, tag string) iter.Seq2[*Task, error] {
+func (q *Queue) consume(ctx context.Context, credit int, request *wire.ConsumeRequest) iter.Seq2[*Task, error] {
 	if credit < 1 || credit > creditMax {
 		err := invalidArgument("credit: is %d; choose 1 to %d", credit, creditMax)
 		return func(yield func(*Task, error) bool) { yield(nil, err) }
 	}
+
+	request.Group, request.PartitionGroup, request.Queue = q.group.name, q.group.partitionGroup, q.name
+	request.Credit = uint32(credit)
 	return reconnectingStream(ctx,
 		func(ctx context.Context) (grpc.ServerStreamingClient[wire.ConsumeResponse], error) {
-			return q.group.client.tasks.Consume(ctx, &wire.ConsumeRequest{
-				Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, Credit: uint32(credit),
-				Member: uint64(member), Tag: tag,
-			})
+			return q.group.client.tasks.Consume(ctx, request)
 		},
 		func(stream context.Context, response *wire.ConsumeResponse) (*Task, error) {
 			if task := response.GetTask(); task != nil {
@@ -408,7 +430,7 @@ func (t *Task) requeue(ctx context.Context, request *wire.RequeueRequest) error 
 	group := t.queue.group
 	request.Group, request.PartitionGroup, request.Queue = group.name, group.partitionGroup, t.queue.name
 	request.Task, request.Attempt = t.task.Task, t.task.Attempt
-	request.Reason = cutText(request.Reason, requeueReasonBytesMax)
+	request.Reason = cutText(request.Reason, errorTextBytesMax)
 	_, err := group.client.tasks.Requeue(ctx, request)
 	return err
 }

@@ -1,18 +1,33 @@
 package coterie
 
 // This file does for an older sidecar or cluster what a current one does itself: it keeps tasks held, counts their
-// attempts, and waits for numbers and members.
+// attempts, paces and retries the work on shards, and waits for numbers and members.
 
 import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"coterie.dev/client/go/internal/wire"
 )
 
 // attemptsJump is the step by which a restore or a recovery raises the attempt numbers of all tasks.
 const attemptsJump = 1 << 20
+
+const (
+	// olderSidecarStarts is how many runs start after each SelfShards call. 4,096 shards then take about 6 s.
+	olderSidecarStarts = 32
+	// olderSidecarRetryPause is the pause before a shard's failed work runs again.
+	olderSidecarRetryPause = time.Second
+)
+
+func allowedStarts(report *wire.OwnedShards) uint32 {
+	if report.Starts == nil {
+		return olderSidecarStarts
+	}
+	return *report.Starts
+}
 
 // isUnknownOperation reports whether the sidecar is older than an operation, and so finds no request in it.
 func isUnknownOperation(failure *wire.Failure) bool {

@@ -73,6 +73,12 @@ func (r route) resultField() protowire.Number {
 		return 31
 	case 76: // SubmitInSequence has the result of Submit
 		return 20
+	case 78: // GetFenced has the result of Maps.Get
+		return 9
+	case 79: // ConfigureQueue has the result of Tasks.Get
+		return 27
+	case 80: // SetExclusiveSchedule has the result of SetSchedule
+		return 60
 	default:
 		return r.field
 	}
@@ -83,6 +89,7 @@ var routes = map[string]route{
 	wire.Groups_Create_FullMethodName:         {34, writes},
 	wire.Groups_Delete_FullMethodName:         {37, writes},
 	wire.Groups_Evict_FullMethodName:          {46, writes},
+	wire.Groups_FailShard_FullMethodName:      {77, renewals},
 	wire.Groups_Get_FullMethodName:            {17, reads},
 	wire.Groups_GetShards_FullMethodName:      {73, reads},
 	wire.Groups_Leave_FullMethodName:          {41, releases},
@@ -108,6 +115,7 @@ var routes = map[string]route{
 	wire.Maps_Create_FullMethodName:        {0, writes},
 	wire.Maps_Delete_FullMethodName:        {10, writes},
 	wire.Maps_Get_FullMethodName:           {9, reads},
+	wire.Maps_GetFenced_FullMethodName:     {78, reads},
 	wire.Maps_List_FullMethodName:          {11, reads},
 	wire.Maps_ListMaps_FullMethodName:      {54, reads},
 	wire.Maps_Put_FullMethodName:           {8, writes},
@@ -120,25 +128,27 @@ var routes = map[string]route{
 	wire.Messages_Send_FullMethodName:        {31, messages},
 	wire.Messages_SendToOwner_FullMethodName: {75, messages},
 
-	wire.Tasks_Ack_FullMethodName:              {23, settlements},
-	wire.Tasks_CancelTask_FullMethodName:       {52, writes},
-	wire.Tasks_DeleteSchedule_FullMethodName:   {61, writes},
-	wire.Tasks_Drain_FullMethodName:            {63, signals},
-	wire.Tasks_Extend_FullMethodName:           {26, settlements},
-	wire.Tasks_Fail_FullMethodName:             {24, settlements},
-	wire.Tasks_Get_FullMethodName:              {27, reads},
-	wire.Tasks_Heartbeat_FullMethodName:        {65, signals},
-	wire.Tasks_ListDead_FullMethodName:         {28, reads},
-	wire.Tasks_ListQueues_FullMethodName:       {56, reads},
-	wire.Tasks_ListSchedules_FullMethodName:    {62, reads},
-	wire.Tasks_ListWaiting_FullMethodName:      {51, reads},
-	wire.Tasks_Purge_FullMethodName:            {30, writes},
-	wire.Tasks_PurgeWaiting_FullMethodName:     {53, writes},
-	wire.Tasks_Redrive_FullMethodName:          {29, writes},
-	wire.Tasks_Requeue_FullMethodName:          {25, settlements},
-	wire.Tasks_SetSchedule_FullMethodName:      {60, writes},
-	wire.Tasks_Start_FullMethodName:            {64, settlements},
-	wire.Tasks_Submit_FullMethodName:           {20, writes},
-	wire.Tasks_SubmitInSequence_FullMethodName: {76, writes},
-	wire.Tasks_Wait_FullMethodName:             {21, waits},
+	wire.Tasks_Ack_FullMethodName:                  {23, settlements},
+	wire.Tasks_CancelTask_FullMethodName:           {52, writes},
+	wire.Tasks_ConfigureQueue_FullMethodName:       {79, writes},
+	wire.Tasks_DeleteSchedule_FullMethodName:       {61, writes},
+	wire.Tasks_Drain_FullMethodName:                {63, signals},
+	wire.Tasks_Extend_FullMethodName:               {26, settlements},
+	wire.Tasks_Fail_FullMethodName:                 {24, settlements},
+	wire.Tasks_Get_FullMethodName:                  {27, reads},
+	wire.Tasks_Heartbeat_FullMethodName:            {65, signals},
+	wire.Tasks_ListDead_FullMethodName:             {28, reads},
+	wire.Tasks_ListQueues_FullMethodName:           {56, reads},
+	wire.Tasks_ListSchedules_FullMethodName:        {62, reads},
+	wire.Tasks_ListWaiting_FullMethodName:          {51, reads},
+	wire.Tasks_Purge_FullMethodName:                {30, writes},
+	wire.Tasks_PurgeWaiting_FullMethodName:         {53, writes},
+	wire.Tasks_Redrive_FullMethodName:              {29, writes},
+	wire.Tasks_Requeue_FullMethodName:              {25, settlements},
+	wire.Tasks_SetExclusiveSchedule_FullMethodName: {80, writes},
+	wire.Tasks_SetSchedule_FullMethodName:          {60, writes},
+	wire.Tasks_Start_FullMethodName:                {64, settlements},
+	wire.Tasks_Submit_FullMethodName:               {20, writes},
+	wire.Tasks_SubmitInSequence_FullMethodName:     {76, writes},
+	wire.Tasks_Wait_FullMethodName:                 {21, waits},
 }

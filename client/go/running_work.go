@@ -52,6 +52,20 @@ func (w *runningWork) stop(limit time.Duration) {
 	}
 }
 
+func (w *runningWork) isStopped() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.isClosing
+}
+
+// wake wakes the reader of a channel that has room for one value.
+func wake(due chan<- struct{}) {
+	select {
+	case due <- struct{}{}:
+	default:
+	}
+}
+
 // waitFor waits until the channel is closed or the context ends.
 func waitFor(ctx context.Context, done <-chan struct{}) {
 	select {

@@ -33,6 +33,9 @@ type ScheduleOptions struct {
 	Retention time.Duration
 	// Hold is [SubmitOptions.Hold] for each task.
 	Hold time.Duration
+	// ForbidOverlap skips a due time while an earlier task waits or is held. The tasks are then in the sequence with the
+	// schedule's name.
+	ForbidOverlap bool
 }
 
 // Missed says what a schedule does about the due times of an outage.
@@ -71,7 +74,7 @@ func schedule(found *wire.Schedule) Schedule {
 	options := ScheduleOptions{
 		Cron: found.Cron, TimeZone: found.TimeZone, Interval: milliseconds(found.IntervalMs), Grace: milliseconds(found.GraceMs),
 		MaxAttempts: found.MaxAttempts, Priority: uint8(found.Priority),
-		Retention: milliseconds(found.RetentionMs), Hold: milliseconds(found.HoldMs),
+		Retention: milliseconds(found.RetentionMs), Hold: milliseconds(found.HoldMs), ForbidOverlap: found.ForbidOverlap,
 	}
 	if found.Missed == wire.Missed_MISSED_NONE {
 		options.Missed = MissedNone
@@ -86,7 +89,12 @@ func schedule(found *wire.Schedule) Schedule {
 // same times neither repeats nor skips a due time, so every process may set it when it starts. The options of
 // [Queue.WithOptions] do not apply.
 func (q *Queue) SetSchedule(ctx context.Context, name string, value []byte, options ScheduleOptions) (Schedule, error) {
-	set, err := q.group.client.tasks.SetSchedule(ctx, &wire.SetScheduleRequest{
+	send, feature := q.group.client.tasks.SetSchedule, schedulesFeature
+	if options.ForbidOverlap { // an older sidecar would ignore the field
+		send, feature = q.group.client.tasks.SetExclusiveSchedule, "schedules that forbid overlap"
+	}
+
+	set, err := send(ctx, &wire.SetScheduleRequest{
 		Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, Schedule: name,
 		Cron:        options.Cron,
 		TimeZone:    options.TimeZone,
@@ -98,9 +106,11 @@ func (q *Queue) SetSchedule(ctx context.Context, name string, value []byte, opti
 		Priority:    uint32(options.Priority),
 		RetentionMs: wireMilliseconds(options.Retention),
 		HoldMs:      wireMilliseconds(options.Hold),
+
+		ForbidOverlap: options.ForbidOverlap,
 	})
 	if err != nil {
-		return Schedule{}, nameFeature(schedulesFeature, err)
+		return Schedule{}, nameFeature(feature, err)
 	}
 	return schedule(set), nil
 }
@@ -120,10 +130,7 @@ func (q *Queue) Schedules(ctx context.Context) iter.Seq2[Schedule, error] {
 		page, err := q.group.client.tasks.ListSchedules(ctx, &wire.ListSchedulesRequest{
 			Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
 		})
-		found, next := page.GetSchedules(), ""
-		if page.GetMore() && len(found) > 0 {
-			next = found[len(found)-1].Name
-		}
-		return found, next, nameFeature(schedulesFeature, err)
+		found := page.GetSchedules()
+		return found, lastIfMore(found, page.GetMore()).GetName(), nameFeature(schedulesFeature, err)
 	})
 }

@@ -11,8 +11,9 @@ import (
 // ShardHandler handles a message for a key of the shard, and calls [Message.Reply] or [Message.Ack]. An error or a panic
 // is logged, and leaves the sender without a reply.
 //
-// Each call has its own goroutine. A release waits for it, so the context is cancelled only when the shard is lost or
-// cannot be confirmed. A handler may outlast the shard's work: store its changes before you reply.
+// Each call has its own goroutine, and a release waits for it. Its context ends when it returns, when the shard is lost or
+// cannot be confirmed, and 5 s after the shard's work has failed. A handler may outlast the shard's work: store its
+// changes before you reply.
 type ShardHandler func(ctx context.Context, shard *Shard, message *Message) error
 
 // openReceiver returns once the receiver is registered, so that no message finds an owner that does not receive.
@@ -38,7 +39,7 @@ func (o *ownedShards) openReceiver(ctx context.Context, connection string, handl
 	}
 }
 
-// deliver runs the handler, or returns the message to its sender, who tries the next owner.
+// deliver runs the handler, or returns the message to its sender, who tries again.
 func (o *ownedShards) deliver(message *Message, handler ShardHandler) {
 	if message.Key() == "" {
 		slog.Warn("coterie: message without a key dropped, use SendToOwner", "group", o.member.group.name)
@@ -49,32 +50,31 @@ func (o *ownedShards) deliver(message *Message, handler ShardHandler) {
 		defer end()
 	}
 
-	shard, run := o.admit(message.message)
-	if run == nil { // the message may have overtaken the grant
-		o.refresh()
-		shard, run = o.admit(message.message)
-	}
-	if run != nil {
-		defer run.handlers.Done()
-		if waitFor(run.working, run.started); run.working.Err() == nil && shard.IsHeld() {
-			o.runner.call(run.held, "handler", shard, func() error { return handler(run.held, shard, message) })
-			return
-		}
+	if period := o.admit(message.message); period != nil {
+		defer period.handlers.Done()
+		shard := &Shard{period: period}
+		_ = period.call(period.held, "handler", func(ctx context.Context) error { return handler(ctx, shard, message) })
+		return
 	}
 
 	// If this fails, the sender has given up or will.
 	_, _ = message.client.messages.Reply(context.Background(), &wire.ReplyRequest{Message: message.message.Message, NotOwner: true})
 }
 
-// admit counts a handler for the run that a message is for. The run is nil if there is none.
-func (o *ownedShards) admit(message *wire.DirectMessage) (*Shard, *shardRun) {
+// admit counts a handler for the period that a message is for. It returns nil if the shard takes no messages.
+func (o *ownedShards) admit(message *wire.DirectMessage) *shardPeriod {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	shard := o.shards[int(message.Shard)]
-	if shard == nil || shard.token != Token(message.Token) || !shard.isWorking() {
-		return nil, nil
+	if shard == nil || shard.token != Token(message.Token) {
+		wake(o.member.shardsDue) // the message may have overtaken the grant
+		return nil
 	}
 
-	shard.run.handlers.Add(1)
-	return shard, shard.run
+	period := shard.period
+	if !period.isWorking() || period.run == nil || !period.run.isReady {
+		return nil
+	}
+	period.handlers.Add(1)
+	return period
 }

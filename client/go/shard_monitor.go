@@ -14,46 +14,27 @@ import (
 //	release requested    cancelled  finish     released when both have returned
 //	validity ended       cancelled  cancelled  run again with the same token, if it is confirmed
 //	lost, or new token   cancelled  cancelled  forgotten
+//	work failed          returned   get 5 s    run again or given up, as the sidecar decides
 
-// Shard is one ownership of a shard, which [Group.OwnShards] passes to its work.
-type Shard struct {
+// ownership is one grant of a shard.
+type ownership struct {
 	owned *ownedShards
 	index int
 	token Token
 
 	// The mutex of owned guards these.
-	run         *shardRun // the latest, or nil
+	period      *shardPeriod // the latest, or nil
 	isReleasing bool
 	releaseBy   instant
+	isFailing   bool // from a failure until the sidecar allows another run, which may be never
 	hasEnded    bool
 }
 
-// Index returns the shard's index, from 0.
-func (s *Shard) Index() int { return s.index }
-
-// Token returns the fencing token, which is greater than that of every earlier owner of the shard.
-func (s *Shard) Token() Token { return s.token }
-
-// Contains reports whether a key belongs to this shard.
-func (s *Shard) Contains(key string) bool { return ShardOf(key, s.owned.runner.count) == s.index }
-
-// Fence returns the fence of this ownership for [Map.Fenced]. A map learns of it only from a write, so make a fenced
-// write before you read a checkpoint.
-func (s *Shard) Fence() Fence {
-	group := s.owned.member.group
-	return Fence{Group: group.name, PartitionGroup: group.partitionGroup, Token: uint64(s.token), OfShard: true, Shard: s.index}
-}
-
-// IsHeld reports whether this member may act for the shard at this moment, as [Member.Guard] does for a leader. It stays
-// true while cancelled work writes its last checkpoint before a release.
-func (s *Shard) IsHeld() bool {
-	s.owned.mu.Lock()
-	defer s.owned.mu.Unlock()
+// isValid reports whether the sidecar guarantees the ownership at this moment. The caller holds the mutex.
+func (s *ownership) isValid() bool {
 	isOverdue := s.isReleasing && s.releaseBy.isPast()
-	return !s.hasEnded && !isOverdue && !s.owned.validUntil.isPast() && s.owned.member.lifetime.Err() == nil
+	return !s.hasEnded && !isOverdue && !s.owned.valid.until.isPast() && s.owned.member.lifetime.Err() == nil
 }
-
-func (s *Shard) isWorking() bool { return s.run != nil && s.run.working.Err() == nil }
 
 func ownershipEnded(message string) error {
 	return &Error{Code: ErrOwnershipEnded, Message: message, Retry: RetryNow}
@@ -65,23 +46,23 @@ type ownedShards struct {
 	member     *Member
 	expiry     *time.Timer
 	deliveries runningWork
+	pacer      startPacer
 
 	mu         sync.Mutex
-	shards     map[int]*Shard
-	validUntil instant
+	shards     map[int]*ownership
+	valid      validity
 	isPaused   bool // the end of the validity has cancelled all runs
 	isStopping bool
 	hasEnded   bool
-	refreshed  chan struct{} // closed after the next SelfShards call that starts
+	lost       int // the shards that the current update has taken away
 }
 
 func newOwnedShards(runner *shardRunner, member *Member) *ownedShards {
-	owned := &ownedShards{runner: runner, member: member, shards: map[int]*Shard{}, refreshed: make(chan struct{})}
-	owned.expiry = time.AfterFunc(0, func() {
-		owned.mu.Lock()
-		defer owned.mu.Unlock()
-		owned.followValidity()
-	})
+	owned := &ownedShards{
+		runner: runner, member: member, shards: map[int]*ownership{},
+		pacer: startPacer{permits: make(chan struct{}, shardsMax), demand: make(chan struct{})},
+	}
+	owned.expiry = time.AfterFunc(0, func() { owned.update("", func() {}) })
 	return owned
 }
 
@@ -91,76 +72,56 @@ func (o *ownedShards) monitor() {
 	member, group := o.member, o.member.group
 	request := &wire.SelfShardsRequest{Group: group.name, PartitionGroup: group.partitionGroup, Member: uint64(member.ID())}
 	for member.lifetime.Err() == nil {
-		o.mu.Lock()
-		refreshed := o.refreshed
-		o.refreshed = make(chan struct{})
-		o.mu.Unlock()
-
-		delay := o.query(request)
-		close(refreshed)
+		at := now()
+		delay := o.query(at, request)
 
 		select {
-		case <-member.shardsChanged:
-		case <-time.After(delay):
+		case <-member.shardsDue:
+		case <-o.pacer.demand:
+			sleep(member.lifetime, startRoundPause)
+		case <-time.After(at.after(delay).remaining()):
 		case <-member.Done():
 		}
 	}
 }
 
 // query makes one SelfShards call, advances the request's cursor, and returns the delay until the next call.
-func (o *ownedShards) query(request *wire.SelfShardsRequest) time.Duration {
+func (o *ownedShards) query(at instant, request *wire.SelfShardsRequest) time.Duration {
 	ctx, cancel := context.WithTimeout(o.member.lifetime, confirmTimeout)
 	defer cancel()
-	at := now()
+	started := uint32(o.pacer.unreported.Load())
+	request.Started = &started
 	report, err := o.member.group.client.groups.SelfShards(ctx, request)
 	if err != nil {
 		return queryRetryDelay // the join stream reports the end of the membership
 	}
 
 	request.After = report.Cursor
-	o.apply(at, report)
+	cause := "the sidecar has ended the ownership"
+	if sessionState(report.Session) == SessionSuspended {
+		cause = causeNoQuorum
+	}
+	o.update(cause, func() { o.apply(at, report) })
+	o.pacer.allow(allowedStarts(report), started)
 	return confirmationInterval(milliseconds(report.ValidMs))
 }
 
-// refresh waits for a SelfShards call that starts after this one.
-func (o *ownedShards) refresh() {
+// update cancels all runs if the validity has lapsed, and then makes a change. It logs what either has taken away.
+func (o *ownedShards) update(cause string, change func()) {
 	o.mu.Lock()
-	refreshed := o.refreshed
+	if o.followValidity(); o.lost > 0 {
+		cause = o.valid.lapseCause()
+	}
+	if !o.hasEnded {
+		change()
+	}
+	lost := o.lost
+	o.lost = 0
 	o.mu.Unlock()
 
-	o.member.askForShards()
-	waitFor(o.member.lifetime, refreshed)
-}
-
-func (o *ownedShards) apply(at instant, report *wire.OwnedShards) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.hasEnded {
-		return
+	if group := o.member.group; lost > 0 {
+		group.client.logLoss("shards lost", "group", group.name, "count", lost, "cause", cause)
 	}
-
-	for _, index := range report.Lost {
-		o.forget(int(index))
-	}
-	if report.Whole {
-		o.keepOnly(report.Shards)
-	}
-
-	o.validUntil = at.after(milliseconds(report.ValidMs))
-	for _, listed := range report.Shards {
-		index, token := int(listed.Shard), Token(listed.Token)
-		if known := o.shards[index]; known == nil || known.token != token {
-			o.forget(index)
-			o.shards[index] = &Shard{owned: o, index: index, token: token}
-		}
-		if listed.Releasing {
-			o.release(o.shards[index], at.after(milliseconds(listed.ReleaseMs)), o.runner.latest[index])
-		}
-		o.start(o.shards[index])
-	}
-
-	o.followValidity()
-	o.expiry.Reset(o.validUntil.remaining())
 }
 
 // stopWork cancels all work, and starts no more.
@@ -169,41 +130,67 @@ func (o *ownedShards) stopWork() {
 	defer o.mu.Unlock()
 	o.isStopping = true
 	for _, shard := range o.shards {
-		if shard.run != nil {
-			shard.run.stop(ownershipEnded("this member stops"))
+		if shard.period != nil {
+			shard.period.stop(ownershipEnded("this member stops"))
 		}
 	}
 }
 
 // end ends all ownerships, before or after the membership ends.
 func (o *ownedShards) end() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.hasEnded = true
-	o.expiry.Stop()
-	o.keepOnly(nil)
+	o.update(causeMembershipEnded, func() {
+		o.hasEnded = true
+		o.expiry.Stop()
+		o.keepOnly(nil)
+	})
 }
 
 // The callers of the following methods hold the mutex.
 
+func (o *ownedShards) apply(at instant, report *wire.OwnedShards) {
+	for _, index := range report.Lost {
+		o.forget(int(index))
+	}
+	if report.Whole {
+		o.keepOnly(report.Shards)
+	}
+
+	o.valid = newValidity(at, report.ValidMs)
+	for _, listed := range report.Shards {
+		index, token := int(listed.Shard), Token(listed.Token)
+		if known := o.shards[index]; known == nil || known.token != token {
+			o.forget(index)
+			o.shards[index] = &ownership{owned: o, index: index, token: token}
+		}
+		if listed.Releasing {
+			o.release(o.shards[index], at.after(milliseconds(listed.ReleaseMs)), o.runner.latest[index])
+		}
+		o.start(o.shards[index])
+	}
+
+	o.followValidity()
+	o.expiry.Reset(o.valid.until.remaining())
+}
+
 // followValidity cancels all runs if the validity has ended, and starts them if it is back.
 func (o *ownedShards) followValidity() {
-	if o.isPaused == o.validUntil.isPast() {
+	if o.isPaused == o.valid.until.isPast() {
 		return
 	}
 
 	o.isPaused = !o.isPaused
 	for _, shard := range o.shards {
-		if o.isPaused && shard.run != nil {
-			shard.run.abort(ownershipEnded("the sidecar has not confirmed the shard in time"))
+		if o.isPaused {
+			o.abort(shard, "the sidecar has not confirmed the shard in time")
 		}
 		o.start(shard)
 	}
 }
 
-func (o *ownedShards) start(shard *Shard) {
-	if !o.isPaused && !o.isStopping && !shard.isReleasing && !shard.isWorking() {
-		shard.run = o.runner.start(shard)
+func (o *ownedShards) start(shard *ownership) {
+	isIdle := shard.period == nil || shard.period.working.Err() != nil
+	if isIdle && shard.isValid() && !o.isStopping && !shard.isReleasing && !shard.isFailing {
+		shard.period = o.runner.start(shard)
 	}
 }
 
@@ -221,31 +208,38 @@ func (o *ownedShards) keepOnly(listed []*wire.OwnedShard) {
 }
 
 func (o *ownedShards) forget(index int) {
-	shard := o.shards[index]
-	if shard == nil {
-		return
-	}
-
-	delete(o.shards, index)
-	shard.hasEnded = true
-	if shard.run != nil {
-		shard.run.abort(ownershipEnded("this member has lost the shard"))
+	if shard := o.shards[index]; shard != nil {
+		o.abort(shard, "this member has lost the shard")
+		shard.hasEnded = true
+		delete(o.shards, index)
 	}
 }
 
-// release stops the shard's work and releases it. It waits for the run after, if that belongs to this ownership.
-func (o *ownedShards) release(shard *Shard, by instant, after *shardRun) {
+// abort cancels a shard's work and handlers. That is a loss unless they have returned.
+func (o *ownedShards) abort(shard *ownership, why string) {
+	if period := shard.period; period != nil && period.held.Err() == nil {
+		select {
+		case <-period.returned:
+		default:
+			o.lost++
+		}
+		period.abort(ownershipEnded(why))
+	}
+}
+
+// release stops the shard's work and releases it. It waits for the period after, if that belongs to this ownership.
+func (o *ownedShards) release(shard *ownership, by instant, after *shardPeriod) {
 	if shard.isReleasing {
 		return
 	}
 	shard.isReleasing, shard.releaseBy = true, by
-	member, group, run := o.member, o.member.group, shard.run
-	if run != nil {
-		run.stop(ownershipEnded("this member was asked to release the shard"))
+	member, group, period := o.member, o.member.group, shard.period
+	if period != nil {
+		period.stop(ownershipEnded("this member was asked to release the shard"))
 	}
 
 	member.tasks.Go(func() {
-		if after != nil && after.shard == shard {
+		if after != nil && after.ownership == shard {
 			waitFor(member.lifetime, after.returned)
 		}
 		o.mu.Lock()

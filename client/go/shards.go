@@ -32,6 +32,24 @@ type Shards struct {
 	Owners []ShardOwner
 	// Revision is the revision of the change, or of the partition at the time of the read.
 	Revision Revision
+	// Failures lists, in a read, the shards that their owners have given up lately.
+	Failures []ShardFailure
+}
+
+// ShardFailure is the last time that an owner gave up a shard, because its work kept failing.
+type ShardFailure struct {
+	// Shard is the shard's index.
+	Shard int
+	// Member is that owner.
+	Member MemberID
+	// Sidecar is the name of its sidecar.
+	Sidecar string
+	// Error is the last error of its work.
+	Error string
+	// Count is how often in a row the shard was given up.
+	Count int
+	// Failed is when it was last given up.
+	Failed time.Time
 }
 
 // ShardOwner says who owns a shard.
@@ -116,6 +134,12 @@ func shardsFromWire(found *wire.Shards) Shards {
 	for _, owner := range found.GetOwners() {
 		shards.Owners = append(shards.Owners, ShardOwner{
 			Shard: int(owner.Shard), Member: members[owner.Member], Token: Token(owner.Token), Releasing: owner.Releasing,
+		})
+	}
+	for _, failure := range found.GetFailures() {
+		shards.Failures = append(shards.Failures, ShardFailure{
+			Shard: int(failure.Shard), Member: MemberID(failure.Member), Sidecar: failure.Sidecar, Error: failure.Error,
+			Count: int(failure.Count), Failed: optionalTime(failure.FailedMs),
 		})
 	}
 	return shards

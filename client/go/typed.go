@@ -79,6 +79,11 @@ func (q *TypedQueue[T, R]) InSequence(sequence string) *TypedQueue[T, R] {
 	return &TypedQueue[T, R]{queue: q.queue.InSequence(sequence), codec: q.codec}
 }
 
+// Configure is like [Queue.Configure].
+func (q *TypedQueue[T, R]) Configure(ctx context.Context, config QueueConfig) (QueueInfo, error) {
+	return q.queue.Configure(ctx, config)
+}
+
 // Submit is like [Queue.Submit]. It fails with [ErrInvalidArgument] if the value cannot be encoded.
 func (q *TypedQueue[T, R]) Submit(ctx context.Context, value T) (*TypedSubmitted[R], error) {
 	return q.SubmitOnce(ctx, "", value)

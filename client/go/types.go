@@ -165,16 +165,20 @@ type MemberInfo struct {
 	Joined time.Time
 	// Candidate says whether the member can be elected.
 	Candidate bool
+	// Suspension says, in the result of [Group.Get], why the member is no candidate for the moment. It is empty if the
+	// member is not suspended.
+	Suspension string
 }
 
 func memberInfo(member *wire.Member) MemberInfo {
 	return MemberInfo{
-		ID:        MemberID(member.GetId()),
-		Metadata:  member.GetMetadata(),
-		Zone:      member.GetZone(),
-		Sidecar:   member.GetSidecar(),
-		Joined:    time.UnixMilli(int64(member.GetJoinedMs())),
-		Candidate: member.GetCandidate(),
+		ID:         MemberID(member.GetId()),
+		Metadata:   member.GetMetadata(),
+		Zone:       member.GetZone(),
+		Sidecar:    member.GetSidecar(),
+		Joined:     time.UnixMilli(int64(member.GetJoinedMs())),
+		Candidate:  member.GetCandidate(),
+		Suspension: member.GetSuspension(),
 	}
 }
 

@@ -33,28 +33,19 @@ type WaitingTask struct {
 // WaitingTasks yields the ready and delayed tasks in submission order. The list is read page by page, so it may reflect
 // concurrent changes. It ends after an error.
 func (q *Queue) WaitingTasks(ctx context.Context) iter.Seq2[WaitingTask, error] {
-	return func(yield func(WaitingTask, error) bool) {
-		for after, more := uint64(0), true; more; {
-			page, err := q.group.client.tasks.ListWaiting(ctx, &wire.ListWaitingRequest{
-				Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
-			})
-			if err != nil {
-				yield(WaitingTask{}, err)
-				return
-			}
-			for _, found := range page.Tasks {
-				task := WaitingTask{
-					ID: found.Task, Value: found.Value, Delayed: found.Status == wire.TaskStatus_TASK_STATUS_DELAYED,
-					Priority: uint8(found.Priority), Attempts: int(found.Attempts), Member: MemberID(found.Member),
-					Submitted: time.UnixMilli(int64(found.SubmittedMs)), Sequence: found.Sequence, Blocked: found.Blocked,
-				}
-				if !yield(task, nil) {
-					return
-				}
-				after = found.Task
-			}
-			more = page.More
-		}
+	return paged(waitingTask, func(after uint64) ([]*wire.WaitingTask, uint64, error) {
+		page, err := q.group.client.tasks.ListWaiting(ctx, &wire.ListWaitingRequest{
+			Group: q.group.name, PartitionGroup: q.group.partitionGroup, Queue: q.name, After: after,
+		})
+		return page.GetTasks(), lastIfMore(page.GetTasks(), page.GetMore()).GetTask(), err
+	})
+}
+
+func waitingTask(found *wire.WaitingTask) WaitingTask {
+	return WaitingTask{
+		ID: found.Task, Value: found.Value, Delayed: found.Status == wire.TaskStatus_TASK_STATUS_DELAYED,
+		Priority: uint8(found.Priority), Attempts: int(found.Attempts), Member: MemberID(found.Member),
+		Submitted: time.UnixMilli(int64(found.SubmittedMs)), Sequence: found.Sequence, Blocked: found.Blocked,
 	}
 }
 

@@ -22,8 +22,11 @@ type WorkerOptions struct {
 	// Grace is how long running handlers may continue after the worker was told to stop. Zero means 25 s, and a negative
 	// value means no time.
 	Grace time.Duration
-	// Logger gets a warning for each task that fails. Nil means [slog.Default].
+	// Logger gets a warning for each task that fails or is lost. Nil means [slog.Default].
 	Logger *slog.Logger
+	// ConfirmTimeout is how long this process may be frozen before its tasks go to other workers, 1 s to an hour. Zero
+	// means three session timeouts, and at least 15 s. A started task with a longer hold time keeps that.
+	ConfirmTimeout time.Duration
 }
 
 // Worker runs handlers for the queues of one group. Register them with [Handle], and then call [Worker.Run].
@@ -61,7 +64,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	for at, handler := range w.handlers {
 		consumers.Go(func() {
 			defer stop()
-			failures[at] = handler.consume(working, stopping.Done())
+			failures[at] = handler.serve(working, stopping)
 		})
 	}
 	consumers.Wait()
@@ -89,42 +92,51 @@ func (w *Worker) validate() error {
 	return nil
 }
 
-// consume processes tasks until stopping is closed and the running tasks are settled, or until the context ends.
+// serve keeps a consumer open until stopping ends, except while all handlers hang. The end of ctx cancels the handlers.
+func (h *queueHandler) serve(ctx, stopping context.Context) (err error) {
+	slots := &handlerSlots{taken: make(chan struct{}, h.concurrency)}
+	defer slots.goroutines.Wait()
+	for err == nil && slots.take(stopping, nil) {
+		slots.free()
+		err = h.consume(ctx, stopping, slots)
+	}
+	return err
+}
+
+// consume processes tasks until all handlers hang, until the running tasks are settled after a stop, or until ctx ends.
 //
 // The stream stays open while tasks run, because closing it takes them away. A task that arrives during the stop is
 // left unsettled rather than requeued, because a requeue uses up an attempt.
-func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) error {
-	var goroutines waitGroup
-	defer goroutines.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+func (h *queueHandler) consume(ctx, stopping context.Context, slots *handlerSlots) error {
 	// The stream outlasts the handlers' context, because it must not end before the drain.
 	streaming, closeStream := context.WithCancel(context.WithoutCancel(ctx))
 	defer closeStream()
-	tag := new(uuidClock).next(time.Now()).String()
-	beats := &heartbeat{
-		client: h.queue.group.client, tag: tag, lifetime: streaming, goroutines: &goroutines,
-		running: map[attemptID]*runningTask{},
-	}
-	// The credit alone is no limit: a stream that reconnects has all of it, while the earlier tasks still run.
-	slots := make(chan struct{}, h.concurrency)
-	goroutines.Go(func() {
+	accepting, stopAccepting := context.WithCancel(stopping)
+	defer stopAccepting()
+	finishing, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	slots.whenAllHang(func() {
+		stopAccepting()
+		giveUp()
+	})
+
+	tag := new(uuidClock).next(time.Now()).String() // a drained tag stays drained
+	beats := &heartbeat{tasks: h.queue.group.client.tasks, tag: tag, running: map[attemptID]*runningTask{}}
+	slots.goroutines.Go(func() { beats.run(streaming) })
+	defer context.AfterFunc(accepting, func() {
 		defer closeStream()
-		select {
-		case <-stopping:
-		case <-streaming.Done():
-			return
-		}
-		h.drain(streaming, tag)
-		for range h.concurrency {
-			select {
-			case slots <- struct{}{}:
-			case <-ctx.Done():
-				return
+		// Without the drain, a waiting task may lose an attempt. A stop has time for only one call.
+		_ = repeatUntilDecided(stopping, func(ctx context.Context) error { return h.drain(ctx, tag) })
+		if stopping.Err() != nil {
+			_ = h.drain(streaming, tag)
+			for range h.concurrency {
+				slots.take(finishing, nil)
 			}
 		}
-	})
-	for task, err := range h.queue.consumeTagged(streaming, 0, h.concurrency, tag) {
+	})()
+
+	confirmTimeoutMs := wireMilliseconds(h.confirmTimeout)
+	for task, err := range h.queue.consume(streaming, h.concurrency, &wire.ConsumeRequest{Tag: tag, ConfirmTimeoutMs: &confirmTimeoutMs}) {
 		if streaming.Err() != nil {
 			return nil
 		}
@@ -132,13 +144,18 @@ func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) er
 			return err
 		}
 		// The loop must not wait for a slot, because only reading the stream tells that it has broken.
-		goroutines.Go(func() {
-			if takeSlot(slots, stopping, task.stream.Done()) {
-				defer func() { <-slots }()
-				h.process(ctx, task, beats)
+		slots.goroutines.Go(func() {
+			if !task.isFromOlderSidecar() {
+				beats.held.Add(1)
+				defer beats.held.Add(-1)
+			}
+
+			if slots.take(accepting, task.stream.Done()) {
+				defer slots.free()
+				h.process(ctx, task, beats, slots)
 			} else if task.stream.Err() == nil {
 				// The stream may have reconnected to a sidecar that has restarted, and has forgotten the drain.
-				h.drain(streaming, tag)
+				_ = h.drain(streaming, tag)
 			}
 		})
 	}
@@ -146,26 +163,9 @@ func (h *queueHandler) consume(ctx context.Context, stopping <-chan struct{}) er
 }
 
 // drain tells the sidecar that a consumer stops. If that fails, as with an older sidecar, the stop counts like a crash.
-func (h *queueHandler) drain(ctx context.Context, tag string) {
+func (h *queueHandler) drain(ctx context.Context, tag string) error {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	_, _ = h.queue.group.client.tasks.Drain(ctx, &wire.DrainRequest{Tag: tag})
-}
-
-// takeSlot waits for a free slot. It takes none once stopping is closed, and gives up when lost is.
-func takeSlot(slots chan struct{}, stopping, lost <-chan struct{}) bool {
-	select {
-	case slots <- struct{}{}:
-	case <-lost:
-		return false
-	case <-stopping:
-		return false
-	}
-	select {
-	case <-stopping:
-		<-slots
-		return false
-	default:
-		return true
-	}
+	_, err := h.queue.group.client.tasks.Drain(ctx, &wire.DrainRequest{Tag: tag})
+	return err
 }

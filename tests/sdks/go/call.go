@@ -52,6 +52,11 @@ type request struct {
 	HoldMs           *int64            `json:"hold_ms"`
 	IntervalMs       *int64            `json:"interval_ms"`
 	GraceMs          *int64            `json:"grace_ms"`
+	ConfirmTimeoutMs *int64            `json:"confirm_timeout_ms"`
+	BlocksMs         *int64            `json:"blocks_ms"`
+	WaitForReady     bool              `json:"wait_for_ready"`
+	ForbidOverlap    bool              `json:"forbid_overlap"`
+	HaltOnDeadLetter *bool             `json:"halt_on_dead_letter"`
 
 	Retry *struct {
 		FirstPauseMs *int64 `json:"first_pause_ms"`
@@ -104,6 +109,8 @@ func (c *call) within(limit time.Duration) context.Context {
 
 // callBack reports that the SDK has called the application, and waits until the scenario says how that call ends.
 func (c *call) callBack(ctx context.Context, event object) (request, error) {
+	time.Sleep(duration(c.BlocksMs))
+
 	answers := make(chan request, 1)
 	event["callback"] = keep(answers)
 	c.send("event", event)

@@ -12,7 +12,7 @@ func (c *call) member() *coterie.Member     { return find[*coterie.Member](c.Han
 func (c *call) messages() *coterie.Messages { return c.group().Messages(c.Name) }
 
 func (c *call) joinOptions() coterie.JoinOptions {
-	return coterie.JoinOptions{Metadata: c.Metadata, Zone: c.Zone, Declines: !c.Candidate}
+	return coterie.JoinOptions{Metadata: c.Metadata, Zone: c.Zone, Declines: !c.Candidate, ConfirmTimeout: duration(c.ConfirmTimeoutMs)}
 }
 
 var groupCalls = table{

@@ -31,6 +31,10 @@ var mapCalls = table{
 		found, err := c.entries().Get(c.timed(), c.Key)
 		return unlessMissing(entry(found), err)
 	},
+	"map.get_fenced": func(c *call) (any, error) {
+		found, err := c.entries().GetFenced(c.timed(), c.Key)
+		return unlessMissing(entry(found), err)
+	},
 	"map.expiry": func(c *call) (any, error) {
 		_, expiry, err := c.entries().GetWithExpiry(c.timed(), c.Key)
 		return unlessMissing(object{"at_ms": unixMs(expiry.At), "ephemeral": expiry.Ephemeral}, err)

@@ -43,6 +43,14 @@ var queueCalls = table{
 			"consumers": info.Consumers, "oldest_ms": unixMs(info.Oldest), "blocked": info.Blocked,
 		}, err
 	},
+	"queue.configure": func(c *call) (any, error) {
+		_, err := c.typed().Configure(c.timed(), coterie.QueueConfig{HaltOnDeadLetter: c.HaltOnDeadLetter})
+		return nil, err
+	},
+	"queue.halted_sequences": func(c *call) (any, error) {
+		info, err := c.queue().Get(c.timed())
+		return info.HaltedSequences, err
+	},
 	"queue.consume": func(c *call) (any, error) {
 		tasks := c.queue().Consume(c.ctx, c.Count)
 		if c.Member != 0 {
@@ -77,7 +85,7 @@ var queueCalls = table{
 		set, err := c.typed().SetSchedule(c.timed(), c.Schedule, c.Argument, coterie.ScheduleOptions{
 			Cron: c.Cron, TimeZone: c.TimeZone, Interval: duration(c.IntervalMs), Grace: duration(c.GraceMs),
 			Missed: coterie.Missed(slices.Index(missed, c.Missed)), MaxAttempts: c.MaxAttempts, Priority: c.Priority,
-			Retention: duration(c.RetentionMs), Hold: duration(c.HoldMs),
+			Retention: duration(c.RetentionMs), Hold: duration(c.HoldMs), ForbidOverlap: c.ForbidOverlap,
 		})
 		return schedule(set), err
 	},
@@ -109,7 +117,7 @@ var queueCalls = table{
 	},
 
 	"worker.run": func(c *call) (any, error) {
-		worker := c.group().Worker(coterie.WorkerOptions{Grace: duration(c.GraceMs)})
+		worker := c.group().Worker(coterie.WorkerOptions{Grace: duration(c.GraceMs), ConfirmTimeout: duration(c.ConfirmTimeoutMs)})
 		for _, queue := range c.Queues {
 			coterie.Handle(worker, queue, coterie.HandlerOptions{Concurrency: c.Count, Retry: c.policy()}, c.handler(queue))
 		}

@@ -9,7 +9,9 @@ import (
 
 var shardCalls = table{
 	"group.own_shards": func(c *call) (any, error) {
-		options := coterie.ShardOptions{MaxShards: c.MaxShards, Metadata: c.Metadata}
+		options := coterie.ShardOptions{
+			MaxShards: c.MaxShards, Metadata: c.Metadata, WaitForReady: c.WaitForReady, ConfirmTimeout: duration(c.ConfirmTimeoutMs),
+		}
 		if delay := duration(c.RebalanceDelayMs); c.RebalanceDelayMs != nil {
 			options.RebalanceDelay = &delay
 		}
@@ -31,6 +33,10 @@ var shardCalls = table{
 	"shard.is_held":  func(c *call) (any, error) { return find[*coterie.Shard](c.Handle).IsHeld(), nil },
 	"shard.contains": func(c *call) (any, error) { return find[*coterie.Shard](c.Handle).Contains(c.Key), nil },
 	"shard.of":       func(c *call) (any, error) { return coterie.ShardOf(c.Key, c.Count), nil },
+	"shard.ready": func(c *call) (any, error) {
+		find[*coterie.Shard](c.Handle).Ready()
+		return nil, nil
+	},
 
 	"messages.send_to_owner": func(c *call) (any, error) { return reply(c.messages().SendToOwner(c.timed(), c.Key, c.value())) },
 }
