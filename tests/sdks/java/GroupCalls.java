@@ -20,7 +20,8 @@ final class GroupCalls {
     long member = request.number("member");
     String reason = request.text("reason");
     var options = JoinOptions.defaults().withZone(request.text("zone")).withCandidate(request.flag("candidate"))
-        .withMetadata(request.has("metadata") ? request.get("metadata") : Map.of());
+        .withMetadata(request.has("metadata") ? request.get("metadata") : Map.of())
+        .withConfirmTimeout(request.duration("confirm_timeout"));
 
     return switch (request.call()) {
       case "group.create" -> request.then(request.has("max_members")

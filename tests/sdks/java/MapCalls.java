@@ -22,6 +22,7 @@ final class MapCalls {
 
     return switch (request.call()) {
       case "map.get" -> request.then(map.get(key), found -> found.orElse(null));
+      case "map.get_fenced" -> request.then(map.getFenced(key), found -> found.orElse(null));
       case "map.expiry" -> request.then(map.expiry(key), found -> found
           .map(expiry -> Map.of("at_ms", Request.unixMs(expiry.at()), "ephemeral", expiry.ephemeral())).orElse(null));
       case "map.put" -> isConditional

@@ -2,6 +2,7 @@ import dev.coterie.CoterieException;
 import dev.coterie.HandlerOptions;
 import dev.coterie.Job;
 import dev.coterie.PermanentException;
+import dev.coterie.QueueOptions;
 import dev.coterie.Schedule;
 import dev.coterie.ScheduleInfo;
 import dev.coterie.SubmitOptions;
@@ -37,6 +38,9 @@ final class QueueCalls {
       case "queue.get" -> request.then(queue.get(), info -> Map.of("ready", info.ready(), "delayed", info.delayed(),
           "held", info.held(), "dead", info.dead(), "consumers", info.consumers(), "blocked", info.blocked(),
           "oldest_ms", Request.unixMs(info.oldest())));
+      case "queue.configure" ->
+          queue.configure(QueueOptions.defaults().withHaltOnDeadLetter(request.flag("halt_on_dead_letter")));
+      case "queue.halted_sequences" -> queue.haltedSequences();
       case "queue.consume" -> {
         var any = tasks.consumer(name).withCredit(request.integer("count"));
         var consumer = request.has("member") ? any.forMember(request.number("member")) : any;
@@ -88,7 +92,8 @@ final class QueueCalls {
   static Object worker(Request request) {
     var options = HandlerOptions.defaults().withConcurrency(request.integer("count"));
     options = request.has("retry") ? options.withRetry(request.policy()) : options;
-    Worker.Builder builder = request.group().tasks().worker().grace(request.duration("grace"));
+    Worker.Builder builder = request.group().tasks().worker().grace(request.duration("grace"))
+        .confirmTimeout(request.duration("confirm_timeout"));
     for (String queue : request.<List<String>>get("queues")) {
       builder.handle(
           queue, Request.JSON, Request.JSON, options, job -> outcome(request.callBack(delivery(job, "queue", queue))));
@@ -128,7 +133,8 @@ final class QueueCalls {
         ? Schedule.every(request.duration("interval"))
         : Schedule.cron(request.text("cron")).withTimeZone(request.text("time_zone"));
     schedule = request.has("grace_ms") ? schedule.withGrace(request.duration("grace")) : schedule;
-    return schedule.withMissed(request.constant("missed", Schedule.Missed.class));
+    return schedule.withMissed(request.constant("missed", Schedule.Missed.class))
+        .withForbidOverlap(request.flag("forbid_overlap"));
   }
 
   private static Object handle(SubmittedTask<String> task) {

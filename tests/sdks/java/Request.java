@@ -185,6 +185,9 @@ final class Request {
   Request callBack(Map<String, Object> event) throws InterruptedException, ExecutionException {
     var answer = new CompletableFuture<Request>();
     event.put("callback", keep(answer));
+    if (has("blocks_ms")) {
+      Thread.sleep(number("blocks_ms"));
+    }
     emit(event);
     try {
       return answer.get();

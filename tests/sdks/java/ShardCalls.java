@@ -20,6 +20,10 @@ final class ShardCalls {
       case "group.owner" -> request.then(request.group().owner(key), ShardCalls::owner);
       case "group.watch_shards" -> request.follow(request.group().watchShards(shards -> request.emit(owners(shards))));
       case "shard.is_held" -> request.<Shard>object("handle").isHeld();
+      case "shard.ready" -> {
+        request.<Shard>object("handle").ready();
+        yield null;
+      }
       case "shard.contains" -> request.<Shard>object("handle").contains(key);
       case "shard.of" -> Shard.indexOf(key, request.integer("count"));
       default -> throw request.unknown();
@@ -27,7 +31,8 @@ final class ShardCalls {
   }
 
   private static Object own(Request request) {
-    var options = ShardOptions.defaults().withMetadata(request.has("metadata") ? request.get("metadata") : Map.of());
+    var options = ShardOptions.defaults().withMetadata(request.has("metadata") ? request.get("metadata") : Map.of())
+        .withConfirmTimeout(request.duration("confirm_timeout")).withWaitForReady(request.flag("wait_for_ready"));
     if (request.has("max_shards")) {
       options = options.withMaxShards(request.integer("max_shards"));
     }

@@ -39,10 +39,10 @@ public final class Barrier {
 
   private CompletableFuture<LocalMember> joinAndWait(
       Scope scope, JoinOptions options, Function<Membership, CompletableFuture<Void>> wait) {
-    return Membership.join(scope, group, options).thenCompose(member -> wait.apply(member)
+    return Membership.join(scope, group, options.outlastingDrain()).thenCompose(member -> wait.apply(member)
         .whenComplete((ignored, error) -> {
           if (error != null) {
-            member.ended.complete(null);
+            member.abandon();
           }
         }).thenApply(ignored -> new LocalMember(member)));
   }

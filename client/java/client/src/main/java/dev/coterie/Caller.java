@@ -14,6 +14,8 @@ import java.util.function.Function;
 final class Caller {
   final IoLoop loop;
   final Transport transport;
+  final Supervisor supervisor;
+  final LossLog losses;
   final long timeoutMs;
   private final Tracer tracer;
 
@@ -22,6 +24,8 @@ final class Caller {
     this.transport = transport;
     this.timeoutMs = timeoutMs;
     this.tracer = tracer;
+    supervisor = new Supervisor(loop);
+    losses = new LossLog(loop);
   }
 
   <R> CompletableFuture<R> call(Scope scope, Route<R> route, MessageLite.Builder request) {

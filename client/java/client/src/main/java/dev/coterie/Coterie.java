@@ -86,7 +86,7 @@ public final class Coterie implements AutoCloseable {
    */
   @Override
   public void close() {
-    caller.loop.close(caller.timeoutMs, caller.transport::close);
+    caller.supervisor.close(caller.timeoutMs, caller.transport::close);
   }
 
   /** The options of a client. */

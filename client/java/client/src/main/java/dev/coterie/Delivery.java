@@ -60,9 +60,22 @@ record Delivery(Topic<?, ?> queue, Wire.Task wire) {
     return caller().call(scope, Route.EXTEND, request).thenApply(extended -> sent.plus(extended.getValidMs()));
   }
 
+  /** Cancels the handler, and logs the loss if that is news. Returns whether it is. */
+  boolean lose(Supervisor.Run<?> handler, String cause) {
+    boolean isNews = handler != null && handler.cancel(Errors.permanent("task_unknown", cause));
+    if (isNews) {
+      caller().losses.warn("task lost" + logFields(), cause);
+    }
+    return isNews;
+  }
+
   void warn(String event, Throwable error) {
-    caller().loop.warn(event + " group=" + queue.groupName() + " queue=" + queue.name() + " task=" + wire.getTask()
-        + " attempt=" + wire.getAttempt(), error);
+    caller().loop.warn(event + logFields(), error);
+  }
+
+  private String logFields() {
+    return " group=" + queue.groupName() + " queue=" + queue.name() + " task=" + wire.getTask()
+        + " attempt=" + wire.getAttempt();
   }
 
   private CompletableFuture<Void> send(Scope scope, Route<?> route, MessageLite.Builder request) {

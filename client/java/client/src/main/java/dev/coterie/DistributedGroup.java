@@ -2,6 +2,7 @@ package dev.coterie;
 
 import dev.coterie.internal.Wire;
 import java.util.Collection;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
@@ -132,8 +133,9 @@ public final class DistributedGroup {
    * Joins, and runs the work on a thread of its own for each of the group's shards that this process owns.
    *
    * <p>The thread is interrupted when its shard must move or is lost. A shard is released only after its work and
-   * handlers have returned. Work that ends early runs again after a second. The worker waits for a missing sidecar or
-   * quorum, and joins again after a loss.
+   * handlers have returned. Work that ends early runs again after a second, and a shard whose work keeps throwing goes
+   * to another member. Each run has a {@link Cancellation}. The worker waits for a missing sidecar or quorum, and joins
+   * again after a loss.
    *
    * <p>A run waits up to 5 s for the shard's earlier one to return. It then starts beside it, as in another process,
    * and always with a higher token: a shard whose token is unchanged is released first.
@@ -153,6 +155,12 @@ public final class DistributedGroup {
   public CompletableFuture<Shards> shards() {
     var request = Wire.GetShardsRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup);
     return caller.request(Route.GET_SHARDS, request, Shards::of);
+  }
+
+  /** Lists the shards that their owners have given up lately, by index. */
+  public CompletableFuture<List<ShardFailure>> shardFailures() {
+    var request = Wire.GetShardsRequest.newBuilder().setGroup(name).setPartitionGroup(partitionGroup);
+    return caller.list(Route.GET_SHARDS, request, page -> null, Wire.Shards::getFailuresList, ShardFailure::of);
   }
 
   /** Reads a key's shard and its owner. It fails with {@code member_unreachable} until a member takes shards. */

@@ -86,8 +86,19 @@ public final class DistributedMap<V> {
   /** Reads an entry with the given consistency. */
   public CompletableFuture<Optional<MapEntry<V>>> get(String key, Consistency consistency) {
     var request = getRequest(key).setConsistency(Arguments.required("consistency", consistency).wire);
-    return caller.request(
-        Route.GET, request, found -> found.hasEntry() ? Optional.of(decode(found.getEntry())) : Optional.empty());
+    return caller.request(Route.GET, request, this::decodeIfFound);
+  }
+
+  /**
+   * Records this handle's fence and then reads an entry, so that no write of a predecessor follows the read. It fails
+   * with {@code invalid_argument} unless the handle has the fence of a leader, a lock or a shard.
+   */
+  public CompletableFuture<Optional<MapEntry<V>>> getFenced(String key) {
+    var request = Wire.GetFencedRequest.newBuilder().setMap(name).setPartitionGroup(partitionGroup)
+        .setKey(Arguments.text("key", key));
+    return fence == null
+        ? CompletableFuture.failedFuture(Errors.permanent("invalid_argument", "fence: is missing; call fenced first"))
+        : caller.request(Route.GET_FENCED, request.setFence(fence.wire), this::decodeIfFound);
   }
 
   /** Reads when an entry ends. The result is empty if the key does not exist. */
@@ -242,6 +253,10 @@ public final class DistributedMap<V> {
         .setKey(Arguments.text("key", key)).setTtlMs(Arguments.millis("ttl", ttl)).setIfRevision(revision);
     addFence(request::setFence);
     return caller.request(Route.TOUCH, request, touched -> Duration.ofMillis(touched.getTtlMs()));
+  }
+
+  private Optional<MapEntry<V>> decodeIfFound(Wire.GetEntryResponse found) {
+    return found.hasEntry() ? Optional.of(decode(found.getEntry())) : Optional.empty();
   }
 
   void addFence(Consumer<Wire.Fence> setter) {

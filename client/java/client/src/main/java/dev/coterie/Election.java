@@ -3,10 +3,12 @@ package dev.coterie;
 import dev.coterie.internal.Wire;
 import java.time.Instant;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import java.util.stream.Collectors;
 
 /** The leader election of a group. Its listeners and views only inform: to act as leader, use {@link #lead}. */
 public final class Election {
@@ -40,6 +42,7 @@ public final class Election {
    * <p>The thread is interrupted when leadership is lost, the leader is asked to step down, or the future is cancelled.
    * Leadership is released only after the work has returned. The result of interrupted work is discarded, and it
    * restarts at the next election. The call waits for a missing sidecar or quorum, and joins again after a loss.
+   * While interrupted work takes more than a second to return, the member is no candidate. See {@link Cancellation}.
    *
    * @return the work's result or exception
    */
@@ -62,6 +65,18 @@ public final class Election {
   /** Returns whether {@link #guard()} has a term. */
   public boolean isLeader() {
     return guard().isPresent();
+  }
+
+  /** Returns why a member of this client is suspended. See {@link LocalMember#suspension}. */
+  public Optional<String> suspension() {
+    return group.memberships.stream().flatMap(member -> Values.name(member.suspension).stream()).findAny();
+  }
+
+  /** Reads the IDs of the group's suspended members, each with the reason. */
+  public CompletableFuture<Map<Long, String>> suspensions() {
+    return group.caller.request(Route.GET_GROUP, group.getRequest(), found -> found.getMembersList().stream()
+        .filter(member -> !member.getSuspension().isEmpty())
+        .collect(Collectors.toUnmodifiableMap(Wire.Member::getId, Wire.Member::getSuspension)));
   }
 
   /** Returns the fence of a term for {@link DistributedMap#fenced}. */

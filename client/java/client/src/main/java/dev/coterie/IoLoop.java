@@ -9,9 +9,7 @@ import io.netty.util.concurrent.DefaultThreadFactory;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.SynchronousQueue;
@@ -25,7 +23,7 @@ import java.util.function.Supplier;
  * The threads of a client. One I/O thread owns the connection, the timers and all internal futures, so they need no
  * locks. The application's code runs in a pool that grows as needed, so it cannot delay a renewal.
  *
- * <p>Only {@link #execute}, {@link #spawn} and {@link #close} may be called from other threads.
+ * <p>Only {@link #execute} and {@link #spawn} may be called from other threads.
  */
 final class IoLoop {
   private static final long BACKOFF_MIN_MS = 10;
@@ -38,8 +36,6 @@ final class IoLoop {
       new SynchronousQueue<>(), new DefaultThreadFactory("coterie-callback", true));
   private final Completions completions = new Completions(thread, pool);
   private final Set<CompletableFuture<Void>> delays = new HashSet<>();
-  private final Set<InterruptibleWork<?>> running = new HashSet<>();
-  private boolean isClosing;
   private boolean isClosed;
 
   /** Runs an action on the I/O thread, and returns false if that has ended. */
@@ -120,61 +116,21 @@ final class IoLoop {
     return result;
   }
 
-  /** Starts a leader's work or a handler. The I/O thread lasts until it has returned. */
-  <T> InterruptibleWork<T> start(Callable<T> body) {
-    return start(body, pool);
+  boolean isClosed() {
+    return isClosed;
   }
 
-  /** Starts work on a thread that the executor provides. */
-  <T> InterruptibleWork<T> start(Callable<T> body, Executor threads) {
-    var work = new InterruptibleWork<>(body);
-    if (isClosing) {
-      work.interrupt(Errors.closed());
-      work.finish();
-      return work;
-    }
-
-    running.add(work);
-    threads.execute(() -> {
-      work.run();
-      execute(() -> {
-        running.remove(work);
-        work.finish();
-        endIfIdle();
-      });
-    });
-    return work;
+  /** Fails all calls and timers. The I/O thread lasts until {@link #end}. */
+  void close(Runnable disconnect) {
+    isClosed = true;
+    disconnect.run();
+    List.copyOf(delays).forEach(delay -> delay.completeExceptionally(Errors.closed()));
+    completions.flush();
   }
 
-  /** Interrupts the running work, and gives it time to return before a successor can start. Then it disconnects. */
-  void close(long patienceMs, Runnable disconnect) {
-    Thread caller = Thread.currentThread();
-    var disconnected = new CompletableFuture<Void>();
-    boolean isAccepted = execute(() -> {
-      isClosing = true;
-      var others = running.stream().filter(work -> !work.runsOn(caller)).toList();
-      others.forEach(work -> work.interrupt(Errors.closed()));
-
-      var stopped = CompletableFuture.allOf(others.stream().map(work -> work.result).toArray(CompletableFuture[]::new));
-      CompletableFuture.anyOf(stopped, delay(new Scope(), patienceMs)).whenComplete((ignored, error) -> {
-        isClosed = true;
-        disconnect.run();
-        List.copyOf(delays).forEach(delay -> delay.completeExceptionally(Errors.closed()));
-        completions.flush();
-        endIfIdle();
-        disconnected.complete(null);
-      });
-    });
-    if (isAccepted) {
-      disconnected.join();
-    }
-  }
-
-  private void endIfIdle() {
-    if (isClosed && running.isEmpty()) {
-      // The pool is not shut down, because it still has to report the end to listeners.
-      pool.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
-      group.shutdownGracefully(0, 1, TimeUnit.SECONDS);
-    }
+  void end() {
+    // The pool is not shut down, because it still has to report the end to listeners.
+    pool.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
+    group.shutdownGracefully(0, 1, TimeUnit.SECONDS);
   }
 }

@@ -1,6 +1,7 @@
 package dev.coterie;
 
 import dev.coterie.internal.Wire;
+import java.time.Duration;
 import java.util.Map;
 
 /** The options of a join. They are immutable. */
@@ -13,7 +14,7 @@ public final class JoinOptions {
 
   /** Returns a candidate without metadata, in the sidecar's zone. */
   public static JoinOptions defaults() {
-    return new JoinOptions(Wire.JoinRequest.newBuilder());
+    return new JoinOptions(Wire.JoinRequest.newBuilder().setConfirmTimeoutMs(0));
   }
 
   /** Sets the application's own data, up to 16 KiB. */
@@ -29,6 +30,18 @@ public final class JoinOptions {
   /** Sets whether the member may be elected. */
   public JoinOptions withCandidate(boolean candidate) {
     return new JoinOptions(wire.toBuilder().setCandidate(candidate));
+  }
+
+  /**
+   * Sets how long this process may be frozen, as in a debugger, before another member leads: 1 s to 1 h. The default,
+   * zero, is the session timeout.
+   */
+  public JoinOptions withConfirmTimeout(Duration timeout) {
+    return new JoinOptions(wire.toBuilder().setConfirmTimeoutMs(Arguments.millis("timeout", timeout)));
+  }
+
+  JoinOptions outlastingDrain() {
+    return new JoinOptions(wire.toBuilder().setOutlastsDrain(true));
   }
 
   static Map<String, String> checked(Map<String, String> metadata) {

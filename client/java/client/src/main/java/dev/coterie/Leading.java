@@ -10,55 +10,67 @@ import java.util.concurrent.CompletableFuture;
  *   ▲          │      ▲                   │
  *   └── ended ─┘      └── interrupted ────┘
  * </pre>
+ *
+ * <p>Overdue work suspends the member until it returns, and also each later member of this call.
  */
 final class Leading<T> {
   private final Scope scope;
   private final DistributedGroup group;
   private final IoLoop loop;
   private final LeaderWork<T> work;
-  /** These two are compared by identity, because the work may throw the same codes. */
+  private final JoinLoop joins;
+  /** It is compared by identity, because the work may throw the same code. */
   private final CoterieException termEnded = Errors.temporary("leadership_ended", "the term has ended");
-  private final CoterieException memberEnded = Errors.permanent("member_unknown", "the membership ended: join again");
+  private CompletableFuture<Void> workReturned = Futures.done();
+  private long workTerm;
 
   Leading(Scope scope, DistributedGroup group, LeaderWork<T> work) {
     this.scope = scope;
     this.group = group;
     this.work = work;
     loop = group.caller.loop;
+    joins = new JoinLoop(scope, group);
   }
 
   CompletableFuture<T> asNewMembers(JoinOptions options) {
-    return loop.repeat(scope, error -> error == memberEnded, () -> join(options).thenCompose(member -> {
-      member.isManaged = true;
-      return Futures.andFinally(as(member), () -> member.leave(new Scope()));
-    }));
+    return Futures.andFinally(joins.run(options, this::workInEachTerm), () -> workReturned);
   }
 
   CompletableFuture<T> as(Membership member) {
+    return Futures.andFinally(workInEachTerm(member), () -> workReturned);
+  }
+
+  private CompletableFuture<T> workInEachTerm(Membership member) {
+    if (!workReturned.isDone()) {
+      member.reportUnfinished(workTerm, workReturned);
+    }
     return loop.repeat(scope, error -> error == termEnded, () -> member.changes
         .until(scope, () -> member.ended.isDone() || usableTerm(member) != 0)
         .thenCompose(ignored -> workForOneTerm(member)));
   }
 
-  private CompletableFuture<Membership> join(JoinOptions options) {
-    return Membership.join(scope, group, options).exceptionallyCompose(error -> Membership
-        .pauseAfterFailedJoin(scope, group, error).thenCompose(after -> CompletableFuture.failedFuture(memberEnded)));
-  }
-
   private CompletableFuture<T> workForOneTerm(Membership member) {
     long term = usableTerm(member);
     if (term == 0) {
-      return CompletableFuture.failedFuture(member.ended.isDone() ? memberEnded : termEnded);
+      return CompletableFuture.failedFuture(member.ended.isDone() ? joins.memberEnded : termEnded);
     }
 
-    InterruptibleWork<T> running = loop.start(() -> workWithin(member, term));
-    member.changes.until(scope, () -> usableTerm(member) != term)
-        .whenComplete((ignored, cancelled) -> running.interrupt(cancelled == null ? termEnded : cancelled));
+    Supervisor.Run<T> run = group.caller.supervisor.start(() -> workWithin(member, term));
+    workTerm = term;
+    workReturned = Futures.ended(run.result);
+    member.changes.until(scope, () -> usableTerm(member) != term).whenComplete((ignored, cancelled) -> {
+      member.cancelledTerm = term;
+      run.cancel(cancelled == null ? termEnded : cancelled);
+    });
 
-    CompletableFuture<T> outcome = Futures.ended(running.result).thenCompose(
-        ignored -> running.interruption() == null
-            ? running.result
-            : CompletableFuture.failedFuture(running.interruption()));
+    CompletableFuture<Void> outlastedMember = run.overdue.thenCompose(ignored -> {
+      loop.warn("cancelled work has not returned group=" + group.name() + " term=" + term, null);
+      member.reportUnfinished(term, workReturned);
+      return Futures.ended(member.ended);
+    });
+    CompletableFuture<T> outcome = CompletableFuture.anyOf(workReturned, outlastedMember).thenCompose(
+        ignored -> run.interruption() == null ? run.result : CompletableFuture.failedFuture(run.interruption()));
+
     // No other member can lead before the release. After a cancellation it gets one more call.
     return Futures.andFinally(outcome, () -> loop.repeat(
         scope, Errors::isTemporary, () -> member.ended.isDone() ? Futures.done() : member.release(new Scope(), term)));
@@ -81,6 +93,6 @@ final class Leading<T> {
 
   private static long usableTerm(Membership member) {
     Leadership state = member.leadership();
-    return state.leads() && !state.releasing() ? state.term() : 0;
+    return state.leads() && !state.releasing() && state.term() > member.cancelledTerm ? state.term() : 0;
   }
 }

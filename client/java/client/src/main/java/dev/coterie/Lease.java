@@ -23,6 +23,7 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
   private volatile Deadline validity;
   private volatile CoterieException loss;
   private OperationStream stream;
+  private boolean isGranted;
 
   Lease(DistributedLock lock, Wire.AcquireResponse grant) {
     this.lock = lock;
@@ -70,13 +71,14 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
     stream.leases.add(this);
     validity = sent.plus(grant.getTtlMs());
 
-    var confirmed = validity.remainingMs() < TTL_MS / 2 ? renew(TTL_MS) : Futures.done();
+    CompletableFuture<?> confirmed = validity.remainingMs() < TTL_MS / 2 ? renew(TTL_MS) : Futures.done();
     return confirmed.handle((ignored, error) -> {
       if (error != null) {
         lose("the grant was not confirmed: " + Errors.unwrap(error).getMessage());
         throw loss;
       }
-      keepRenewed();
+      isGranted = true;
+      keepRenewed(LossLog.NO_RESPONSE);
       return null;
     });
   }
@@ -84,6 +86,9 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
   final void lose(String reason) {
     if (!renewals.isCancelled()) {
       loss = Errors.permanent("token_unknown", reason);
+      if (isGranted) {
+        caller.losses.warn("lock lost lock=" + lock.name() + " token=" + grant.getToken(), reason);
+      }
       caller.loop.dispatch(() -> lost.complete(loss));
       giveBack();
     }
@@ -104,28 +109,31 @@ public sealed class Lease implements AutoCloseable permits LockGuard {
     return caller.call(scope, Route.RELEASE_LOCK, request).thenApply(released -> null);
   }
 
-  private CompletableFuture<Void> renew(long timeoutMs) {
+  /** Completes with the milliseconds that the sidecar has promised. */
+  private CompletableFuture<Long> renew(long timeoutMs) {
     var request = Wire.RenewLockRequest.newBuilder().setLock(lock.name()).setPartitionGroup(lock.partitionGroup)
         .setToken(grant.getToken()).setShare(grant.getShare());
     Deadline sent = Deadline.now();
-    return caller.call(renewals, Route.RENEW_LOCK, request, timeoutMs)
-        .thenAccept(renewed -> validity = sent.plus(renewed.getTtlMs()));
+    return caller.call(renewals, Route.RENEW_LOCK, request, timeoutMs).thenApply(renewed -> {
+      validity = sent.plus(renewed.getTtlMs());
+      return renewed.getTtlMs();
+    });
   }
 
-  private void keepRenewed() {
+  private void keepRenewed(String causeOfLapse) {
     long leftMs = validity.remainingMs();
     caller.loop.delay(renewals, Math.min(Math.max(leftMs / 3, RENEWAL_INTERVAL_MIN_MS), leftMs)).thenRun(() -> {
       long timeoutMs = Math.min(RENEWAL_TIMEOUT_MS, validity.remainingMs());
       if (timeoutMs == 0) {
-        lose("the lock was not renewed in time: another process may hold it");
+        lose("the lock was not renewed in time: another process may hold it (" + causeOfLapse + ")");
         return;
       }
 
-      renew(timeoutMs).whenComplete((ignored, error) -> {
+      renew(timeoutMs).whenComplete((validMs, error) -> {
         if (Errors.unwrap(error) instanceof CoterieException known && known.is("token_unknown")) {
           lose(known.detail());
         } else {
-          keepRenewed();
+          keepRenewed(error == null ? LossLog.causeOfLapse(validMs) : Errors.unwrap(error).getMessage());
         }
       });
     });

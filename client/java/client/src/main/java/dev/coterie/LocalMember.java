@@ -38,6 +38,11 @@ public final class LocalMember extends GroupMember implements AutoCloseable {
     return guard().stream().mapToObj(group.election()::fence).findAny();
   }
 
+  /** Returns why this member is no candidate for the moment: it was silent, or its cancelled work still runs. */
+  public Optional<String> suspension() {
+    return Values.name(membership.suspension);
+  }
+
   /** Calls the listener with the member's state, and again at each change, until the membership has ended. */
   public Subscription onLeadership(Consumer<Leadership> listener) {
     Arguments.required("listener", listener);
@@ -95,6 +100,6 @@ public final class LocalMember extends GroupMember implements AutoCloseable {
   }
 
   void abandon() {
-    membership.ended.complete(null);
+    membership.abandon();
   }
 }

@@ -13,11 +13,13 @@ import java.util.function.Supplier;
  * The stream that holds a member, and the member's leadership.
  *
  * <p>Leadership is valid from before the Self call that confirmed it. A pushed state may have waited in a buffer while
- * the process was paused. So a push can end leadership, but otherwise only triggers a Self call.
+ * the process was paused. So a push can end leadership, but otherwise only triggers a Self call. Each call also shows
+ * the sidecar that this process lives.
  */
 final class Membership extends GrpcCall {
-  private static final long FAILED_JOIN_PAUSE_MS = 1_000;
   private static final long FOLLOWER_INTERVAL_MS = 2_000;
+  /** A suspended member must confirm at least once a second. */
+  private static final long SUSPENDED_INTERVAL_MS = 500;
   /** A leader or shard owner asks three times in each validity period, within these bounds. */
   private static final long INTERVAL_MIN_MS = 250;
   private static final long INTERVAL_MAX_MS = 1_000;
@@ -28,6 +30,10 @@ final class Membership extends GrpcCall {
   final CompletableFuture<Void> reportedEnd = new CompletableFuture<>();
   /** Whether a call of {@code lead} or {@code ownShards} decides when it leaves. */
   volatile boolean isManaged;
+  /** Why the sidecar keeps the member from being elected, or empty. */
+  volatile String suspension = "";
+  /** The last term whose work was cancelled. No work starts in it again. */
+  long cancelledTerm;
   Runnable onShardsPushed = () -> {};
 
   private final Caller caller;
@@ -37,12 +43,13 @@ final class Membership extends GrpcCall {
   private volatile Confirmation confirmation;
   private MemberInfo info;
   private volatile long term;
+  private long unfinishedTerm;
   private boolean isReleasing;
   private SessionState session = SessionState.LIVE;
   private Scope query = new Scope();
   private Scope expiry = new Scope();
 
-  private record Confirmation(long term, Deadline validity) {}
+  private record Confirmation(long term, Deadline validity, String causeOfLapse) {}
 
   private Membership(DistributedGroup group, JoinOptions options) {
     super(Route.JOIN.method(),
@@ -72,16 +79,6 @@ final class Membership extends GrpcCall {
     group.view.awaitListeners(attempts).thenCompose(ignored -> caller.loop.repeat(attempts, retries, attempt))
         .whenComplete((member, error) -> Futures.settle(result, member, error));
     return result;
-  }
-
-  /** Pauses before the next join, or fails if that cannot help. */
-  static CompletableFuture<Void> pauseAfterFailedJoin(Scope scope, DistributedGroup group, Throwable error) {
-    if (!Errors.isTemporary(error) && !Errors.hasCode(error, "partition_group_unknown")) {
-      return CompletableFuture.failedFuture(error);
-    }
-    IoLoop loop = group.caller.loop;
-    loop.warn("join failed, retrying group=" + group.name() + " error=" + Errors.unwrap(error).getMessage(), null);
-    return loop.delay(scope, FAILED_JOIN_PAUSE_MS);
   }
 
   static long confirmationIntervalMs(long validMs) {
@@ -126,6 +123,26 @@ final class Membership extends GrpcCall {
     if (released <= term) {
       renounce(released);
     }
+  }
+
+  /** Has the member suspended until the cancelled work of a term has returned. */
+  void reportUnfinished(long workTerm, CompletableFuture<Void> returned) {
+    unfinishedTerm = workTerm;
+    queryAfter(0);
+    returned.thenRun(() -> {
+      unfinishedTerm = 0;
+      queryAfter(0);
+    });
+  }
+
+  String causeOfEnd() {
+    return LossLog.causeOfEnd("membership", ended.handle((ignored, error) -> error).getNow(null));
+  }
+
+  /** Leaves by closing the stream. */
+  void abandon() {
+    renounce(Long.MAX_VALUE);
+    ended.complete(null);
   }
 
   Leadership leadership() {
@@ -179,24 +196,61 @@ final class Membership extends GrpcCall {
   }
 
   private void onPush(Wire.SelfState state) {
-    if (!state.getLeads() || state.getTerm() != term) {
-      confirmation = null;
-    }
+    learn(state);
+    queryAfter(state.getLeads() || isSuspended() ? 0 : FOLLOWER_INTERVAL_MS);
+    changes.check();
+  }
+
+  private boolean isSuspended() {
+    return !suspension.isEmpty() || unfinishedTerm != 0;
+  }
+
+  /** Takes from a state all but its promise. */
+  private void learn(Wire.SelfState state) {
     term = state.getTerm();
+    suspension = state.getSuspension();
+    if (confirmation != null && confirmation.validity().isPast()) { // The timer may be late.
+      lose(confirmation.causeOfLapse());
+    } else if (confirmation != null && (!state.getLeads() || confirmation.term() != term)) {
+      lose(suspension.isEmpty() ? causeOfLapse(0, state) : suspension);
+    }
     isReleasing = state.getReleasing();
-    queryAfter(state.getLeads() ? 0 : FOLLOWER_INTERVAL_MS);
+  }
+
+  private String causeOfLapse(long validMs, Wire.SelfState state) {
+    return isReleasing ? "the term was not released in time" : LossLog.causeOfLapse(validMs, state.getSession());
+  }
+
+  private void lose(String cause) {
+    Confirmation lost = confirmation;
+    if (lost == null) {
+      return;
+    }
+    confirmation = null;
+    expiry.cancel();
+
+    // A suspension for unfinished work follows an orderly stop, or a loss that is logged already.
+    boolean isGivenUp = lost.term() <= renounced.get() || unfinishedTerm != 0 && !suspension.isEmpty();
+    if (!isGivenUp) {
+      caller.losses.warn("leadership lost group=" + group.name() + " term=" + lost.term(), cause);
+    }
     changes.check();
   }
 
   /** Drops a query in flight, because its response may be older than what the caller knows. */
   private void queryAfter(long delayMs) {
     query.cancel();
+    if (ended.isDone()) {
+      return;
+    }
+
     var scope = new Scope();
     query = scope;
     caller.loop.delay(scope, delayMs).thenRun(() -> {
-      var request = Wire.SelfRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup);
+      var request = Wire.SelfRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
+          .setMember(id()).setConfirms(true).setUnfinishedTerm(unfinishedTerm);
       Deadline sent = Deadline.now();
-      caller.call(scope, Route.SELF_STATE, request.setMember(id()), INTERVAL_MAX_MS).whenComplete((response, error) -> {
+      caller.call(scope, Route.SELF_STATE, request, INTERVAL_MAX_MS).whenComplete((response, error) -> {
         if (scope.isCancelled()) {
           return;
         }
@@ -211,21 +265,18 @@ final class Membership extends GrpcCall {
   }
 
   private void onReport(Wire.SelfState state, Deadline sent) {
+    learn(state);
     Deadline validity = sent.plus(state.getValidMs());
-    term = state.getTerm();
-    isReleasing = state.getReleasing();
-    confirmation = state.getLeads() ? new Confirmation(term, validity) : null;
-
-    expiry.cancel();
-    expiry = new Scope();
-    if (state.getLeads()) {
-      caller.loop.delay(expiry, validity.remainingMs() + 1).thenRun(() -> {
-        confirmation = null;
-        changes.check();
-      });
+    boolean canAct = confirmation != null || unfinishedTerm == 0 && !validity.isPast();
+    if (state.getLeads() && canAct) {
+      confirmation = new Confirmation(term, validity, causeOfLapse(state.getValidMs(), state));
+      expiry.cancel();
+      expiry = new Scope();
+      caller.loop.delay(expiry, validity.remainingMs() + 1).thenRun(() -> lose(confirmation.causeOfLapse()));
     }
 
-    queryAfter(state.getLeads() ? confirmationIntervalMs(state.getValidMs()) : FOLLOWER_INTERVAL_MS);
+    long idleIntervalMs = isSuspended() ? SUSPENDED_INTERVAL_MS : FOLLOWER_INTERVAL_MS;
+    queryAfter(state.getLeads() ? confirmationIntervalMs(state.getValidMs()) : idleIntervalMs);
     if (state.getLeads() && term == renounced.get()) {
       release(new Scope(), term); // The release has failed, and no other member can lead until one arrives.
     }
@@ -242,8 +293,8 @@ final class Membership extends GrpcCall {
 
   private void onEnded(Throwable error) {
     query.cancel();
-    expiry.cancel();
     group.memberships.remove(this);
+    lose(causeOfEnd());
     joined.completeExceptionally(error == null ? Errors.disconnected("the join has ended without a member") : error);
     changes.check();
     caller.loop.dispatch(() -> reportedEnd.complete(null));

@@ -19,6 +19,8 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>The stream stays open while tasks run, because closing it takes them away. A task that arrives during the stop is
  * left unsettled, because a requeue would use an attempt.
+ *
+ * <p>While cancelled handlers take all slots, the stream is closed, so that no task waits behind them.
  */
 final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
   /** The sidecar completes a drain even if its confirmation is late. */
@@ -28,22 +30,26 @@ final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
   private final Caller caller;
   private final HandlerOptions options;
   private final TaskHandler<T, R> handler;
-  private final String tag = UUID.randomUUID().toString();
+  private final long confirmTimeoutMs;
   private final Heartbeats heartbeats;
   /** The credit alone is no limit: a stream that reconnects has all of it, while earlier handlers still run. */
   private final Queue<Wire.Task> waiting = new ArrayDeque<>();
   private final Set<TaskAttempt<T, R>> running = new HashSet<>();
   private final Conditions changes = new Conditions();
   private final Scope lifetime = new Scope();
+  /** A drain lasts for its tag. */
+  private String tag = UUID.randomUUID().toString();
+  private boolean isPausing;
   private boolean isStopping;
 
-  QueueWorker(Topic<T, R> queue, HandlerOptions options, TaskHandler<T, R> handler) {
+  QueueWorker(Topic<T, R> queue, HandlerOptions options, TaskHandler<T, R> handler, long confirmTimeoutMs) {
     super(queue.caller().transport, Route.CONSUME);
     this.queue = queue;
     this.options = options;
     this.handler = handler;
+    this.confirmTimeoutMs = confirmTimeoutMs;
     caller = queue.caller();
-    heartbeats = new Heartbeats(caller, tag);
+    heartbeats = new Heartbeats(caller, () -> tag, running);
   }
 
   CompletableFuture<Void> run() {
@@ -58,14 +64,15 @@ final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
     if (!isStopping) {
       isStopping = true;
       var graceEnd = caller.loop.delay(lifetime, graceMs);
-      drain().thenCompose(ignored -> CompletableFuture.anyOf(graceEnd, changes.until(lifetime, running::isEmpty)))
+      Futures.ended(drain()) // If it fails, the stop counts like a crash.
+          .thenCompose(ignored -> CompletableFuture.anyOf(graceEnd, changes.until(lifetime, running::isEmpty)))
           .thenRun(() -> done.complete(null));
     }
   }
 
   @Override
   MessageLite.Builder request() {
-    return TaskConsumer.consumeRequest(queue, options.concurrency).setTag(tag);
+    return TaskConsumer.consumeRequest(queue, options.concurrency).setTag(tag).setConfirmTimeoutMs(confirmTimeoutMs);
   }
 
   @Override
@@ -83,15 +90,29 @@ final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
     if (!Errors.isTemporary(error) && !Errors.isClosed(error)) {
       caller.loop.warn("worker failed group=" + queue.groupName() + " queue=" + queue.name(), error);
     }
+    running.forEach(attempt -> attempt.lose(LossLog.causeOfEnd("consumer", error)));
     super.onBreak(error);
     abandonTasks();
   }
 
+  @Override
+  CompletableFuture<Void> mayReopen() {
+    return changes.until(lifetime, this::canStart);
+  }
+
+  private boolean canStart() {
+    return !isStopping && !isPausing && running.size() < options.concurrency;
+  }
+
   private void startWaiting() {
-    while (!isStopping && !waiting.isEmpty() && running.size() < options.concurrency) {
+    while (canStart() && !waiting.isEmpty()) {
       var attempt = new TaskAttempt<>(queue, waiting.remove(), options.retry, handler);
       running.add(attempt);
-      attempt.run(heartbeats).whenComplete((ignored, error) -> {
+      if (!ReleasedSidecar.delivered(attempt.task)) {
+        heartbeats.start();
+      }
+
+      attempt.run(this::pauseIfAllHang).whenComplete((ignored, error) -> {
         running.remove(attempt);
         startWaiting();
         changes.check();
@@ -99,14 +120,27 @@ final class QueueWorker<T, R> extends ResumingStream<Wire.ConsumeResponse> {
     }
   }
 
+  /** The drain comes first, so that the tasks that have not started use no attempt. */
+  private void pauseIfAllHang() {
+    if (isBroken() || running.stream().filter(TaskAttempt::hangs).count() < options.concurrency) {
+      return;
+    }
+
+    isPausing = true;
+    Futures.ended(caller.loop.repeat(lifetime, Errors::isTemporary, this::drain)).thenRun(() -> {
+      breakOff();
+      tag = UUID.randomUUID().toString();
+      isPausing = false;
+      changes.check();
+    });
+  }
+
   private void abandonTasks() {
     waiting.clear();
     List.copyOf(running).forEach(TaskAttempt::abandon);
   }
 
-  /** If it fails, the stop counts like a crash. */
-  private CompletableFuture<Void> drain() {
-    var request = Wire.DrainRequest.newBuilder().setTag(tag);
-    return Futures.ended(caller.call(lifetime, Route.DRAIN, request, DRAIN_TIMEOUT_MS));
+  private CompletableFuture<Wire.DrainResponse> drain() {
+    return caller.call(lifetime, Route.DRAIN, Wire.DrainRequest.newBuilder().setTag(tag), DRAIN_TIMEOUT_MS);
   }
 }

@@ -13,6 +13,8 @@ import java.util.function.LongPredicate;
 
 /** Does for an older sidecar what a current one does itself: it keeps tasks held, counts their attempts, and waits. */
 final class ReleasedSidecar {
+  /** How many runs of shards start after each response of a sidecar that does not pace them. */
+  static final int SHARD_STARTS = 8;
   /** The step by which a restore raises the attempt numbers of all tasks. */
   private static final int ATTEMPTS_JUMP = 1 << 20;
 
@@ -26,18 +28,24 @@ final class ReleasedSidecar {
     return page.getGroupsList().stream().filter(group -> group.getName().startsWith(prefix)).toList();
   }
 
+  /** An older sidecar takes no reports of failures, so the shard stays and its work runs again. */
+  static CompletableFuture<Long> shardRetryMs(CompletableFuture<Wire.FailShardResponse> reported) {
+    return Futures.recover(reported.thenApply(Wire.FailShardResponse::getRetryMs),
+        "not_in_this_version", () -> CompletableFuture.completedFuture(ShardRuns.RERUN_PAUSE_MS));
+  }
+
   /** Returns whether the task's sidecar lacks starts, heartbeats and retry policies. */
   static boolean delivered(Delivery task) {
     return task.wire().getMaxAttempts() == 0;
   }
 
   /** Also extends a task without a hold time, to learn of its loss. */
-  static void keepExtended(Scope scope, Delivery task, InterruptibleWork<?> handler, long validMs) {
+  static void keepExtended(Scope scope, Delivery task, Supervisor.Run<?> handler, long validMs) {
     task.caller().loop.delay(scope, Math.max(validMs / 3, Heartbeats.INTERVAL_MS)).thenRun(() -> {
       if (!handler.result.isDone()) {
         task.extend(scope, 0).whenComplete((validity, error) -> {
           if (Delivery.isLost(error)) {
-            handler.interrupt(error);
+            task.lose(handler, Errors.unwrap(error).getMessage());
           } else {
             keepExtended(scope, task, handler, error == null ? validity.remainingMs() : 0);
           }

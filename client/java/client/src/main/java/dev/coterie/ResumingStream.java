@@ -34,6 +34,19 @@ abstract class ResumingStream<M> {
     }
   }
 
+  /** Completes when a broken stream may be opened again. */
+  CompletableFuture<Void> mayReopen() {
+    return Futures.done();
+  }
+
+  final boolean isBroken() {
+    return current.ended.isDone();
+  }
+
+  final void breakOff() {
+    current.ended.complete(null);
+  }
+
   final boolean wasOpen() {
     return wasOpen;
   }
@@ -83,7 +96,7 @@ abstract class ResumingStream<M> {
       return;
     }
     onBreak(error == null ? Errors.disconnected("the sidecar ended the stream") : error);
-    transport.loop.backoff(scope, failures++).whenComplete((ignored, ended) -> {
+    transport.loop.backoff(scope, failures++).thenCompose(ignored -> mayReopen()).whenComplete((ignored, ended) -> {
       if (ended != null) {
         done.completeExceptionally(ended);
       } else if (!done.isDone()) {

@@ -54,6 +54,8 @@ record Route<R>(String method, int field, int resultField, CallPolicy policy, Su
   static final Route<Wire.GroupEvent> WATCH_GROUP =
       new Route<>("Groups/Watch", 0, CallPolicy.WAIT, Wire.GroupEvent::parser);
 
+  static final Route<Wire.FailShardResponse> FAIL_SHARD =
+      new Route<>("Groups/FailShard", 77, CallPolicy.RENEWAL, Wire.FailShardResponse::parser);
   static final Route<Wire.Shards> GET_SHARDS =
       new Route<>("Groups/GetShards", 73, CallPolicy.READ, Wire.Shards::parser);
   static final Route<Wire.ReleaseShardsResponse> RELEASE_SHARDS =
@@ -88,6 +90,8 @@ record Route<R>(String method, int field, int resultField, CallPolicy policy, Su
       new Route<>("Maps/Drop", 19, CallPolicy.WRITE, Wire.DropMapResponse::parser);
   static final Route<Wire.GetEntryResponse> GET =
       new Route<>("Maps/Get", 9, CallPolicy.READ, Wire.GetEntryResponse::parser);
+  static final Route<Wire.GetEntryResponse> GET_FENCED =
+      new Route<>("Maps/GetFenced", 78, GET.field, CallPolicy.WRITE, Wire.GetEntryResponse::parser);
   static final Route<Wire.ListEntriesResponse> LIST =
       new Route<>("Maps/List", 11, CallPolicy.READ, Wire.ListEntriesResponse::parser);
   static final Route<Wire.ListMapsResponse> LIST_MAPS =
@@ -130,6 +134,8 @@ record Route<R>(String method, int field, int resultField, CallPolicy policy, Su
       new Route<>("Tasks/Fail", 24, CallPolicy.SETTLEMENT, Wire.SettleResponse::parser);
   static final Route<Wire.Queue> GET_QUEUE =
       new Route<>("Tasks/Get", 27, CallPolicy.READ, Wire.Queue::parser);
+  static final Route<Wire.Queue> CONFIGURE_QUEUE =
+      new Route<>("Tasks/ConfigureQueue", 79, GET_QUEUE.field, CallPolicy.WRITE, Wire.Queue::parser);
   static final Route<Wire.HeartbeatResponse> HEARTBEAT =
       new Route<>("Tasks/Heartbeat", 65, CallPolicy.SIGNAL, Wire.HeartbeatResponse::parser);
   static final Route<Wire.ListDeadResponse> LIST_DEAD =
@@ -150,6 +156,8 @@ record Route<R>(String method, int field, int resultField, CallPolicy policy, Su
       new Route<>("Tasks/Requeue", 25, CallPolicy.SETTLEMENT, Wire.SettleResponse::parser);
   static final Route<Wire.Schedule> SET_SCHEDULE =
       new Route<>("Tasks/SetSchedule", 60, CallPolicy.WRITE, Wire.Schedule::parser);
+  static final Route<Wire.Schedule> SET_EXCLUSIVE_SCHEDULE =
+      new Route<>("Tasks/SetExclusiveSchedule", 80, SET_SCHEDULE.field, CallPolicy.WRITE, Wire.Schedule::parser);
   static final Route<Wire.StartResponse> START =
       new Route<>("Tasks/Start", 64, CallPolicy.SETTLEMENT, Wire.StartResponse::parser);
   static final Route<Wire.TaskState> SUBMIT =

@@ -36,6 +36,11 @@ public final class Schedule {
     return new Schedule(wire.toBuilder().setMissed(isOne ? Wire.Missed.MISSED_ONE : Wire.Missed.MISSED_NONE));
   }
 
+  /** Sets whether a due time is skipped while an earlier task of the schedule waits or runs. */
+  public Schedule withForbidOverlap(boolean forbids) {
+    return new Schedule(wire.toBuilder().setForbidOverlap(forbids));
+  }
+
   /** Sets how late a task may be submitted before the delay counts as an outage, up to an hour. */
   public Schedule withGrace(Duration grace) {
     return new Schedule(wire.toBuilder().setGraceMs(Arguments.positiveMillis("grace", grace)));

@@ -4,10 +4,12 @@ import java.nio.charset.StandardCharsets;
 import java.util.function.BooleanSupplier;
 import java.util.zip.CRC32;
 
-/** One ownership of a shard, which {@link DistributedGroup#ownShards} passes to its work. Any thread may use it. */
+/**
+ * An owned shard, as one run of its work or its handlers see it. Two values are equal if they have the same shard and
+ * token. Any thread may use it.
+ */
 public final class Shard {
-  /** Null until the member is asked to release the shard. */
-  volatile Deadline releaseBy;
+  volatile boolean isReady;
   volatile boolean hasEnded;
   private final int count;
   private final Fence fence;
@@ -36,10 +38,7 @@ public final class Shard {
     return fence.token();
   }
 
-  /**
-   * Returns the fence for {@link DistributedMap#fenced}. A map learns of it only from a write, so make a fenced write
-   * before you read a checkpoint.
-   */
+  /** Returns the fence for {@link DistributedMap#fenced}. Read a checkpoint with {@link DistributedMap#getFenced}. */
   public Fence fence() {
     return fence;
   }
@@ -49,10 +48,27 @@ public final class Shard {
     return indexOf(key, count) == index();
   }
 
-  /** Returns whether this process may act for the shard. It stays true during the last checkpoint before a release. */
+  /**
+   * Returns whether this run may act for the shard. It stays true during the last checkpoint before a release, and is
+   * false once the run's work has returned or thrown.
+   */
   public boolean isHeld() {
-    // The I/O thread ends a shard before it extends the validity of the others, so this reads in the other order.
-    return isValid.getAsBoolean() && !hasEnded && (releaseBy == null || !releaseBy.isPast());
+    return isValid.getAsBoolean() && !hasEnded;
+  }
+
+  /** Lets the shard's messages through, with {@link ShardOptions#withWaitForReady}. Each run of the work calls it. */
+  public void ready() {
+    isReady = true;
+  }
+
+  @Override
+  public boolean equals(Object other) {
+    return other instanceof Shard shard && fence.wire.equals(shard.fence.wire);
+  }
+
+  @Override
+  public int hashCode() {
+    return fence.wire.hashCode();
   }
 
   @Override

@@ -27,7 +27,6 @@ final class ShardMember {
     group = runs.group;
     caller = group.caller;
     owned = new OwnedShards(runs, member);
-    member.isManaged = true;
   }
 
   /** Owns shards until the membership ends, or the stop is complete. */

@@ -11,20 +11,20 @@ final class ShardRuns {
   /** The most shards that a group can have. */
   static final int SHARDS_MAX = 4_096;
   /** How long a shard's work pauses after it has ended by itself. */
-  private static final long RERUN_PAUSE_MS = 1_000;
+  static final long RERUN_PAUSE_MS = 1_000;
   /** How long a run waits for the shard's earlier one. It equals the default release timeout. */
   private static final long EARLIER_RUN_TIMEOUT_MS = 5_000;
+  /** How long running handlers may continue after their shard's work has failed. */
+  private static final long HANDLERS_GRACE_MS = 5_000;
 
   final DistributedGroup group;
   final int count;
   final ShardOptions options;
   private final ShardWork work;
   private final IoLoop loop;
-  /** Creates the threads. Thousands at once would keep the I/O thread from confirming their shards. */
-  private final Inbox launcher;
-  /** Each shard's last run that has started. */
-  private final Map<Integer, Run> latest = new HashMap<>();
-  private final Set<Run> unfinished = new HashSet<>();
+  /** Each shard's last activation whose work has started. */
+  private final Map<Integer, Activation> latest = new HashMap<>();
+  private final Set<Activation> unfinished = new HashSet<>();
 
   ShardRuns(DistributedGroup group, int count, ShardOptions options, ShardWork work) {
     this.group = group;
@@ -32,7 +32,6 @@ final class ShardRuns {
     this.options = Arguments.required("options", options);
     this.work = Arguments.required("work", work);
     loop = group.caller.loop;
-    launcher = new Inbox(loop);
   }
 
   /**
@@ -40,111 +39,137 @@ final class ShardRuns {
    *
    * @param release is called instead if that run hangs and has the same token: only a new token fences it
    */
-  Run start(Shard shard, Runnable release) {
-    var run = new Run(shard);
-    Run earlier = latest.get(shard.index());
+  Activation start(ShardGrant grant, ShardStarts starts, Runnable release) {
+    var next = new Activation(grant, starts);
+    Activation earlier = latest.get(grant.index);
     if (earlier == null || earlier.returned.isDone()) {
-      run.begin();
-      return run;
+      next.workInTurn();
+      return next;
     }
 
-    CompletableFuture<Void> waited = loop.delay(run.untilStop, EARLIER_RUN_TIMEOUT_MS);
+    CompletableFuture<Void> waited = loop.delay(next.untilStop, EARLIER_RUN_TIMEOUT_MS);
     earlier.returned.thenRun(() -> waited.complete(null));
     waited.thenRun(() -> {
       boolean isHung = !earlier.returned.isDone();
       if (isHung) {
-        loop.warn("earlier shard work hangs group=" + group.name() + " shard=" + shard.index(), null);
+        loop.warn("earlier shard work hangs group=" + group.name() + " shard=" + grant.index, null);
       }
-      if (isHung && earlier.shard == shard) {
+      if (isHung && earlier.grant == grant) {
         release.run();
       } else {
-        run.begin();
+        next.workInTurn();
       }
     });
-    return run;
+    return next;
   }
 
   /** Completes when the work and the handlers of this ownership have stopped and returned. */
-  CompletableFuture<Void> returned(Shard shard) {
-    Run run = latest.get(shard.index());
-    return run != null && run.shard == shard ? run.returned : Futures.done();
+  CompletableFuture<Void> returned(ShardGrant grant) {
+    Activation last = latest.get(grant.index);
+    return last != null && last.grant == grant ? last.returned : Futures.done();
   }
 
   CompletableFuture<Void> allReturned() {
-    return CompletableFuture.allOf(unfinished.stream().map(run -> run.returned).toArray(CompletableFuture<?>[]::new));
+    return CompletableFuture.allOf(unfinished.stream().map(each -> each.returned).toArray(CompletableFuture<?>[]::new));
   }
 
-  /** A shard's work and handlers during one unbroken period of validity. */
-  final class Run {
-    final Shard shard;
+  /** The runs of a shard's work and handlers, until a stop, a failure or the end of the validity. */
+  final class Activation {
+    final ShardGrant grant;
+    /** Completes with the error of failed work, once no run may act for the shard. */
+    final CompletableFuture<Throwable> failed = new CompletableFuture<>();
+    private final ShardStarts starts;
+    private final Shard ofHandlers;
     private final Scope untilStop = new Scope();
-    private final CompletableFuture<Void> startedOrStopped = new CompletableFuture<>();
     private final CompletableFuture<Void> returned = new CompletableFuture<>();
-    private final Set<InterruptibleWork<Boolean>> threads = new HashSet<>();
-    private InterruptibleWork<Boolean> working;
+    private final Set<Supervisor.Run<Boolean>> runs = new HashSet<>();
+    private Supervisor.Run<Boolean> working;
+    private Shard ofWork;
 
-    private Run(Shard shard) {
-      this.shard = shard;
+    private Activation(ShardGrant grant, ShardStarts starts) {
+      this.grant = grant;
+      this.starts = starts;
+      ofHandlers = new Shard(count, grant.fence, grant::isHeld);
     }
 
-    /** Interrupts the work, and lets running handlers finish. */
+    /** Cancels the work, and lets running handlers finish. */
     void stop() {
       untilStop.cancel();
       if (working != null) {
-        interrupt(working);
+        cancel(working);
       }
-      startedOrStopped.complete(null);
       reportIfReturned();
     }
 
-    /** Interrupts the work and the handlers. */
+    /** Cancels the work and the handlers, and ends their right to act. */
     void abort() {
-      threads.forEach(this::interrupt);
+      ofHandlers.hasEnded = true;
+      runs.forEach(this::cancel);
       stop();
     }
 
-    /** Runs a handler after the wait for the earlier run, and completes with whether it was called. */
+    /** Runs a handler if the shard takes messages, and completes with whether it was called. */
     CompletableFuture<Boolean> deliver(ShardWork handler) {
-      return startedOrStopped.thenCompose(ignored -> {
-        if (untilStop.isCancelled()) {
-          return CompletableFuture.completedFuture(false);
-        }
-        InterruptibleWork<Boolean> thread = launch("handler", handler);
-        return thread.result.exceptionally(error -> error != thread.interruption());
-      });
+      if (untilStop.isCancelled() || ofWork == null || options.waitsForReady && !ofWork.isReady) {
+        return CompletableFuture.completedFuture(false);
+      }
+      Supervisor.Run<Boolean> run = launch("handler", ofHandlers, handler);
+      return run.result.exceptionally(error -> error != run.interruption());
     }
 
-    private void begin() {
-      latest.put(shard.index(), this);
-      unfinished.add(this);
-      work();
+    private void workInTurn() {
+      starts.awaitTurn(untilStop).thenRun(this::work);
     }
 
     private void work() {
-      if (!untilStop.isCancelled()) {
-        working = launch("work", work);
-        Futures.ended(working.result).thenCompose(ignored -> loop.delay(untilStop, RERUN_PAUSE_MS)).thenRun(this::work);
-        startedOrStopped.complete(null);
-      }
+      latest.put(grant.index, this);
+      unfinished.add(this);
+      ofWork = new Shard(count, grant.fence, ofHandlers::isHeld);
+      working = launch("work", ofWork, shard -> {
+        try {
+          work.run(shard);
+        } finally {
+          shard.hasEnded = true;
+        }
+      });
+
+      working.result.whenComplete((ignored, error) -> {
+        // Work that checks `isHeld` can throw before its cancellation arrives.
+        if (error != null && working.interruption() == null && ofHandlers.isHeld()) {
+          fail(error);
+        } else {
+          loop.delay(untilStop, RERUN_PAUSE_MS).thenRun(this::workInTurn);
+        }
+      });
     }
 
-    private InterruptibleWork<Boolean> launch(String what, ShardWork body) {
-      var thread = loop.start(() -> runIfHeld(body), task -> launcher.execute(() -> loop.spawn(task)));
-      threads.add(thread);
+    private void fail(Throwable error) {
+      grant.isFailing = true;
+      stop();
 
-      thread.result.whenComplete((ignored, error) -> {
-        Throwable interruption = thread.interruption();
-        boolean isInterrupt = interruption != null && (error == interruption || error instanceof InterruptedException);
-        if (error != null && !isInterrupt) {
-          loop.warn("shard " + what + " failed group=" + group.name() + " shard=" + shard.index(), error);
+      CompletableFuture<Void> grace = loop.delay(new Scope(), HANDLERS_GRACE_MS);
+      returned.thenRun(() -> grace.complete(null));
+      grace.thenRun(() -> {
+        abort();
+        failed.complete(error);
+      });
+    }
+
+    private Supervisor.Run<Boolean> launch(String what, Shard shard, ShardWork body) {
+      var run = group.caller.supervisor.startInBulk(() -> runIfHeld(shard, body));
+      runs.add(run);
+
+      run.result.whenComplete((ignored, error) -> {
+        if (error != null && !run.isInterrupt(error)) {
+          loop.warn("shard " + what + " failed group=" + group.name() + " shard=" + grant.index, error);
         }
-        threads.remove(thread);
+        runs.remove(run);
         reportIfReturned();
       });
-      return thread;
+      return run;
     }
 
-    private boolean runIfHeld(ShardWork body) throws Exception {
+    private static boolean runIfHeld(Shard shard, ShardWork body) throws Exception {
       boolean isHeld = shard.isHeld();
       if (isHeld) {
         body.run(shard);
@@ -152,12 +177,12 @@ final class ShardRuns {
       return isHeld;
     }
 
-    private void interrupt(InterruptibleWork<?> thread) {
-      thread.interrupt(Errors.temporary("not_owner", "the work on this shard must stop"));
+    private void cancel(Supervisor.Run<?> run) {
+      run.cancel(Errors.temporary("not_owner", "the work on this shard must stop"));
     }
 
     private void reportIfReturned() {
-      if (untilStop.isCancelled() && threads.isEmpty()) {
+      if (untilStop.isCancelled() && runs.isEmpty()) {
         unfinished.remove(this);
         returned.complete(null);
       }

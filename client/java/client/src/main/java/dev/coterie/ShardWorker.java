@@ -7,7 +7,6 @@ public final class ShardWorker implements AutoCloseable {
   private final ShardRuns runs;
   private final IoLoop loop;
   private final Scope untilStop = new Scope();
-  private final CoterieException memberEnded = Errors.permanent("member_unknown", "the membership ended: join again");
   private final CompletableFuture<Void> ended;
 
   ShardWorker(ShardRuns runs) {
@@ -38,16 +37,10 @@ public final class ShardWorker implements AutoCloseable {
   }
 
   private CompletableFuture<Void> own() {
-    CompletableFuture<Void> owning = loop.repeat(untilStop, error -> error == memberEnded,
-        () -> ownAsNewMember().thenCompose(ignored -> CompletableFuture.failedFuture(memberEnded)));
+    var joins = new JoinLoop(untilStop, runs.group);
+    CompletableFuture<Void> owning = joins.run(runs.options.join, member -> new ShardMember(runs, member, untilStop)
+        .run().exceptionallyCompose(joins::retryAfter)
+        .thenCompose(ignored -> CompletableFuture.failedFuture(joins.memberEnded)));
     return owning.exceptionallyCompose(error -> untilStop.isCancelled() ? Futures.done() : owning);
-  }
-
-  private CompletableFuture<Void> ownAsNewMember() {
-    return Membership.join(untilStop, runs.group, runs.options.join)
-        .thenCompose(member -> new ShardMember(runs, member, untilStop).run())
-        .exceptionallyCompose(error -> Errors.hasCode(error, "member_unknown", "group_unknown")
-            ? Futures.done()
-            : Membership.pauseAfterFailedJoin(untilStop, runs.group, error));
   }
 }

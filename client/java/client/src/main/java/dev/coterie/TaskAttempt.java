@@ -8,13 +8,14 @@ import java.util.function.Supplier;
 
 /** Starts, runs and settles one task of a worker. A lost task is settled too, because that frees its credit. */
 final class TaskAttempt<T, R> {
+  final Delivery task;
   private final Topic<T, R> queue;
-  private final Delivery task;
   private final RetryPolicy retry;
   private final TaskHandler<T, R> handler;
   private final IoLoop loop;
   private final Scope scope = new Scope();
-  private InterruptibleWork<ByteString> work;
+  private Supervisor.Run<ByteString> work;
+  private long unansweredMs;
 
   TaskAttempt(Topic<T, R> queue, Wire.Task wire, RetryPolicy retry, TaskHandler<T, R> handler) {
     this.queue = queue;
@@ -26,9 +27,9 @@ final class TaskAttempt<T, R> {
   }
 
   /** Completes once the handler has returned, and the task is settled or abandoned. */
-  CompletableFuture<Void> run(Heartbeats heartbeats) {
+  CompletableFuture<Void> run(Runnable onOverdue) {
     return untilDecided(() -> task.start(scope))
-        .thenCompose(started -> startHandler(heartbeats))
+        .thenCompose(started -> startHandler(onOverdue))
         .thenCompose(this::reply)
         .exceptionallyCompose(error -> settleFailure(Errors.unwrap(error)))
         .whenComplete((ignored, error) -> {
@@ -42,20 +43,52 @@ final class TaskAttempt<T, R> {
   void abandon() {
     scope.cancel();
     if (work != null) {
-      work.interrupt(Errors.permanent("task_unknown", "the consumer's stream has ended"));
+      work.cancel(Errors.permanent("task_unknown", "the consumer's stream has ended"));
     }
+  }
+
+  void lose(String cause) {
+    task.lose(work, cause);
+  }
+
+  void onHeartbeat(Wire.HeartbeatResponse response) {
+    unansweredMs = 0;
+    for (Wire.LostTask lost : response.getLostList()) {
+      if (lost.getTask() == task.wire().getTask() && lost.getAttempt() == task.wire().getAttempt()) {
+        lose("the task's hold has ended");
+      }
+    }
+  }
+
+  void onUnansweredHeartbeat(long waitedMs) {
+    if (work == null || ReleasedSidecar.delivered(task)) {
+      return;
+    }
+    unansweredMs += waitedMs;
+    if (unansweredMs >= task.wire().getHeartbeatTimeoutMs() && task.lose(work, LossLog.NO_RESPONSE)) {
+      // The sidecar may still count the task as held, and later heartbeats would keep it with a handler that hangs.
+      work.overdue.thenRun(() -> settleFailure(work.interruption()));
+    }
+  }
+
+  /** Returns whether the handler ignores its cancellation. */
+  boolean hangs() {
+    return work != null && work.overdue.isDone() && !work.result.isDone();
   }
 
   private boolean isAbandoned() {
     return scope.isCancelled() || work != null && Errors.isClosed(work.interruption());
   }
 
-  private CompletableFuture<ByteString> startHandler(Heartbeats heartbeats) {
-    work = loop.start(this::callHandler);
+  private CompletableFuture<ByteString> startHandler(Runnable onOverdue) {
+    work = queue.caller().supervisor.start(this::callHandler);
+    work.overdue.thenRun(() -> {
+      task.warn("cancelled work has not returned", null);
+      onOverdue.run();
+    });
+
     if (ReleasedSidecar.delivered(task)) {
       ReleasedSidecar.keepExtended(scope, task, work, 0);
-    } else {
-      heartbeats.keepHeld(task.wire(), work);
     }
     return work.result;
   }
@@ -94,7 +127,9 @@ final class TaskAttempt<T, R> {
     if (isAbandoned()) {
       return Futures.done();
     }
-    task.warn("task failed", failure);
+    if (work == null || !work.isInterrupt(failure)) {
+      task.warn("task failed", failure);
+    }
 
     if (failure instanceof PermanentException) {
       return untilDecided(() -> task.fail(scope, Objects.toString(failure.getMessage(), failure.toString())));

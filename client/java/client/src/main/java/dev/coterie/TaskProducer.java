@@ -82,7 +82,8 @@ public final class TaskProducer<T, R> {
         .setSchedule(Arguments.text("name", name)).setValue(Values.encode("value", queue.values(), value))
         .setMaxAttempts(options.getMaxAttempts()).setPriority(options.getPriority())
         .setRetentionMs(options.getRetentionMs()).setHoldMs(options.getHoldMs());
-    return queue.caller().request(Route.SET_SCHEDULE, request, ScheduleInfo::of);
+    var setter = request.getForbidOverlap() ? Route.SET_EXCLUSIVE_SCHEDULE : Route.SET_SCHEDULE;
+    return queue.caller().request(setter, request, ScheduleInfo::of);
   }
 
   private Wire.SubmitRequest.Builder request(T value) {

@@ -5,6 +5,8 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+import java.util.function.Predicate;
 
 /** Inspects and repairs a queue. Its values are bytes, because a task may have failed for being undecodable. */
 public final class TaskQueue {
@@ -30,16 +32,41 @@ public final class TaskQueue {
 
   /** Reads the counts of tasks and consumers. */
   public CompletableFuture<QueueInfo> get() {
-    var request = Wire.GetQueueRequest.newBuilder().setGroup(group).setPartitionGroup(partitionGroup).setQueue(name);
-    return caller.request(Route.GET_QUEUE, request, QueueInfo::of);
+    return read(QueueInfo::of);
+  }
+
+  /** Changes the settings that the options name, so every pod may call it when it starts. */
+  public CompletableFuture<Void> configure(QueueOptions options) {
+    var request = Arguments.required("options", options).wire.toBuilder()
+        .setGroup(group).setPartitionGroup(partitionGroup).setQueue(name);
+    return caller.request(Route.CONFIGURE_QUEUE, request);
+  }
+
+  /** Reads the setting of {@link QueueOptions#withHaltOnDeadLetter}. A new queue has it off. */
+  public CompletableFuture<Boolean> haltsOnDeadLetter() {
+    return read(Wire.Queue::getHaltOnDeadLetter);
+  }
+
+  /** Reads how many sequences wait at a dead letter. */
+  public CompletableFuture<Long> haltedSequences() {
+    return read(Wire.Queue::getHaltedSequences);
   }
 
   /** Lists the dead letters in submission order. */
   public CompletableFuture<List<DeadLetter>> deadLetters() {
+    return listDead(letter -> true);
+  }
+
+  /** Lists the dead letters at which a sequence waits. */
+  public CompletableFuture<List<DeadLetter>> haltingDeadLetters() {
+    return listDead(Wire.DeadLetter::getHaltsSequence);
+  }
+
+  private CompletableFuture<List<DeadLetter>> listDead(Predicate<Wire.DeadLetter> includes) {
     var request = Wire.ListDeadRequest.newBuilder().setGroup(group).setPartitionGroup(partitionGroup).setQueue(name);
     return caller.list(Route.LIST_DEAD, request,
         page -> page.getMore() ? request.setAfter(page.getLetters(page.getLettersCount() - 1).getTask()) : null,
-        Wire.ListDeadResponse::getLettersList,
+        page -> page.getLettersList().stream().filter(includes).toList(),
         dead -> new DeadLetter(dead.getTask(), dead.getValue().toByteArray(), dead.getAttempts(), dead.getReason(),
             dead.getMember(), Values.name(dead.getSequence())));
   }
@@ -91,10 +118,19 @@ public final class TaskQueue {
 
   /** Lists the schedules by name. */
   public CompletableFuture<List<ScheduleInfo>> schedules() {
+    return listSchedules(schedule -> true);
+  }
+
+  /** Lists the schedules that have {@link Schedule#withForbidOverlap}. */
+  public CompletableFuture<List<ScheduleInfo>> exclusiveSchedules() {
+    return listSchedules(Wire.Schedule::getForbidOverlap);
+  }
+
+  private CompletableFuture<List<ScheduleInfo>> listSchedules(Predicate<Wire.Schedule> includes) {
     var request = Wire.ListSchedulesRequest.newBuilder().setGroup(group).setPartitionGroup(partitionGroup);
     return caller.list(Route.LIST_SCHEDULES, request.setQueue(name),
         page -> page.getMore() ? request.setAfter(page.getSchedules(page.getSchedulesCount() - 1).getName()) : null,
-        Wire.ListSchedulesResponse::getSchedulesList, ScheduleInfo::of);
+        page -> page.getSchedulesList().stream().filter(includes).toList(), ScheduleInfo::of);
   }
 
   /** Deletes a schedule, and returns whether it existed. The tasks that it has submitted stay. */
@@ -102,6 +138,11 @@ public final class TaskQueue {
     var request = Wire.DeleteScheduleRequest.newBuilder().setGroup(group).setPartitionGroup(partitionGroup)
         .setQueue(name).setSchedule(Arguments.text("schedule", schedule));
     return caller.request(Route.DELETE_SCHEDULE, request, Wire.DeleteScheduleResponse::getDeleted);
+  }
+
+  private <T> CompletableFuture<T> read(Function<Wire.Queue, T> convert) {
+    var request = Wire.GetQueueRequest.newBuilder().setGroup(group).setPartitionGroup(partitionGroup).setQueue(name);
+    return caller.request(Route.GET_QUEUE, request, convert);
   }
 
   private CompletableFuture<Long> changeDead(Route<Wire.DeadResponse> route, long task) {

@@ -57,6 +57,7 @@ public final class Worker implements AutoCloseable {
     private final DistributedGroup group;
     private final Map<String, Supplier<QueueWorker<?, ?>>> handlers = new LinkedHashMap<>();
     private long graceMs = 25_000;
+    private long confirmTimeoutMs;
 
     Builder(DistributedGroup group) {
       this.group = group;
@@ -65,6 +66,15 @@ public final class Worker implements AutoCloseable {
     /** Sets how long handlers may continue after a stop. The default of 25 s fits a pod's default grace period. */
     public Builder grace(Duration grace) {
       graceMs = Arguments.cappedMillis("grace", grace);
+      return this;
+    }
+
+    /**
+     * Sets how long this process may be frozen before its tasks without a hold time move: 1 s to 1 h. The default,
+     * zero, is three session timeouts and at least 15 s.
+     */
+    public Builder confirmTimeout(Duration timeout) {
+      confirmTimeoutMs = Arguments.millis("timeout", timeout);
       return this;
     }
 
@@ -94,7 +104,7 @@ public final class Worker implements AutoCloseable {
       var topic = new Topic<>(group, Arguments.text("queue", queue), values, replies);
       Arguments.required("options", options);
       Arguments.required("handler", handler);
-      if (handlers.putIfAbsent(queue, () -> new QueueWorker<>(topic, options, handler)) != null) {
+      if (handlers.putIfAbsent(queue, () -> new QueueWorker<>(topic, options, handler, confirmTimeoutMs)) != null) {
         throw new IllegalArgumentException("queue: \"" + queue + "\" has two handlers; register one");
       }
       return this;

@@ -3,7 +3,9 @@ package dev.coterie;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CountDownLatch;
@@ -48,6 +50,45 @@ class ShardTest extends SidecarFixture {
     assertEquals(token, remote.owner("key").get().token());
     worker.close();
     assertEquals(List.of(), memberIds());
+  }
+
+  @Test
+  void a_member_starts_and_releases_as_many_shards_as_a_group_can_have() throws Exception {
+    var started = new CountDownLatch(ShardRuns.SHARDS_MAX);
+    ShardWorker worker = group.ownShards(ShardRuns.SHARDS_MAX, shard -> {
+      started.countDown();
+      new CountDownLatch(1).await();
+    });
+    started.await();
+
+    worker.stop().get();
+
+    assertEquals(List.of(), memberIds());
+  }
+
+  @Test
+  void a_fenced_read_needs_a_fence() {
+    assertFails("invalid_argument", client.getMap(name).getFenced("progress"));
+  }
+
+  @Test
+  void a_queue_shows_its_halts_and_exclusive_schedules() throws Exception {
+    TaskQueue queue = group.tasks().queue("orders");
+    queue.configure(QueueOptions.defaults().withHaltOnDeadLetter(true)).get();
+    queue.configure(QueueOptions.defaults()).get();
+    assertTrue(queue.haltsOnDeadLetter().get());
+
+    var producer = group.tasks().producer("orders");
+    producer.inSequence("").enqueue("browse").get();
+    long order = producer.inSequence("ada").enqueue("order").get().id();
+    group.tasks().consumer("orders").onTask(Task::fail);
+    awaitEquals(2, () -> queue.deadLetters().get().size());
+    assertEquals(List.of(order), queue.haltingDeadLetters().get().stream().map(TaskQueue.DeadLetter::id).toList());
+
+    Schedule daily = Schedule.every(Duration.ofDays(1));
+    producer.setSchedule("any", "", daily).get();
+    producer.setSchedule("alone", "", daily.withForbidOverlap(true)).get();
+    assertEquals(List.of("alone"), queue.exclusiveSchedules().get().stream().map(ScheduleInfo::name).toList());
   }
 
   @Test

@@ -1,0 +1,155 @@
+package dev.coterie;
+
+import java.util.HashSet;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+
+/**
+ * Runs the application's function for a lead, a shard, a shard's message or a task. It belongs to the I/O thread.
+ *
+ * <pre>
+ * running ── cancel ──▶ interrupted ── 1 s ──▶ overdue
+ *    └──────────────────────┴─────────────────────┴── returns or throws ──▶ its Cancellation has fired ──▶ result
+ * </pre>
+ */
+final class Supervisor {
+  /** Cancelled work that takes longer keeps this process from new work of its kind. */
+  private static final long OVERDUE_MS = 1_000;
+
+  private final IoLoop loop;
+  /** Creates threads away from the I/O thread. Thousands at once would delay its confirmations. */
+  private final Executor launcher;
+  private final Set<Run<?>> running = new HashSet<>();
+  private boolean isClosing;
+
+  Supervisor(IoLoop loop) {
+    this.loop = loop;
+    var launches = new Inbox(loop);
+    launcher = task -> launches.execute(() -> loop.spawn(task));
+  }
+
+  <T> Run<T> start(Callable<T> body) {
+    return start(body, loop::spawn);
+  }
+
+  /** Starts one of what may be thousands of runs. */
+  <T> Run<T> startInBulk(Callable<T> body) {
+    return start(body, launcher);
+  }
+
+  private <T> Run<T> start(Callable<T> body, Executor threads) {
+    var run = new Run<T>();
+    if (isClosing) {
+      run.cancel(Errors.closed());
+      run.finish();
+      return run;
+    }
+
+    running.add(run);
+    threads.execute(() -> {
+      run.call(body);
+      loop.execute(run::finish);
+    });
+    return run;
+  }
+
+  /** Cancels all runs, gives them time to return before a successor can start, and disconnects. It blocks. */
+  void close(long patienceMs, Runnable disconnect) {
+    Thread caller = Thread.currentThread();
+    var disconnected = new CompletableFuture<Void>();
+    boolean isAccepted = loop.execute(() -> {
+      isClosing = true;
+      var others = running.stream().filter(run -> !run.isOn(caller)).toList();
+      others.forEach(run -> run.cancel(Errors.closed()));
+
+      var returned = CompletableFuture.allOf(others.stream().map(run -> run.result).toArray(CompletableFuture[]::new));
+      CompletableFuture.anyOf(returned, loop.delay(new Scope(), patienceMs)).whenComplete((ignored, error) -> {
+        loop.close(disconnect);
+        endLoopIfIdle();
+        disconnected.complete(null);
+      });
+    });
+    if (isAccepted) {
+      disconnected.join();
+    }
+  }
+
+  private void endLoopIfIdle() {
+    if (loop.isClosed() && running.isEmpty()) {
+      loop.end();
+    }
+  }
+
+  /** One call of the function, on a thread of its own. Unlike a cancelled future, it ends only when the call has. */
+  final class Run<T> {
+    final CompletableFuture<T> result = new CompletableFuture<>();
+    final CompletableFuture<Void> overdue = new CompletableFuture<>();
+    private final Scope untilResult = new Scope();
+    private Cancellation.Source source;
+    private Throwable interruption;
+    private boolean hasReturned;
+    private T value;
+    private Throwable failure;
+
+    /** Returns whether this call has interrupted the function. */
+    synchronized boolean cancel(Throwable cause) {
+      if (interruption != null || result.isDone()) {
+        return false;
+      }
+      // The actions of a function that has returned can hang too.
+      loop.delay(untilResult, OVERDUE_MS).thenRun(() -> overdue.complete(null));
+      if (hasReturned) {
+        return false;
+      }
+
+      interruption = Errors.unwrap(cause);
+      if (source != null) {
+        source.cancel(launcher);
+      }
+      return true;
+    }
+
+    /** Returns why the function was interrupted, or null. */
+    Throwable interruption() {
+      return interruption;
+    }
+
+    /** Returns whether an error only says that the function has obeyed its cancellation. */
+    boolean isInterrupt(Throwable error) {
+      return interruption != null && (error == interruption || error instanceof InterruptedException);
+    }
+
+    private void call(Callable<T> body) {
+      synchronized (this) {
+        if (interruption != null) {
+          return;
+        }
+        source = new Cancellation.Source();
+      }
+
+      try {
+        value = body.call();
+      } catch (Throwable error) {
+        failure = error;
+      }
+
+      synchronized (this) {
+        hasReturned = true;
+      }
+      source.close();
+    }
+
+    private void finish() {
+      running.remove(this);
+      untilResult.cancel();
+      Futures.settle(result, value, hasReturned ? failure : interruption);
+      endLoopIfIdle();
+    }
+
+    private synchronized boolean isOn(Thread thread) {
+      return source != null && source.thread == thread;
+    }
+  }
+}
