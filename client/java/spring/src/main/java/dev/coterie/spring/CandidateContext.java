@@ -17,11 +17,13 @@ final class CandidateContext implements Context {
   private final Candidate candidate;
   private final LeaderEventPublisher publisher;
   private final LeaderTerm term;
+  private final LeaderFailures failures;
 
-  CandidateContext(Candidate candidate, LeaderEventPublisher publisher, LeaderTerm term) {
+  CandidateContext(Candidate candidate, LeaderEventPublisher publisher, LeaderTerm term, LeaderFailures failures) {
     this.candidate = candidate;
     this.publisher = publisher;
     this.term = term;
+    this.failures = failures;
   }
 
   /** Grants the role, waits for the term's end, and revokes it. {@code onGranted} may block until it is interrupted. */
@@ -70,6 +72,9 @@ final class CandidateContext implements Context {
       return false;
     } catch (Throwable error) {
       LOG.warn("leader callback failed callback=" + callback + " role=" + getRole(), error);
+      if (term.isValid()) {
+        failures.markFailing(callback + " of " + getRole(), error); // It gets no second call in this term.
+      }
       return false;
     }
   }

@@ -28,12 +28,17 @@ import org.springframework.util.function.SingletonSupplier;
 
 /** Provides a client, and an adapter for each library that the application has. Its own beans take precedence. */
 @AutoConfiguration
-@EnableConfigurationProperties(CoterieProperties.class)
+@EnableConfigurationProperties({CoterieProperties.class, FailoverProperties.class})
 @Import(HealthConfiguration.class)
 public final class CoterieAutoConfiguration {
   @Bean
+  static ClientCloser coterieCloser() {
+    return new ClientCloser();
+  }
+
+  @Bean(destroyMethod = "")
   @ConditionalOnMissingBean
-  Coterie coterie(CoterieProperties properties, ObjectProvider<Tracer> tracer) {
+  Coterie coterie(CoterieProperties properties, ObjectProvider<Tracer> tracer, ClientCloser closer) {
     Coterie.Builder builder = Coterie.builder().timeout(properties.timeout());
     tracer.ifAvailable(builder::tracer);
 
@@ -45,14 +50,15 @@ public final class CoterieAutoConfiguration {
     if (StringUtils.hasText(properties.token())) {
       builder.token(properties.token());
     }
-    return builder.connect();
+    return closer.closeLast(builder.connect());
   }
 
   @Bean
-  ReplicaElection coterieElection(Coterie client, CoterieProperties properties, Environment environment) {
+  ReplicaElection coterieElection(
+      Coterie client, CoterieProperties properties, FailoverProperties failover, Environment environment) {
     String group = properties.leader().group();
     String name = StringUtils.hasText(group) ? group : environment.getProperty("spring.application.name", "");
-    return new ReplicaElection(client, name.strip(), properties.leader().releaseTimeout(), properties.timeout());
+    return new ReplicaElection(client, name.strip(), properties, failover);
   }
 
   /** A post-processor is created before the properties' bean. */
@@ -95,7 +101,7 @@ public final class CoterieAutoConfiguration {
         LeaderEventPublisher publisher = publishers.getIfAvailable(() -> new DefaultLeaderEventPublisher(context));
 
         for (Candidate candidate : declared.isEmpty() ? fallback : declared) {
-          election.inEachTerm(term -> new CandidateContext(candidate, publisher, term).lead());
+          election.inEachTerm(term -> new CandidateContext(candidate, publisher, term, election.failures).lead());
         }
       };
     }

@@ -2,7 +2,10 @@ package dev.coterie.spring;
 
 import dev.coterie.Coterie;
 import dev.coterie.SidecarStatus;
+import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.TreeMap;
 import java.util.concurrent.CompletionException;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -20,12 +23,18 @@ import org.springframework.context.annotation.Configuration;
 final class HealthConfiguration {
   private record Report(String status, Map<String, Object> details) {}
 
-  private static Report check(Coterie client) {
+  private static Report check(Coterie client, ReplicaElection election) {
     try {
       SidecarStatus sidecar = client.status().join();
-      boolean isUp = sidecar.state().equals("running") && sidecar.hasQuorum();
-      return new Report(isUp ? "UP" : "DOWN", Map.of("cluster", sidecar.cluster(), "sidecar", sidecar.member(),
-          "state", sidecar.state(), "reason", sidecar.reason(), "quorum", sidecar.hasQuorum()));
+      Map<String, Object> details = new TreeMap<>(Map.of("cluster", sidecar.cluster(), "sidecar", sidecar.member(),
+          "state", sidecar.state(), "reason", sidecar.reason(), "quorum", sidecar.hasQuorum(),
+          "failing", election.failures.failing()));
+      Optional<String> suspension = election.suspension();
+      suspension.ifPresent(reason -> details.put("suspension", reason));
+
+      // A draining sidecar serves locks and maps until the application has exited.
+      boolean serves = List.of("running", "draining").contains(sidecar.state()) && sidecar.hasQuorum();
+      return new Report(serves && suspension.isEmpty() ? "UP" : "DOWN", details);
     } catch (CompletionException failed) {
       return new Report("DOWN", Map.of("error", failed.getCause().toString()));
     }
@@ -37,9 +46,10 @@ final class HealthConfiguration {
   static class Boot3 {
     @Bean
     @ConditionalOnMissingBean(name = "coterieHealthIndicator")
-    org.springframework.boot.actuate.health.HealthIndicator coterieHealthIndicator(Coterie client) {
+    org.springframework.boot.actuate.health.HealthIndicator coterieHealthIndicator(
+        Coterie client, ReplicaElection election) {
       return () -> {
-        Report report = check(client);
+        Report report = check(client, election);
         return org.springframework.boot.actuate.health.Health.status(report.status())
             .withDetails(report.details()).build();
       };
@@ -52,9 +62,9 @@ final class HealthConfiguration {
   static class Boot4 {
     @Bean
     @ConditionalOnMissingBean(name = "coterieHealthIndicator")
-    HealthIndicator coterieHealthIndicator(Coterie client) {
+    HealthIndicator coterieHealthIndicator(Coterie client, ReplicaElection election) {
       return () -> {
-        Report report = check(client);
+        Report report = check(client, election);
         return Health.status(report.status()).withDetails(report.details()).build();
       };
     }

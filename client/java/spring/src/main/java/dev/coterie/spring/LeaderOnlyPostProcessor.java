@@ -1,9 +1,7 @@
 package dev.coterie.spring;
 
-import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
-import java.util.List;
 import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.framework.autoproxy.AbstractBeanFactoryAwareAdvisingPostProcessor;
@@ -22,13 +20,12 @@ import org.springframework.util.ReflectionUtils;
 final class LeaderOnlyPostProcessor extends AbstractBeanFactoryAwareAdvisingPostProcessor
     implements SmartInitializingSingleton {
   private final Supplier<ReplicaElection> election;
-  private final List<Class<? extends Annotation>> annotations;
+  private final boolean allScheduled;
   private volatile boolean hasFoundMethods;
 
   LeaderOnlyPostProcessor(Supplier<ReplicaElection> election, boolean allScheduled) {
     this.election = election;
-    annotations =
-        allScheduled ? List.of(LeaderOnly.class, Scheduled.class, Schedules.class) : List.of(LeaderOnly.class);
+    this.allScheduled = allScheduled;
 
     var pointcut = new StaticMethodMatcherPointcut() {
       @Override
@@ -37,7 +34,9 @@ final class LeaderOnlyPostProcessor extends AbstractBeanFactoryAwareAdvisingPost
       }
     };
     advisor = new DefaultPointcutAdvisor(pointcut, (MethodInterceptor) call -> {
-      election.get().runIfLeader(call::proceed);
+      Class<?> type = ClassUtils.getUserClass(call.getThis());
+      Method method = AopUtils.getMostSpecificMethod(call.getMethod(), type);
+      election.get().runIfLeader(ClassUtils.getQualifiedMethodName(method, type), isScheduled(method), call::proceed);
       return null;
     });
     setProxyTargetClass(true);
@@ -66,7 +65,12 @@ final class LeaderOnlyPostProcessor extends AbstractBeanFactoryAwareAdvisingPost
   }
 
   private boolean isLeaderOnly(Method method) {
-    return annotations.stream().anyMatch(annotation -> AnnotatedElementUtils.hasAnnotation(method, annotation));
+    return AnnotatedElementUtils.hasAnnotation(method, LeaderOnly.class) || allScheduled && isScheduled(method);
+  }
+
+  private static boolean isScheduled(Method method) {
+    return AnnotatedElementUtils.hasAnnotation(method, Scheduled.class)
+        || AnnotatedElementUtils.hasAnnotation(method, Schedules.class);
   }
 
   /** Rejects a method that would otherwise run outside the term without notice. */

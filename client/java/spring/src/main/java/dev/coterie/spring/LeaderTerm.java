@@ -1,10 +1,11 @@
 package dev.coterie.spring;
 
+import dev.coterie.Cancellation;
 import dev.coterie.Election;
-import java.util.HashSet;
+import java.util.Map;
 import java.util.OptionalLong;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.core.NestedExceptionUtils;
@@ -22,7 +23,7 @@ public final class LeaderTerm {
 
   private final Election election;
   private final long number;
-  private final Set<Thread> threads = new HashSet<>();
+  private final Map<Thread, Cancellation.Source> threads = new ConcurrentHashMap<>();
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
   private final CompletableFuture<Void> idle = new CompletableFuture<>();
 
@@ -87,7 +88,7 @@ public final class LeaderTerm {
   /** Interrupts each thread once, so that its cleanup is not interrupted. The result completes when all are done. */
   synchronized CompletableFuture<Void> end() {
     if (!ended.isDone()) {
-      threads.forEach(Thread::interrupt);
+      threads.values().forEach(run -> run.cancel(actions -> new Thread(actions, "coterie-cancellation").start()));
       ended.complete(null);
     }
     if (threads.isEmpty()) {
@@ -100,19 +101,23 @@ public final class LeaderTerm {
     if (!isValid()) {
       return false;
     }
-    threads.add(Thread.currentThread());
+    threads.put(Thread.currentThread(), new Cancellation.Source());
     CURRENT.set(this);
     return true;
   }
 
   /** Returns whether the term has interrupted this thread, whose next task must not see that. */
-  private synchronized boolean exit() {
+  private boolean exit() {
+    threads.get(Thread.currentThread()).close(); // The application's actions run outside the lock.
     CURRENT.remove();
-    threads.remove(Thread.currentThread());
-    if (ended.isDone()) {
-      Thread.interrupted();
-      end();
+
+    synchronized (this) {
+      threads.remove(Thread.currentThread());
+      if (ended.isDone()) {
+        Thread.interrupted();
+        end();
+      }
+      return ended.isDone();
     }
-    return ended.isDone();
   }
 }

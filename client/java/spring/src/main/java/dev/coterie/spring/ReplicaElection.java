@@ -4,16 +4,17 @@ import dev.coterie.Coterie;
 import dev.coterie.DistributedGroup;
 import dev.coterie.GroupConfig;
 import dev.coterie.JoinOptions;
+import dev.coterie.MemberInfo;
 import dev.coterie.Subscription;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
@@ -28,22 +29,34 @@ final class ReplicaElection implements SmartLifecycle {
   private static final int PHASE = Integer.MAX_VALUE - 1000;
   /** The key in a member's metadata by which a replica recognizes itself. */
   private static final String INSTANCE = "instance";
+  /** It is no whole second, so that a step-down does not keep meeting the due times of healthy methods. */
+  private static final long FAILURES_CHECK_MS = 730;
 
+  final LeaderFailures failures;
   private final Coterie client;
   private final String groupName;
   private final Duration releaseTimeout;
+  private final Duration confirmTimeout;
   private final Duration startTimeout;
   private final List<Consumer<LeaderTerm>> tasks = new CopyOnWriteArrayList<>();
   private boolean isRequired;
   private volatile boolean isRunning;
   private CompletableFuture<Void> leading;
+  /** Completes when the methods that ran at the last stop have returned. */
+  private CompletableFuture<Void> stoppedWork = CompletableFuture.completedFuture(null);
   private volatile LeaderTerm latestTerm;
 
-  ReplicaElection(Coterie client, String groupName, Duration releaseTimeout, Duration startTimeout) {
+  ReplicaElection(Coterie client, String groupName, CoterieProperties properties, FailoverProperties failover) {
     this.client = client;
     this.groupName = groupName;
-    this.releaseTimeout = releaseTimeout;
-    this.startTimeout = startTimeout;
+    releaseTimeout = properties.leader().releaseTimeout();
+    confirmTimeout = failover.confirmTimeout();
+    startTimeout = properties.timeout();
+    failures = new LeaderFailures(failover.maxFailures());
+  }
+
+  Optional<String> suspension() {
+    return client.getGroup(groupName).election().suspension();
   }
 
   boolean hasName() {
@@ -66,17 +79,32 @@ final class ReplicaElection implements SmartLifecycle {
     require();
   }
 
-  <E extends Throwable> void runIfLeader(LeaderTerm.Work<E> work) throws E {
+  /** Only a scheduled method's errors count against the leader. Those of another may be its caller's fault. */
+  <E extends Throwable> void runIfLeader(String method, boolean isScheduled, LeaderTerm.Work<E> work) throws E {
     require(); // a lazy bean appears after the start
     LeaderTerm term = latestTerm;
-    if (term != null) {
-      term.run(work);
+    if (term == null) {
+      return;
     }
+
+    term.<E>run(() -> {
+      failures.begin(method);
+      try {
+        work.run();
+      } catch (Throwable error) {
+        failures.end(method, isScheduled && term.isValid() ? error : null);
+        throw error;
+      }
+      failures.end(method, null);
+    });
   }
 
   @Override
   public synchronized void start() {
     isRunning = true;
+    if (!stoppedWork.isDone()) {
+      stoppedWork.thenRunAsync(this::require);
+    }
     joinIfRequired();
   }
 
@@ -102,14 +130,14 @@ final class ReplicaElection implements SmartLifecycle {
 
   /** Waits until the leader is known. Otherwise even a lone replica would skip the calls that are due at its start. */
   private void joinIfRequired() {
-    if (!isRequired || !isRunning || leading != null) {
+    if (!isRequired || !isRunning || leading != null || !stoppedWork.isDone()) {
       return;
     }
     DistributedGroup group = client.getGroup(groupName);
     String instance = UUID.randomUUID().toString();
     var decided = new CompletableFuture<Void>();
 
-    JoinOptions options = JoinOptions.defaults().withMetadata(Map.of(INSTANCE, instance));
+    var options = JoinOptions.defaults().withMetadata(Map.of(INSTANCE, instance)).withConfirmTimeout(confirmTimeout);
     leading = group.election().lead(options, term -> lead(group, term, decided));
     leading.whenComplete((result, error) -> {
       if (!decided.completeExceptionally(error) && !(error instanceof CancellationException)) {
@@ -144,11 +172,31 @@ final class ReplicaElection implements SmartLifecycle {
       for (Consumer<LeaderTerm> task : tasks) {
         new Thread(() -> term.run(() -> task.accept(term)), "coterie-leader-" + groupName).start();
       }
-      new CountDownLatch(1).await();
-      return null;
+      while (true) {
+        Thread.sleep(FAILURES_CHECK_MS);
+        stepDownIfFailing(group, number);
+      }
     } finally {
       LOG.info("leadership ending, interrupting its methods group=" + groupName + " term=" + number);
       term.end().join();
+      failures.endTerm();
+    }
+  }
+
+  private void stepDownIfFailing(DistributedGroup group, long term) throws InterruptedException {
+    if (!failures.isStepDownDue(System.nanoTime())) {
+      return;
+    }
+
+    try {
+      boolean hasSuccessor = group.get().get().members().stream().filter(MemberInfo::candidate).count() > 1;
+      if (hasSuccessor && failures.isStepDownDue(System.nanoTime())) { // A method may have begun during the read.
+        LOG.warn("leader work keeps failing, stepping down group=" + groupName + " failing=" + failures.failing());
+        failures.recordStepDown(System.nanoTime());
+        group.election().stepDown(term, "its work keeps failing").get();
+      }
+    } catch (ExecutionException failed) {
+      LOG.warn("step-down failed term=" + term, failed.getCause());
     }
   }
 
@@ -170,6 +218,9 @@ final class ReplicaElection implements SmartLifecycle {
       leading = null;
     }
     LeaderTerm term = latestTerm;
-    return term == null ? CompletableFuture.completedFuture(null) : term.end();
+    if (term != null) {
+      stoppedWork = term.end();
+    }
+    return stoppedWork;
   }
 }

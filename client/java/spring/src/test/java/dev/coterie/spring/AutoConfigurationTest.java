@@ -13,9 +13,7 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.SpringBootVersion;
 import org.springframework.boot.builder.SpringApplicationBuilder;
-import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
-import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.integration.support.locks.DefaultLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
 
@@ -84,11 +82,7 @@ class AutoConfigurationTest extends SpringTestBase {
     assertStartFails("set it, or spring.application.name", Application.class, events, "spring.application.name=");
     assertStartFails("coterie.leader.group: cannot join", Application.class, events, "coterie.leader.group=a/b");
     assertStartFails("release-timeout: is PT2H", Application.class, "coterie.leader.release-timeout=2h");
-  }
-
-  /** The endpoint's types differ between the generations. */
-  private static String health(ConfigurableApplicationContext application, String path) {
-    return new SpelExpressionParser().parseExpression("healthForPath('" + path + "').status.code")
-        .getValue(application.getBean("healthEndpoint"), String.class);
+    assertStartFails("confirm-timeout: is PT0.5S", Application.class, "coterie.leader.confirm-timeout=500ms");
+    assertStartFails("max-failures: is -1", Application.class, "coterie.leader.max-failures=-1");
   }
 }

@@ -21,6 +21,7 @@ import org.junit.jupiter.api.Timeout;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.expression.spel.standard.SpelExpressionParser;
 
 /** Gives each test a sidecar, and starts real applications on it. */
 @Timeout(300)
@@ -54,6 +55,17 @@ abstract class SpringTestBase {
 
   GroupInfo group() {
     return observer.getGroup(GROUP).get().join();
+  }
+
+  /** The endpoint's types differ between the generations. */
+  static String health(ConfigurableApplicationContext application, String path) {
+    return new SpelExpressionParser().parseExpression("healthForPath('" + path + "').status.code")
+        .getValue(application.getBean("healthEndpoint"), String.class);
+  }
+
+  static String healthDetails(ConfigurableApplicationContext application) {
+    return new SpelExpressionParser().parseExpression("healthForPath('coterie').details")
+        .getValue(application.getBean("healthEndpoint")).toString();
   }
 
   static void until(Callable<Boolean> condition) {
