@@ -11,6 +11,7 @@ use crate::follow::GroupStates;
 use crate::group::Group;
 use crate::member::Member;
 use crate::member::options::JoinOptions;
+use crate::member::presence::OnDrain;
 use crate::released::BarrierWatch;
 use crate::types::{Consistency, GroupInfo, MemberId, SessionState};
 use crate::watch::GroupPart;
@@ -46,11 +47,11 @@ impl Barrier {
     /// `member_unknown` if the membership ends during the wait.
     pub async fn enter(&self, options: JoinOptions) -> Result<Member, Error> {
         if self.members <= 1 {
-            return self.group.join(options).await;
+            return self.group.join_as(options, OnDrain::Stay).await;
         }
         let fallback = BarrierWatch::start_if_needed(&self.group, self.request(None, Duration::from_millis(1))).await?;
 
-        let member = self.group.join(options).await?;
+        let member = self.group.join_as(options, OnDrain::Stay).await?;
         let mut session = member.session();
         let complete = async {
             match fallback {

@@ -64,6 +64,10 @@ pub struct QueueSummary {
     pub info: QueueInfo,
     /// The number of tasks that wait for an earlier task of their sequence. They do not count as ready.
     pub blocked: u64,
+    /// Whether a task that becomes a dead letter halts its sequence. See [`Queue::configure`].
+    pub halt_on_dead_letter: bool,
+    /// The number of sequences that wait at a dead letter.
+    pub halted_sequences: u64,
 }
 
 /// Stored names that look the same but differ in their bytes.
@@ -147,7 +151,7 @@ impl Lock {
 }
 
 impl Queue {
-    /// Reads the queue like [`Queue::get`], together with its number of blocked tasks.
+    /// Reads the queue like [`Queue::get`], together with its settings, blocked tasks and halted sequences.
     pub async fn summary(&self) -> Result<QueueSummary, Error> {
         Ok(self.read().await?.into())
     }
@@ -191,6 +195,8 @@ impl From<v1::Queue> for QueueSummary {
             partition_group: queue.partition_group,
             info,
             blocked: queue.blocked,
+            halt_on_dead_letter: queue.halt_on_dead_letter,
+            halted_sequences: queue.halted_sequences,
         }
     }
 }

@@ -30,6 +30,10 @@ impl Deadline {
     pub fn is_past(self) -> bool {
         self.remaining().is_zero()
     }
+
+    pub(crate) fn elapsed(self) -> Duration {
+        since_boot().saturating_sub(self.0)
+    }
 }
 
 /// Converts to milliseconds, rounding up so that a short duration does not become zero.

@@ -145,6 +145,11 @@ impl Error {
         matches!(self.code(), "task_unknown" | "group_unknown")
     }
 
+    /// Returns whether a member's call failed because the membership has ended.
+    pub(crate) fn is_member_gone(&self) -> bool {
+        matches!(self.code(), "member_unknown" | "group_unknown")
+    }
+
     /// Builds a permanent rejection that originates in the SDK.
     pub(crate) fn rejected(code: &str, message: String) -> Self {
         Self::Refused(Refusal { code: code.to_owned(), message, retry: Retry::Never })

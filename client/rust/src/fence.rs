@@ -50,6 +50,18 @@ impl Fence {
     }
 }
 
+impl From<v1::Fence> for Fence {
+    fn from(fence: v1::Fence) -> Self {
+        Self(fence)
+    }
+}
+
+impl From<Fence> for v1::Fence {
+    fn from(Fence(fence): Fence) -> Self {
+        fence
+    }
+}
+
 impl Member {
     /// Returns the fence of this member's term, for [`crate::Map::fenced`]; `None` unless the member leads at this
     /// moment.

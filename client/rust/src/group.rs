@@ -1,5 +1,8 @@
 //! The handle to a group, and its unary calls. Other modules add joining, watching, queues and messages to [`Group`].
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use coterie_proto::v1;
 
 use crate::connection::{Call, Client, GroupsApi};
@@ -24,24 +27,34 @@ use crate::types::{Consistency, GroupConfig, GroupInfo, MemberId, MemberInfo, Re
 #[derive(Clone, Debug)]
 pub struct Group {
     handle: Handle,
+    pub(crate) confirm_timeout: Option<Duration>,
 }
 
 impl Group {
     pub(crate) fn new(client: Client, name: String) -> Self {
-        Self { handle: Handle::new(client, name) }
+        Self { handle: Handle::new(client, name), confirm_timeout: None }
     }
 
     /// Returns a handle to the group of the same name in another partition group.
     #[must_use]
     pub fn in_partition_group(&self, partition_group: &str) -> Self {
-        Self { handle: self.handle.in_partition_group(partition_group) }
+        Self { handle: self.handle.in_partition_group(partition_group), ..*self }
     }
 
     /// Returns a handle whose writes carry this request ID. Use it to retry the one write that returned
     /// [`Error::Unknown`], so that the write is applied once. Do not use the handle for other writes.
     #[must_use]
     pub fn with_request(&self, request: RequestId) -> Self {
-        Self { handle: self.handle.with_request(request) }
+        Self { handle: self.handle.with_request(request), ..*self }
+    }
+
+    /// Returns a handle whose members and workers may be silent for this long, as in a debugger, before their work
+    /// moves: 1 s to 1 h. It applies to [`Group::join`], [`Group::lead`], [`Group::own_shards`] and [`Group::worker`].
+    ///
+    /// By default, a leader may be silent for the session timeout of 5 s, and an owner of shards or a worker for 15 s.
+    #[must_use]
+    pub fn with_confirm_timeout(&self, timeout: impl Into<Option<Duration>>) -> Self {
+        Self { confirm_timeout: timeout.into(), ..self.clone() }
     }
 
     /// Returns the group's name.
@@ -80,11 +93,23 @@ impl Group {
 
     /// Reads the group's members, leader and term.
     pub async fn get(&self, consistency: Consistency) -> Result<GroupInfo, Error> {
+        Ok(self.get_with_suspensions(consistency).await?.0)
+    }
+
+    /// Reads the group like [`Group::get`], and why each of its suspended members is no candidate.
+    pub async fn get_with_suspensions(
+        &self,
+        consistency: Consistency,
+    ) -> Result<(GroupInfo, BTreeMap<MemberId, String>), Error> {
         let (group, partition_group) = self.address();
         let consistency = v1::Consistency::from(consistency).into();
         let message = v1::GetGroupRequest { group, partition_group, consistency };
         let get = |request| async move { self.client().groups_api().get(request).await };
-        Ok(self.client().read(get, message).await?.into())
+        let group = self.client().read(get, message).await?;
+
+        let suspended = group.members.iter().filter(|member| !member.suspension.is_empty());
+        let suspensions = suspended.map(|member| (MemberId(member.id), member.suspension.clone())).collect();
+        Ok((group.into(), suspensions))
     }
 
     /// Reads the members, in join order. The read is linearizable.

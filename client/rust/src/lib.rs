@@ -18,6 +18,7 @@
 //! | join, read or configure a group | [`Group`], [`JoinOptions`], [`GroupInfo`] |
 //! | act as leader | [`Member::lead`], [`Member::guard`], [`Leadership`], [`SessionState`] |
 //! | divide work among the members | [`Group::own_shards`], [`Shard`], [`Group::owner`], [`Group::watch_shards`], [`Messages::send_to_owner`] |
+//! | stop the tasks and threads that work has started | [`Run`] |
 //! | follow a group's changes | [`Watch`], [`Event`], [`Listener`], [`Group::on_leader`] |
 //! | keep an up-to-date member list | [`View`] |
 //! | run tasks with retries, replies and dead letters | [`Queue`], [`Submitted`], [`Consumer`], [`Task`], [`WaitingTasks`], [`DeadLetters`] |
@@ -45,7 +46,8 @@
 //! a message or [`Client::status`].
 //!
 //! # Logs
-//! The SDK logs the failures of handlers and callbacks with `tracing`, at the level WARN.
+//! The SDK logs the failures of handlers and callbacks with `tracing`, at the level WARN. It logs each lost
+//! leadership, shard, lock and task with its cause, under [`LOSS_LOG_TARGET`].
 //!
 //! # Environment
 //! The SDK reads `COTERIE_TOKEN` and, in [`Client::from_env`], `COTERIE_SOCKET` and `COTERIE_ENDPOINT`. It reads no
@@ -69,6 +71,7 @@ pub use group::Group;
 pub use lock::guard::{LockGuard, LossReason};
 pub use lock::share::{ReadWriteLock, Semaphore, Share};
 pub use lock::{Lock, LockInfo};
+pub use loss::LOSS_LOG_TARGET;
 pub use map::Map;
 pub use map::add::Added;
 pub use map::expiry::{Expiry, Touched};
@@ -80,19 +83,20 @@ pub use member::Member;
 pub use member::leadership::Leadership;
 pub use member::options::{JoinOptions, JoinPresence};
 pub use message::{Message, Messages, Receiver};
-pub use queue::dead::{DeadLetter, DeadLetters};
+pub use queue::dead::{DeadLetter, DeadLetterDetails, DeadLetters, QueueConfig};
 pub use queue::schedule::{Missed, Schedule, ScheduleOptions};
 pub use queue::typed::TypedQueue;
 pub use queue::waiting::{WaitingTask, WaitingTasks};
 pub use queue::{CompleteWhen, Consumer, MemberEnd, Queue, QueueInfo, SubmitOptions, Submitted, Task, To};
 pub use request_id::RequestId;
 pub use retry::RetryPolicy;
-pub use shards::owners::{OwningMember, ShardOwner, Shards, ShardsEvent, ShardsWatch};
+pub use shards::owners::{OwningMember, ShardFailure, ShardOwner, Shards, ShardsEvent, ShardsWatch};
 pub use shards::shard::Shard;
 pub use shards::shard_of;
 pub use shards::worker::ShardWorker;
 pub use status::{QuotaUsage, SlowPart, Status, StatusMember, StatusPartition, StatusPartitionGroup};
 pub use subscription::Subscription;
+pub use supervisor::{Run, RunGuard};
 pub use terms::TermRecord;
 pub use types::{
     Consistency, Event, EventKind, GroupConfig, GroupInfo, LeaveReason, MemberId, MemberInfo, Presence, Replication,
@@ -119,6 +123,7 @@ mod follow;
 mod group;
 mod handle;
 mod lock;
+mod loss;
 mod map;
 mod member;
 mod message;
@@ -133,6 +138,7 @@ mod retry;
 mod shards;
 mod status;
 mod subscription;
+mod supervisor;
 mod terms;
 pub mod testing;
 #[cfg_attr(not(feature = "opentelemetry"), path = "traces_off.rs")]

@@ -113,6 +113,16 @@ impl Map {
         Ok(self.read(key, Consistency::Linearizable).await?.entry)
     }
 
+    /// Records the fence of [`Map::fenced`], and then reads like [`Map::get`]. No write of an earlier leader, holder or
+    /// owner follows the read, so use it to load a checkpoint.
+    ///
+    /// # Errors
+    /// - `stale_term` if the map has seen a newer fence.
+    /// - `invalid_argument` if the handle has no fence, or that of a task.
+    pub async fn get_fenced(&self, key: &str) -> Result<Option<Entry>, Error> {
+        Ok(self.read_fenced(key).await?.0.entry)
+    }
+
     /// Reads the entry for `key` with the given consistency, and reports how fresh the result is.
     pub async fn read(&self, key: &str, consistency: Consistency) -> Result<Found, Error> {
         Ok(self.get_entry(key, consistency).await?.into())
@@ -160,7 +170,13 @@ impl Map {
     pub async fn delete_if(&self, key: &str, revision: Revision) -> Result<Option<Changed>, Error> {
         if revision.0 == 0 {
             // A read, because an older sidecar ignores `if_absent` of a delete and would remove the entry.
-            let found = self.read(key, Consistency::Linearizable).await?;
+            let found = match self.read_fenced(key).await {
+                // Without a fence that the map can record, a plain read decides.
+                Err(error) if matches!(error.code(), "invalid_argument" | "not_in_this_version") => {
+                    self.read(key, Consistency::Linearizable).await?
+                }
+                fenced => fenced?.0,
+            };
             return Ok(found.entry.is_none().then(|| Changed::new(found.revision.0, 0)));
         }
         none_on_mismatch(self.remove(key, revision.0).await)

@@ -20,9 +20,10 @@ use crate::clock::Deadline;
 use crate::error::Error;
 use crate::group::Group;
 use crate::types::{MemberId, MemberInfo, SessionState, Term};
-use leadership::{Leadership, ReleaseState, release};
+use leadership::{Leadership, MemberState, release};
 use monitor::MembershipMonitor;
 use options::{JoinOptions, JoinPresence};
+use presence::OnDrain;
 
 pub(crate) mod lead;
 pub(crate) mod leadership;
@@ -47,10 +48,11 @@ pub(crate) mod presence;
 pub struct Member {
     info: MemberInfo,
     group: Group,
-    state: Arc<ReleaseState>,
+    state: Arc<MemberState>,
     leadership: watch::Receiver<Leadership>,
     session: watch::Receiver<SessionState>,
-    _stop_monitor: DropGuard,
+    /// The membership lasts until the last run of [`Member::lead`] has dropped its clone.
+    stop_monitor: Arc<DropGuard>,
 }
 
 impl Group {
@@ -58,8 +60,12 @@ impl Group {
     ///
     /// The membership ends when the returned [`Member`] is dropped. Dropping this future leaves no member behind.
     pub async fn join(&self, options: JoinOptions) -> Result<Member, Error> {
+        self.join_as(options, OnDrain::Leave).await
+    }
+
+    pub(crate) async fn join_as(&self, options: JoinOptions, on_drain: OnDrain) -> Result<Member, Error> {
         let is_lease = matches!(options.presence, JoinPresence::Lease { .. });
-        let joining = Member::join(self.clone(), options);
+        let joining = Member::join(self.clone(), options, on_drain);
         // A caller with its own request ID can repeat the call to get the same member.
         if !is_lease || self.own_request().is_some() {
             return joining.await;
@@ -72,21 +78,21 @@ impl Group {
 }
 
 impl Member {
-    async fn join(group: Group, options: JoinOptions) -> Result<Self, Error> {
+    async fn join(group: Group, options: JoinOptions, on_drain: OnDrain) -> Result<Self, Error> {
         let (joined, source) = match options.presence {
-            JoinPresence::Stream => presence::join_stream(&group, options).await?,
-            JoinPresence::Lease { ttl } => presence::join_lease(&group, options, ttl).await?,
+            JoinPresence::Stream => presence::join_stream(&group, options, on_drain).await?,
+            JoinPresence::Lease { ttl } => presence::join_lease(&group, options, on_drain, ttl).await?,
         };
         let info: MemberInfo = joined.member.ok_or(Error::Protocol { missing: "member" })?.into();
         let term = Term(joined.group.map_or(0, |group| group.term));
         let initial = Leadership { leads: false, term, valid_until: Deadline::now(), releasing: false };
         let (leadership_sender, leadership) = watch::channel(initial);
         let (session_sender, session) = watch::channel(SessionState::Live);
-        let (state, stop) = (Arc::<ReleaseState>::default(), CancellationToken::new());
+        let (state, stop) = (Arc::<MemberState>::default(), CancellationToken::new());
         let monitor =
             MembershipMonitor::new(group.clone(), info.id, source, state.clone(), leadership_sender, session_sender);
         tokio::spawn(monitor.run(stop.clone()));
-        Ok(Self { info, group, state, leadership, session, _stop_monitor: stop.drop_guard() })
+        Ok(Self { info, group, state, leadership, session, stop_monitor: Arc::new(stop.drop_guard()) })
     }
 
     /// Returns the member's ID.
@@ -114,6 +120,12 @@ impl Member {
     /// membership's stream.
     pub fn session(&self) -> watch::Receiver<SessionState> {
         self.session.clone()
+    }
+
+    /// Returns why the member is suspended: it was silent as the leader, or its cancelled work has not returned. It is
+    /// a candidate again as soon as that has passed.
+    pub fn suspension(&self) -> Option<String> {
+        Some(self.state.suspension.borrow().clone()).filter(|cause| !cause.is_empty())
     }
 
     /// Returns the term if this member may act as leader at this moment. Check it immediately before you act.

@@ -436,6 +436,9 @@ fn feature(request: &Request) -> &'static str {
         Request::SetSchedule(_) | Request::DeleteSchedule(_) | Request::ListSchedules(_) => "schedules",
         Request::GetShards(_) | Request::SendToOwner(_) => "shards",
         Request::SubmitInSequence(_) => "sequences",
+        Request::GetFenced(_) => "fenced reads",
+        Request::ConfigureQueue(_) => "the settings of a queue",
+        Request::SetExclusiveSchedule(_) => "schedules that forbid overlap",
         _ => "this call",
     }
 }

@@ -247,9 +247,10 @@ impl Queue {
         }
         let (group, partition_group, queue) = self.address();
         let member = member.map_or(0, |member| member.0);
+        // Only a worker has a tag, and sends heartbeats.
+        let confirm_timeout_ms = tag.map(|_| limit_ms(self.group.confirm_timeout));
         let tag = tag.map(String::from).unwrap_or_default();
-        let message =
-            v1::ConsumeRequest { group, partition_group, queue, credit, member, tag, confirm_timeout_ms: None };
+        let message = v1::ConsumeRequest { group, partition_group, queue, credit, member, tag, confirm_timeout_ms };
         let client = self.group.client();
         client.response(client.tasks_api().consume(message), CallKind::Read).await
     }

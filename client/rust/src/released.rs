@@ -21,8 +21,10 @@ use crate::watch::GroupPart;
 const EXTEND_INTERVAL_MIN: Duration = Duration::from_millis(250);
 /// A recovery or a restore raises attempt numbers by a multiple of this.
 const ATTEMPTS_JUMP: u32 = 1 << 20;
+/// On how many shards work starts after each response of a sidecar that does not pace the starts.
+pub(crate) const SHARD_STARTS: u32 = 16;
 
-/// Returns whether the error of a wait calls for the fallback.
+/// Returns whether the error of a call asks for the fallback.
 pub(crate) fn is_needed_after(error: &Error) -> bool {
     error.code() == "not_in_this_version"
 }

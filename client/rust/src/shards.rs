@@ -6,7 +6,7 @@
 //! | `membership` | one membership: its streams, its `SelfShards` calls and its one timer |
 //! | `owned` | the table of that member's shards, which the responses change |
 //! | `run` | the work and the message handlers of one shard, and its release |
-//! | `shard` | what the work sees |
+//! | `shard` | one ownership, and what each run sees of it |
 //! | `owners` | reads and watches the owners |
 
 mod membership;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  consuming ── stop, or a queue fails ──▶ draining ── handlers finish, or the grace ends ──▶ the consumer closes
+//!      └── all handlers hang ──▶ the consumer drains and closes ── one returns ──▶ consuming
 //! ```
 //! Closing a consumer returns all its tasks, including those whose handlers run. So it stays open while the worker
 //! drains. The sidecar is told of the drain, so that it stops the deliveries, and the returned tasks use no attempt.
@@ -24,9 +25,11 @@ use uuid::Uuid;
 use crate::codec::{Decode, Encode, Json};
 use crate::error::{CallKind, Error};
 use crate::group::Group;
+use crate::loss::LOSS_LOG_TARGET;
 use crate::operations::OperationClass;
 use crate::queue::{Consumer, Task};
 use crate::retry::RetryPolicy;
+use crate::supervisor::Scope;
 use attempt::{Delivery, FailurePolicy};
 use handler::{Handler, HandlerError};
 use heartbeat::Heartbeat;
@@ -48,6 +51,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// | returns an error, or panics | is requeued with a growing pause, and becomes a dead letter with that error after its last attempt |
 /// | returns [`HandlerError::permanent`], or the value cannot be decoded | becomes a dead letter with the reason |
 /// | is still running | keeps its hold while this process sends heartbeats. If the task goes to another consumer anyway, as after a broken connection, the handler is cancelled. |
+/// | is cancelled, but blocks its thread or keeps a [`crate::RunGuard`] | is settled after a second. The handler still counts against the concurrency, and a queue whose handlers all hang gets no tasks. |
 ///
 /// A task can start more than once, so make its effects safe to repeat; see [`Task::fence`].
 ///
@@ -162,7 +166,7 @@ impl Worker {
         queues.await.into_iter().collect()
     }
 
-    /// Consumes one queue until the worker stops, and drains it.
+    /// Consumes one queue until the worker stops.
     async fn serve(
         &self,
         queue: &str,
@@ -170,22 +174,48 @@ impl Worker {
         handler: &Handler,
         stopping: &CancellationToken,
     ) -> Result<(), Error> {
+        let mut hanging = JoinSet::new();
+        while !stopping.is_cancelled() {
+            self.consume(queue, concurrency, handler, &mut hanging, stopping).await?;
+            stopping.run_until_cancelled(hanging.join_next()).await;
+        }
+        Ok(())
+    }
+
+    /// Runs one consumer, until the worker stops or all its slots are `hanging`. Those tasks end when their handlers return.
+    async fn consume(
+        &self,
+        queue: &str,
+        concurrency: u32,
+        handler: &Handler,
+        hanging: &mut JoinSet<()>,
+        stopping: &CancellationToken,
+    ) -> Result<(), Error> {
         let tag = Uuid::now_v7();
         let mut consumer = self.group.queue(queue).consume(concurrency).tagged(tag);
         let heartbeat = Heartbeat::default();
         let beating = heartbeat.clone().run(self.group.client().operations().clone(), tag);
         let _beating = AbortOnDropHandle::new(tokio::spawn(beating));
+        let handlers = Scope::root();
+        let _running = handlers.end_on_drop();
 
         // A task can arrive before the response to the settlement that has freed its credit.
-        let (mut running, mut delivered) = (JoinSet::new(), VecDeque::<Delivery>::new());
+        let (mut running, mut delivered) = (JoinSet::<Option<Scope>>::new(), VecDeque::<Delivery>::new());
         let ended = loop {
-            let can_begin = !delivered.is_empty() && running.len() < concurrency as usize;
+            let can_begin = !delivered.is_empty() && running.len() + hanging.len() < concurrency as usize;
             tokio::select! {
                 biased;
                 () = stopping.cancelled() => break Ok(()),
-                Some(_) = running.join_next() => {}
+                Some(_) = hanging.join_next() => {}
+                Some(attempt) = running.join_next() => if let Ok(Some(run)) = attempt {
+                    hanging.spawn(async move { run.idle().await });
+                    if hanging.len() == concurrency as usize {
+                        break Ok(());
+                    }
+                },
                 Some(delivery) = async { delivered.pop_front() }, if can_begin => {
-                    running.spawn(attempt::run(delivery, handler.clone(), heartbeat.clone(), self.failures.clone()));
+                    let (run, failures) = (handlers.child(), self.failures.clone());
+                    running.spawn(attempt::run(delivery, run, handler.clone(), heartbeat.clone(), failures));
                 }
                 task = consumer.next() => match task {
                     Some(Ok(task)) => {
@@ -198,8 +228,10 @@ impl Worker {
             }
         };
 
-        stopping.cancel();
-        tokio::join!(self.drain(tag), self.finish(&mut running, &mut consumer));
+        if ended.is_err() {
+            stopping.cancel();
+        }
+        tokio::join!(self.drain(tag), self.finish(&mut running, &mut consumer, &handlers));
         ended
     }
 
@@ -212,7 +244,7 @@ impl Worker {
     }
 
     /// Waits for the running attempts, and cancels those that outlast the grace.
-    async fn finish(&self, running: &mut JoinSet<()>, consumer: &mut Consumer) {
+    async fn finish(&self, running: &mut JoinSet<Option<Scope>>, consumer: &mut Consumer, handlers: &Scope) {
         // Only a read notices the end of the consumer's stream, which cancels the handlers.
         let disconnected = consumer.disconnected();
         let finished = async {
@@ -228,6 +260,9 @@ impl Worker {
 
         if tokio::time::timeout(self.grace, finished).await.is_err() {
             running.shutdown().await;
+            if !handlers.shut_down().await {
+                tracing::warn!(target: LOSS_LOG_TARGET, group = self.group.name(), "cancelled work has not returned");
+            }
         }
     }
 }

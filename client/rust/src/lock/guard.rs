@@ -18,6 +18,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::grant::{Grant, HeldBy};
 use crate::clock::Deadline;
 use crate::error::Error;
+use crate::loss::{LOSS_LOG_TARGET, LastConfirmation};
 use crate::types::Token;
 
 /// The longest interval between two renewals.
@@ -162,7 +163,18 @@ struct LockRenewer {
 impl LockRenewer {
     /// Renews the lock until it is lost or released.
     async fn run(mut self) {
-        let Some(reason) = self.until_lost().await else { return };
+        let mut renewal = LastConfirmation::new(true, Duration::ZERO);
+        let Some(reason) = self.until_lost(&mut renewal).await else { return };
+        if matches!(*self.state.borrow(), State::Held { .. }) {
+            let cause = if reason == LossReason::Expired {
+                renewal.explain_lapse()
+            } else {
+                renewal.explain(&reason.to_string())
+            };
+            let (lock, token) = (&*self.grant.lock.name, self.grant.token.0);
+            tracing::warn!(target: LOSS_LOG_TARGET, lock, token, cause, "lock lost");
+        }
+
         let is_revoked = matches!(reason, LossReason::Revoked(_));
         let lost = self.state.send_if_modified(|state| {
             let held = matches!(state, State::Held { .. });
@@ -182,8 +194,8 @@ impl LockRenewer {
     }
 
     /// Returns why the lock was lost, or `None` if it was released.
-    async fn until_lost(&mut self) -> Option<LossReason> {
-        let granted_in = self.grant.generation;
+    async fn until_lost(&mut self, renewal: &mut LastConfirmation) -> Option<LossReason> {
+        let (granted_in, mut is_answered) = (self.grant.generation, true);
         loop {
             let State::Held { until, generation } = self.state.borrow().clone() else { return None };
             let left = until.remaining();
@@ -196,6 +208,7 @@ impl LockRenewer {
                 false if self.grant.held_by == HeldBy::Stream => return Some(LossReason::Disconnected),
                 false => RENEW_INTERVAL_MIN,
             };
+            *renewal = LastConfirmation::new(is_answered, delay);
             tokio::select! {
                 () = tokio::time::sleep(delay.min(left)) => {}
                 changed = self.generation.changed() => {
@@ -212,6 +225,7 @@ impl LockRenewer {
                 }
                 () = tokio::time::sleep(until.remaining()) => continue,
             };
+            is_answered = matches!(renewed, Ok(_) | Err(Error::Refused(_)));
             match renewed {
                 Ok((until, generation)) => {
                     _ = self.state.send_if_modified(|state| {

@@ -65,9 +65,18 @@ impl Map {
 
     /// Reads the entry for `key` like [`Map::read`], together with what ends it.
     pub async fn read_with_expiry(&self, key: &str, consistency: Consistency) -> Result<(Found, Expiry), Error> {
-        let found = self.get_entry(key, consistency).await?;
-        let expiry = Expiry { at: time_from_ms(found.expires_ms), ephemeral: found.ephemeral };
-        Ok((found.into(), expiry))
+        Ok(with_expiry(self.get_entry(key, consistency).await?))
+    }
+
+    /// Reads the entry for `key` like [`Map::get_fenced`], together with what ends it.
+    pub async fn read_fenced(&self, key: &str) -> Result<(Found, Expiry), Error> {
+        let fence = self.fence().ok_or_else(|| Error::invalid("fence", "is missing; call `fenced` first"))?;
+        let (map, partition_group) = self.address();
+        let request = v1::GetFencedRequest { map, partition_group, key: key.to_owned(), fence: Some(fence) };
+        match self.write(Request::GetFenced(request), 0).await? {
+            Response::Get(found) => Ok(with_expiry(found)),
+            _ => Err(Error::Protocol { missing: "entry" }),
+        }
     }
 
     /// Restarts the time to live of an entry: `ttl`, else that of this handle, else the entry's own. The value and the
@@ -115,4 +124,9 @@ impl Map {
         let result = transacted.results.first().ok_or(Error::Protocol { missing: "result" })?;
         Ok(Changed { revision: transacted.revision, previous: result.previous })
     }
+}
+
+fn with_expiry(found: v1::GetEntryResponse) -> (Found, Expiry) {
+    let expiry = Expiry { at: time_from_ms(found.expires_ms), ephemeral: found.ephemeral };
+    (found.into(), expiry)
 }

@@ -1,32 +1,22 @@
 //! Runs work only while a member leads.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
-
 use super::Member;
-use super::leadership::{Leadership, ReleaseState, release};
+use super::leadership::{Leadership, release};
 use super::options::JoinOptions;
-use crate::backoff::Backoff;
-use crate::error::{Error, Retry};
+use super::presence::keep_joining;
+use crate::backoff;
+use crate::error::Error;
 use crate::group::Group;
+use crate::loss::LOSS_LOG_TARGET;
+use crate::supervisor::{RunOutcome, Scope};
 use crate::types::Term;
-
-pub(crate) const FAILED_JOIN_PAUSE: Duration = Duration::from_secs(1);
-
-/// Returns whether a join has failed for want of a sidecar, a quorum or a partition group.
-pub(crate) fn can_join_later(error: &Error) -> bool {
-    error.retry() != Retry::Never || error.code() == "partition_group_unknown"
-}
 
 impl Group {
     /// Joins the group, runs `work` while its member leads, and then leaves. Returns the result of `work`, which runs as
     /// in [`Member::lead`].
     ///
     /// It waits for a sidecar, a quorum or a partition group that is not there yet, and joins again whenever the
-    /// membership ends. It logs each failed join.
+    /// membership ends and its work has returned. It logs each new cause of a failed join.
     ///
     /// # Errors
     /// Those of [`Group::join`] that no retry can mend.
@@ -36,19 +26,11 @@ impl Group {
         mut work: impl FnMut(Term) -> F,
     ) -> Result<F::Output, Error> {
         loop {
-            match self.join(options.clone()).await {
-                Ok(member) => {
-                    if let Ok(returned) = member.lead(&mut work).await {
-                        // The membership ends even if the call fails.
-                        let _ = member.leave().await;
-                        return Ok(returned);
-                    }
-                }
-                Err(error) if can_join_later(&error) => {
-                    tracing::warn!(group = self.name(), %error, "join failed, retrying");
-                    tokio::time::sleep(FAILED_JOIN_PAUSE).await;
-                }
-                Err(error) => return Err(error),
+            let member = keep_joining(self, || self.join(options.clone()), drop).await?;
+            if let Ok(returned) = member.lead(&mut work).await {
+                // The membership ends even if the call fails.
+                let _ = member.leave().await;
+                return Ok(returned);
             }
         }
     }
@@ -62,6 +44,9 @@ impl Member {
     /// leadership, so that the next member can lead. When this member is elected again, `work` restarts with a higher
     /// term. Leadership is also released when the work completes or you drop this future, always after the work has
     /// stopped.
+    ///
+    /// [`crate::Run`] extends this to the tasks and threads of the work. While cancelled work blocks its thread, or
+    /// they have not stopped, the member is suspended, and so no candidate.
     ///
     /// ```no_run
     /// # async fn example(group: coterie_client::Group) -> Result<(), coterie_client::Error> {
@@ -79,18 +64,18 @@ impl Member {
     /// `member_unknown` if the membership has ended. [`Group::lead`] joins again instead.
     pub async fn lead<F: Future>(&self, mut work: impl FnMut(Term) -> F) -> Result<F::Output, Error> {
         loop {
-            let term = self.elected().await?;
-            let stopped = CancellationToken::new();
-            let (group, state, membership) = (self.group.clone(), self.state.clone(), self.leadership());
-            let released = tokio::spawn(release_after_stop(group, state, membership, term, stopped.clone()));
-            // Drops after the work, also if the caller drops this future.
-            let working = stopped.drop_guard();
-            let returned = tokio::select! {
-                biased;
-                () = self.leadership_ended(term) => None,
-                returned = work(term) => Some(returned),
+            let (term, run) = (self.elected().await?, Scope::root());
+            let working = run.clone().supervise(|| self.guard() == Some(term), || work(term));
+            self.state.last_run.send_replace(Some((term, run.clone())));
+            let released = tokio::spawn(self.release_after(run, term));
+            // A task that has never been polled can wait behind work that blocks this thread.
+            tokio::task::yield_now().await;
+
+            let returned = match working.await {
+                RunOutcome::Returned(returned) => Some(returned),
+                RunOutcome::Panicked(panic) => std::panic::resume_unwind(panic),
+                RunOutcome::Dropped => None,
             };
-            drop(working);
             // The task does not panic.
             let _ = released.await;
             if let Some(returned) = returned {
@@ -101,10 +86,18 @@ impl Member {
 
     /// Waits until this member may act as leader.
     async fn elected(&self) -> Result<Term, Error> {
+        // The future of an earlier call may have been dropped a moment ago.
+        let ended = self.state.last_run.borrow().clone().filter(|(_, run)| run.ended.is_cancelled());
+        let mut spent = Term(0);
+        if let Some((term, run)) = ended {
+            run.idle().await;
+            spent = term;
+        }
+
         let mut leadership = self.leadership();
         loop {
             let is_releasing = leadership.borrow_and_update().releasing;
-            if let Some(term) = self.guard().filter(|_| !is_releasing) {
+            if let Some(term) = self.guard().filter(|term| !is_releasing && *term > spent) {
                 return Ok(term);
             }
             let changed = leadership.changed().await;
@@ -113,33 +106,30 @@ impl Member {
         }
     }
 
-    async fn leadership_ended(&self, term: Term) {
-        let is_over = |now: &Leadership| !now.leads || now.releasing || now.term != term;
-        // An error means that the membership has ended.
-        let _ = self.leadership().wait_for(is_over).await;
-    }
-}
+    /// Ends a run with its leadership, and releases the term once the run is idle. It needs a task of its own, because
+    /// the work may block the caller's.
+    fn release_after(&self, run: Scope, term: Term) -> impl Future<Output = ()> + use<> {
+        let (group, state, membership) = (self.group.clone(), self.state.clone(), self.stop_monitor.clone());
+        let mut leadership = self.leadership();
+        let is_over = move |now: &Leadership| !now.leads || now.releasing || now.term != term;
+        async move {
+            run.ended.run_until_cancelled(leadership.wait_for(is_over)).await;
+            if !run.shut_down().await {
+                tracing::warn!(target: LOSS_LOG_TARGET, group = group.name(), term = term.0, "cancelled work has not returned");
+                state.unfinished.send_replace(term);
+                run.idle().await;
+                state.unfinished.send_replace(Term(0));
+            }
 
-/// Releases a term once its work has stopped. Retries until the release succeeds or the membership ends, because no
-/// other member can lead before that.
-async fn release_after_stop(
-    group: Group,
-    state: Arc<ReleaseState>,
-    mut membership: watch::Receiver<Leadership>,
-    term: Term,
-    stopped: CancellationToken,
-) {
-    stopped.cancelled().await;
-    let until_released = async {
-        let mut backoff = Backoff::default();
-        while let Err(error) = release(&group, &state, term).await
-            && error.retry() != Retry::Never
-        {
-            backoff.wait().await;
+            // The monitor must log a lapse before the release makes it look orderly.
+            let _ = leadership.wait_for(|now| is_over(now) || !now.valid_until.is_past()).await;
+            drop(membership);
+
+            // No other member can lead before the release, or the end of the membership.
+            tokio::select! {
+                _ = backoff::repeat(|| release(&group, &state, term)) => {}
+                () = async { while leadership.changed().await.is_ok() {} } => {}
+            }
         }
-    };
-    tokio::select! {
-        () = until_released => {}
-        () = async { while membership.changed().await.is_ok() {} } => {}
     }
 }

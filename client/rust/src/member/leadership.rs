@@ -4,11 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_proto::v1;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Deadline;
 use crate::error::{CallKind, Error};
 use crate::group::Group;
+use crate::supervisor::Scope;
 use crate::types::{MemberId, Term};
 
 /// A member's leadership state, from [`crate::Member::leadership`].
@@ -25,18 +27,24 @@ pub struct Leadership {
     pub releasing: bool,
 }
 
-/// What the application has given up. The `Member` and its monitor share this.
+/// What the `Member`, its runs and its monitor share.
 #[derive(Debug, Default)]
-pub(super) struct ReleaseState {
+pub(super) struct MemberState {
     /// The highest term that this member has released. It must not act in that term, even if the sidecar still reports
     /// it as leader.
     pub(super) released: AtomicU64,
     /// Cancelled once the cluster has confirmed the leave.
     pub(super) left: CancellationToken,
+    /// The latest run of the leader's work, with its term.
+    pub(super) last_run: watch::Sender<Option<(Term, Scope)>>,
+    /// A term whose cancelled work has not returned; 0 for none.
+    pub(super) unfinished: watch::Sender<Term>,
+    /// Why the member is suspended; empty if it is not.
+    pub(super) suspension: watch::Sender<String>,
 }
 
 /// Releases a term, first locally and then in the cluster.
-pub(super) async fn release(group: &Group, state: &ReleaseState, term: Term) -> Result<(), Error> {
+pub(super) async fn release(group: &Group, state: &MemberState, term: Term) -> Result<(), Error> {
     state.released.fetch_max(term.0, Ordering::AcqRel);
     let (name, partition_group) = group.address();
     let message = v1::ReleaseRequest { group: name, partition_group, term: term.0 };
@@ -51,14 +59,25 @@ pub(super) struct SelfReport {
     pub(super) state: Option<v1::SelfState>,
 }
 
-/// Asks the sidecar whether the member leads. The `timeout` keeps a hanging sidecar from delaying the next attempt.
-pub(super) async fn query_self(group: Group, member: MemberId, timeout: Duration) -> Result<SelfReport, Error> {
+/// Confirms that the member lives, and asks whether it leads. The `timeout` keeps a hanging sidecar from delaying the
+/// next attempt.
+pub(super) async fn query_self(
+    group: Group,
+    member: MemberId,
+    unfinished: Term,
+    timeout: Duration,
+) -> Result<SelfReport, Error> {
     let (name, partition_group) = group.address();
     let client = group.client();
     let mut api = client.groups_api();
     let at = Deadline::now();
-    let message =
-        v1::SelfRequest { group: name, partition_group, member: member.0, confirms: false, unfinished_term: 0 };
+    let message = v1::SelfRequest {
+        group: name,
+        partition_group,
+        member: member.0,
+        confirms: true,
+        unfinished_term: unfinished.0,
+    };
     let call = client.read_once(|request| api.self_(request), message);
     let response = tokio::time::timeout(timeout, call).await.map_err(|_| Error::timeout(CallKind::Read))??;
     Ok(SelfReport { at, state: response.members.into_iter().find(|state| state.member == member.0) })

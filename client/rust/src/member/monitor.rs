@@ -9,11 +9,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::leadership::{Leadership, ReleaseState, SelfReport, query_self, release};
+use super::leadership::{Leadership, MemberState, SelfReport, query_self, release};
 use super::presence::{PresenceEvent, PresenceSource, RETRY_DELAY};
 use crate::clock::Deadline;
 use crate::error::Error;
 use crate::group::Group;
+use crate::loss::{self, LOSS_LOG_TARGET, LastConfirmation};
 use crate::types::{MemberId, SessionState, Term};
 
 /// How often a follower checks its session.
@@ -32,10 +33,11 @@ pub(super) struct MembershipMonitor {
     group: Group,
     member: MemberId,
     source: PresenceSource,
-    shared: Arc<ReleaseState>,
+    shared: Arc<MemberState>,
     leadership: watch::Sender<Leadership>,
     session: watch::Sender<SessionState>,
     next_query: Instant,
+    confirmation: LastConfirmation,
 }
 
 impl MembershipMonitor {
@@ -43,11 +45,12 @@ impl MembershipMonitor {
         group: Group,
         member: MemberId,
         source: PresenceSource,
-        shared: Arc<ReleaseState>,
+        shared: Arc<MemberState>,
         leadership: watch::Sender<Leadership>,
         session: watch::Sender<SessionState>,
     ) -> Self {
-        Self { group, member, source, shared, leadership, session, next_query: Instant::now() }
+        let confirmation = LastConfirmation::new(true, Duration::ZERO);
+        Self { group, member, source, shared, leadership, session, next_query: Instant::now(), confirmation }
     }
 
     /// Tracks the membership until `stop` is cancelled or the membership is lost.
@@ -57,7 +60,7 @@ impl MembershipMonitor {
             () = self.track() => true,
         };
         if lost {
-            self.stop_leading();
+            self.stop_leading(loss::MEMBERSHIP_ENDED);
             self.session.send_replace(SessionState::Lost);
         } else if matches!(self.source, PresenceSource::Lease { .. }) && !self.shared.left.is_cancelled() {
             // Leave explicitly. Otherwise, or if this fails, the member stays until its lease expires.
@@ -67,10 +70,11 @@ impl MembershipMonitor {
 
     /// Returns when the membership is lost.
     async fn track(&mut self) {
-        let mut query = None;
+        let (mut query, mut unfinished) = (None, self.shared.unfinished.subscribe());
         loop {
             if query.is_none() && self.next_query <= Instant::now() {
-                query = Some(Box::pin(query_self(self.group.clone(), self.member, SELF_TIMEOUT)));
+                let term = *unfinished.borrow_and_update();
+                query = Some(Box::pin(query_self(self.group.clone(), self.member, term, SELF_TIMEOUT)));
             }
             let expiry = self.expiry();
             tokio::select! {
@@ -81,7 +85,8 @@ impl MembershipMonitor {
                     }
                 }
                 () = tokio::time::sleep_until(self.next_query), if query.is_none() => {}
-                () = tokio::time::sleep(expiry.unwrap_or_default()), if expiry.is_some() => self.stop_leading(),
+                () = tokio::time::sleep(expiry.unwrap_or_default()), if expiry.is_some() => self.expire(),
+                _ = unfinished.changed(), if query.is_none() => self.next_query = Instant::now(),
                 event = self.source.next(&self.group, self.member) => match event {
                     PresenceEvent::Ended => return,
                     PresenceEvent::SelfState(state) => {
@@ -110,15 +115,17 @@ impl MembershipMonitor {
 
     /// Applies the result of a Self call. Returns true if the membership is gone.
     fn on_report(&mut self, response: Result<SelfReport, Error>) -> bool {
+        // No response hides that the validity had run out.
+        self.expire();
         let (at, state) = match response {
             Ok(SelfReport { at, state: Some(state) }) => (at, state),
             // A join stream reports its own end. For a lease, the missing member is the evidence.
             Ok(SelfReport { state: None, .. }) => {
-                self.next_query = Instant::now() + RETRY_DELAY;
+                self.schedule_query(true, RETRY_DELAY);
                 return matches!(self.source, PresenceSource::Lease { .. });
             }
             Err(_) => {
-                self.next_query = Instant::now() + RETRY_DELAY;
+                self.schedule_query(false, RETRY_DELAY);
                 self.set_session(SessionState::Suspended);
                 return false;
             }
@@ -135,23 +142,38 @@ impl MembershipMonitor {
         let granted = Duration::from_millis(state.valid_ms);
         let valid_until = at.after(granted);
         let leads = state.leads && !valid_until.is_past();
-        self.set(Leadership { leads, term: Term(state.term), valid_until, releasing: state.releasing });
-        let interval = if leads { confirm_interval(granted) } else { FOLLOWER_INTERVAL };
-        self.next_query = Instant::now() + interval;
+        self.set(Leadership { leads, term: Term(state.term), valid_until, releasing: state.releasing }, cause(&state));
+
+        let is_unfit = !state.suspension.is_empty() || self.shared.unfinished.borrow().0 != 0;
+        let interval = match state.leads {
+            true => confirm_interval(valid_until.remaining()),
+            false if is_unfit => LEADER_INTERVAL_MAX,
+            false => FOLLOWER_INTERVAL,
+        };
+        self.shared.suspension.send_replace(state.suspension);
+        self.schedule_query(true, interval);
         false
+    }
+
+    fn schedule_query(&mut self, is_answered: bool, interval: Duration) {
+        self.next_query = Instant::now() + interval;
+        self.confirmation = LastConfirmation::new(is_answered, interval);
     }
 
     /// Applies a pushed state. A push can end leadership at once, but only a Self call can start or extend it.
     fn on_push(&mut self, state: &v1::SelfState) {
+        self.expire();
         let now = *self.leadership.borrow();
         let same = now.leads && state.leads && now.term.0 == state.term;
-        self.set(Leadership {
+        let next = Leadership {
             leads: same,
             term: if same || !state.leads { Term(state.term) } else { now.term },
             valid_until: now.valid_until,
             releasing: state.releasing && state.leads,
-        });
-        if state.leads {
+        };
+        self.set(next, cause(state));
+
+        if state.leads || state.suspension != *self.shared.suspension.borrow() {
             self.next_query = Instant::now();
         }
     }
@@ -160,18 +182,41 @@ impl MembershipMonitor {
         self.session.send_if_modified(|now| std::mem::replace(now, state) != state);
     }
 
-    fn stop_leading(&self) {
+    /// Ends a leadership whose validity has run out.
+    fn expire(&self) {
         let now = *self.leadership.borrow();
-        self.set(Leadership { leads: false, valid_until: Deadline::now(), releasing: false, ..now });
+        if now.leads && now.valid_until.is_past() {
+            let lapse = self.confirmation.explain_lapse();
+            self.stop_leading(if now.releasing { loss::RELEASE_TIMED_OUT } else { &lapse });
+        }
     }
 
-    /// Stores the leadership state. A change of the deadline alone does not wake receivers.
-    fn set(&self, mut next: Leadership) {
-        next.leads &= next.term.0 > self.shared.released.load(Ordering::Acquire);
+    fn stop_leading(&self, cause: &str) {
+        let now = *self.leadership.borrow();
+        self.set(Leadership { leads: false, valid_until: Deadline::now(), releasing: false, ..now }, cause);
+    }
+
+    /// Stores the leadership state, and logs `cause` if that is a loss. A change of the deadline alone wakes no receiver.
+    fn set(&self, mut next: Leadership, cause: &str) {
+        let (before, released) = (*self.leadership.borrow(), self.shared.released.load(Ordering::Acquire));
+        next.leads &= next.term.0 > released;
+        if before.leads && before.term.0 > released && (!next.leads || next.term != before.term) {
+            let (group, term, cause) = (self.group.name(), before.term.0, self.confirmation.explain(cause));
+            tracing::warn!(target: LOSS_LOG_TARGET, group, term, cause, "leadership lost");
+        }
+
         self.leadership.send_if_modified(|now| {
-            let changed = (now.leads, now.term, now.releasing) != (next.leads, next.term, next.releasing);
             *now = next;
-            changed
+            (before.leads, before.term, before.releasing) != (next.leads, next.term, next.releasing)
         });
+    }
+}
+
+/// Returns why the member does not lead in this state.
+fn cause(state: &v1::SelfState) -> &str {
+    match state.session() {
+        _ if !state.suspension.is_empty() => &state.suspension,
+        v1::SessionState::Live => "the term has ended",
+        _ => loss::NO_QUORUM,
     }
 }

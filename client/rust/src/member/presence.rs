@@ -8,8 +8,9 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
-use super::options::JoinOptions;
-use crate::error::{CallKind, Error};
+use super::options::{JoinOptions, JoinPresence};
+use crate::clock::limit_ms;
+use crate::error::{CallKind, Error, Retry};
 use crate::group::Group;
 use crate::request_id::RequestId;
 use crate::resend;
@@ -19,6 +20,16 @@ use crate::watch::GroupPart;
 
 /// The delay before a failed Self call or renewal is retried.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
+const FAILED_JOIN_PAUSE: Duration = Duration::from_secs(1);
+/// The longest that a sidecar accepts. The time to live of a lease already limits its member's silence.
+const LEASE_CONFIRM_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// What a member does when its sidecar drains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDrain {
+    Leave,
+    Stay,
+}
 
 /// What keeps the membership alive.
 pub(crate) enum PresenceSource {
@@ -36,11 +47,37 @@ pub(crate) enum PresenceSource {
     },
 }
 
+/// Repeats a join while it lacks a sidecar, a quorum or a partition group. Reports each failure, and logs each new cause.
+pub(crate) async fn keep_joining<T, F: Future<Output = Result<T, Error>>>(
+    group: &Group,
+    join: impl Fn() -> F,
+    report: impl Fn(Error),
+) -> Result<T, Error> {
+    let can_join_later = |error: &Error| {
+        error.retry() != Retry::Never || error.is_member_gone() || error.code() == "partition_group_unknown"
+    };
+    let mut logged = String::new();
+    loop {
+        let error = match Box::pin(join()).await {
+            Err(error) if can_join_later(&error) => error,
+            result => return result,
+        };
+
+        if logged != error.code() {
+            tracing::warn!(group = group.name(), %error, "join failed, retrying");
+            error.code().clone_into(&mut logged);
+        }
+        report(error);
+        tokio::time::sleep(FAILED_JOIN_PAUSE).await;
+    }
+}
+
 pub(crate) async fn join_stream(
     group: &Group,
     options: JoinOptions,
+    on_drain: OnDrain,
 ) -> Result<(v1::JoinResponse, PresenceSource), Error> {
-    let (client, message) = (group.client(), join_request(group, options, 0));
+    let (client, message) = (group.client(), join_request(group, options, on_drain, 0));
     let (deadline, mut own_request) = (client.deadline(), group.own_request());
     // The end of its stream undoes a join. So each attempt is a new request, and a failure is reported like a read's.
     let attempt = || {
@@ -63,9 +100,10 @@ pub(crate) async fn join_stream(
 pub(super) async fn join_lease(
     group: &Group,
     options: JoinOptions,
+    on_drain: OnDrain,
     ttl: Duration,
 ) -> Result<(v1::JoinResponse, PresenceSource), Error> {
-    let message = join_request(group, options, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+    let message = join_request(group, options, on_drain, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
     let joined = group.write(|mut api, request| async move { api.join(request).await }, message).await?;
     let ttl = Duration::from_millis(joined.ttl_ms);
     let member = MemberId(joined.member.as_ref().ok_or(Error::Protocol { missing: "member" })?.id);
@@ -75,12 +113,22 @@ pub(super) async fn join_lease(
     Ok((joined, source))
 }
 
-fn join_request(group: &Group, options: JoinOptions, ttl_ms: u64) -> v1::JoinRequest {
+fn join_request(group: &Group, options: JoinOptions, on_drain: OnDrain, ttl_ms: u64) -> v1::JoinRequest {
+    let JoinOptions { metadata, zone, presence, declines } = options;
+    let confirm_timeout = group.confirm_timeout.or((presence != JoinPresence::Stream).then_some(LEASE_CONFIRM_TIMEOUT));
     let (group, partition_group) = group.address();
-    let JoinOptions { metadata, zone, presence: _, declines } = options;
-    let metadata = metadata.into_iter().collect();
-    let (zone, candidate) = (zone.unwrap_or_default(), Some(!declines));
-    v1::JoinRequest { group, partition_group, metadata, zone, ttl_ms, candidate, brief: true, ..Default::default() }
+    v1::JoinRequest {
+        group,
+        partition_group,
+        metadata: metadata.into_iter().collect(),
+        zone: zone.unwrap_or_default(),
+        ttl_ms,
+        candidate: Some(!declines),
+        brief: true,
+        confirm_timeout_ms: Some(limit_ms(confirm_timeout)),
+        outlasts_drain: on_drain == OnDrain::Stay,
+        ..Default::default()
+    }
 }
 
 /// An event of a [`PresenceSource`].
@@ -114,7 +162,7 @@ impl PresenceSource {
                     *renew = Instant::now() + response.as_ref().map_or(RETRY_DELAY.min(*ttl / 6), |_| *ttl / 3);
                     match response {
                         Ok(response) => PresenceEvent::Session(response.session().into()),
-                        Err(error) if matches!(error.code(), "member_unknown" | "group_unknown") => PresenceEvent::Ended,
+                        Err(error) if error.is_member_gone() => PresenceEvent::Ended,
                         Err(_) => PresenceEvent::Session(SessionState::Suspended),
                     }
                 }

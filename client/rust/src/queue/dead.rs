@@ -1,4 +1,4 @@
-//! Lists, redrives and purges dead letters.
+//! Lists, redrives and purges dead letters, and sets whether they halt their sequences.
 
 use bytes::Bytes;
 use coterie_proto::v1;
@@ -33,7 +33,44 @@ impl From<v1::DeadLetter> for DeadLetter {
     }
 }
 
+/// A dead letter with its place in a sequence, from [`DeadLetters::next_with_details`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetterDetails {
+    /// The dead letter.
+    pub letter: DeadLetter,
+    /// The name of its sequence, if it has one.
+    pub sequence: Option<String>,
+    /// Whether the later tasks of its sequence wait for it.
+    pub halts_sequence: bool,
+}
+
+/// The settings that [`Queue::configure`] changes. The default changes none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueConfig {
+    halt_on_dead_letter: Option<bool>,
+}
+
+impl QueueConfig {
+    /// Sets whether a task that becomes a dead letter halts its sequence, until it is redriven in its place or purged.
+    /// Turning it off lets all sequences continue. A new queue has it off.
+    #[must_use]
+    pub fn halt_on_dead_letter(self, halts: bool) -> Self {
+        Self { halt_on_dead_letter: Some(halts) }
+    }
+}
+
 impl Queue {
+    /// Changes the settings that `config` names, so every process may call it when it starts.
+    ///
+    /// # Errors
+    /// `not_in_this_version` if the sidecar or the cluster is too old for it.
+    pub async fn configure(&self, config: QueueConfig) -> Result<(), Error> {
+        let ((group, partition_group, queue), QueueConfig { halt_on_dead_letter }) = (self.address(), config);
+        let request = v1::ConfigureQueueRequest { group, partition_group, queue, halt_on_dead_letter };
+        self.write(Request::ConfigureQueue(request), 0).await.map(drop)
+    }
+
     /// Lists the dead letters in submission order. The list is read page by page, so it may reflect concurrent changes.
     pub fn dead_letters(&self) -> DeadLetters {
         DeadLetters { queue: self.clone(), listing: Listing::new() }
@@ -88,10 +125,15 @@ impl DeadLetters {
 
     /// Returns the next dead letter like [`DeadLetters::next`], with the name of its sequence if it has one.
     pub async fn next_with_sequence(&mut self) -> Option<Result<(DeadLetter, Option<String>), Error>> {
+        Some(self.next_with_details().await?.map(|details| (details.letter, details.sequence)))
+    }
+
+    /// Returns the next dead letter like [`DeadLetters::next_with_sequence`], and whether it halts that sequence.
+    pub async fn next_with_details(&mut self) -> Option<Result<DeadLetterDetails, Error>> {
         let letter = self.listing.next(|after| self.queue.dead_page(after), |letter| letter.task).await?;
         Some(letter.map(|letter| {
             let sequence = Some(letter.sequence.clone()).filter(|name| !name.is_empty());
-            (letter.into(), sequence)
+            DeadLetterDetails { sequence, halts_sequence: letter.halts_sequence, letter: letter.into() }
         }))
     }
 }

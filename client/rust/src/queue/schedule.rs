@@ -26,6 +26,8 @@ pub struct ScheduleOptions {
     /// How late a task may be submitted before the delay counts as an outage, up to an hour. `None`: until the following
     /// due time, at most a minute.
     pub grace: Option<Duration>,
+    /// Whether a due time is skipped while an earlier task of the schedule waits or is held.
+    pub forbid_overlap: bool,
 }
 
 /// What a schedule does about the due times of an outage.
@@ -40,7 +42,8 @@ pub enum Missed {
 }
 
 impl ScheduleOptions {
-    const UNSET: Self = Self { cron: None, time_zone: None, interval: None, missed: Missed::One, grace: None };
+    const UNSET: Self =
+        Self { cron: None, time_zone: None, interval: None, missed: Missed::One, grace: None, forbid_overlap: false };
 
     /// Due by a cron expression: minute, hour, day, month and weekday, as in `30 2 * * MON-FRI`, or a name such as
     /// `@daily`. With six fields, the first is the second.
@@ -69,6 +72,12 @@ impl ScheduleOptions {
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace: Some(grace), ..self }
+    }
+
+    /// Skips a due time while an earlier task waits or is held. The tasks are then in the sequence of the schedule's name.
+    #[must_use]
+    pub fn forbid_overlap(self) -> Self {
+        Self { forbid_overlap: true, ..self }
     }
 }
 
@@ -107,6 +116,7 @@ impl From<v1::Schedule> for Schedule {
                 interval: limit_from_ms(schedule.interval_ms),
                 missed,
                 grace: limit_from_ms(schedule.grace_ms),
+                forbid_overlap: schedule.forbid_overlap,
             },
             value: schedule.value,
             task_options: SubmitOptions {
@@ -153,7 +163,7 @@ impl Queue {
                 "the tasks of a schedule have no delay, recipient, sequence or required reply",
             ));
         }
-        let ScheduleOptions { cron, time_zone, interval, missed, grace } = options;
+        let ScheduleOptions { cron, time_zone, interval, missed, grace, forbid_overlap } = options;
         let missed = match missed {
             Missed::One => v1::Missed::One,
             Missed::None => v1::Missed::None,
@@ -175,9 +185,12 @@ impl Queue {
             priority: priority.into(),
             retention_ms: limit_ms(retention),
             hold_ms: limit_ms(hold),
-            forbid_overlap: false,
+            forbid_overlap,
         };
-        match self.write(Request::SetSchedule(request), bytes).await? {
+
+        // An older sidecar would ignore the field, but rejects the operation.
+        let operation = if forbid_overlap { Request::SetExclusiveSchedule } else { Request::SetSchedule };
+        match self.write(operation(request), bytes).await? {
             Response::SetSchedule(schedule) => Ok((*schedule).into()),
             _ => Err(Error::Protocol { missing: "schedule" }),
         }

@@ -9,7 +9,7 @@ use coterie_proto::v1::result::Response;
 
 use super::Queue;
 use crate::backoff::Backoff;
-use crate::clock::{Deadline, limit_ms, milliseconds, time_from_ms};
+use crate::clock::{Deadline, limit_from_ms, limit_ms, milliseconds, time_from_ms};
 use crate::error::{CallKind, Error, Retry};
 use crate::group::Group;
 use crate::operations::OperationClass;
@@ -63,6 +63,12 @@ impl Task {
     /// cluster is too old to tell.
     pub fn max_attempts(&self) -> u32 {
         self.task.max_attempts
+    }
+
+    /// Returns how long a consumer may hold the task without an extension; `None` if it has no limit, or the sidecar or
+    /// the cluster is too old to tell.
+    pub fn hold(&self) -> Option<Duration> {
+        limit_from_ms(self.task.hold_ms)
     }
 
     pub(crate) fn limit_attempts(&mut self, policy: RetryPolicy) {

@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 
+use super::dead::QueueConfig;
 use super::schedule::{Schedule, ScheduleOptions};
 use super::{Queue, Submitted};
 use crate::codec::{Decode, Encode, Json};
@@ -40,6 +41,11 @@ impl<T, R, C> TypedQueue<T, R, C> {
         C: Clone,
     {
         Self { queue: self.queue.in_sequence(sequence), ..self.clone() }
+    }
+
+    /// Changes the queue's settings, like [`Queue::configure`].
+    pub async fn configure(&self, config: QueueConfig) -> Result<(), Error> {
+        self.queue.configure(config).await
     }
 
     /// Returns a handle that uses another codec.

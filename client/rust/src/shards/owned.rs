@@ -2,49 +2,49 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coterie_proto::v1;
-use tokio::sync::mpsc;
 
-use super::run::{Delivery, ShardRunner};
-use super::shard::{Shard, ShardMember};
+use super::run::ShardRunner;
+use super::shard::{Ownership, ShardMember};
 use crate::clock::Deadline;
+use crate::loss::{self, LOSS_LOG_TARGET, LastConfirmation};
 use crate::types::Token;
+
+const REVOKED: &str = "the sidecar has revoked them";
 
 pub(super) struct ShardTable {
     member: Arc<ShardMember>,
     runner: Arc<ShardRunner>,
-    /// Each shard with its inbox. A released one stays until it is reported as lost, so that no response starts it again.
-    shards: BTreeMap<u32, (Shard, mpsc::Sender<Delivery>)>,
+    /// A released shard stays until it is reported as lost, so that no response starts it again.
+    shards: BTreeMap<u32, Arc<Ownership>>,
     /// When the shards that are asked for end.
     releases: BTreeSet<(Deadline, u32)>,
     /// The cursor of the last response. `None`: the table is empty, and needs a whole one.
     cursor: Option<u64>,
-    is_stopping: bool,
 }
 
 impl ShardTable {
     pub(super) fn new(member: Arc<ShardMember>, runner: Arc<ShardRunner>) -> Self {
-        Self { member, runner, shards: BTreeMap::new(), releases: BTreeSet::new(), cursor: None, is_stopping: false }
+        Self { member, runner, shards: BTreeMap::new(), releases: BTreeSet::new(), cursor: None }
     }
 
     pub(super) fn cursor(&self) -> Option<u64> {
         self.cursor
     }
 
-    pub(super) fn is_stopping(&self) -> bool {
-        self.is_stopping
-    }
-
     /// Applies the response to a `SelfShards` call that began at `asked`.
-    pub(super) fn apply(&mut self, asked: Deadline, response: &v1::OwnedShards) {
+    pub(super) fn apply(&mut self, asked: Deadline, response: &v1::OwnedShards, last: &LastConfirmation) {
         // Under the lock, no work sees the new promise on a shard that it does not cover, or one that had run out.
         let member = self.member.clone();
         let mut valid_until = member.valid_until();
         let promised = asked.after(Duration::from_millis(response.valid_ms));
-        if valid_until.is_past() || promised.is_past() {
-            self.clear();
+        if response.valid_ms == 0 && response.session() == v1::SessionState::Live {
+            self.clear(&last.explain(REVOKED));
+        } else if valid_until.is_past() || promised.is_past() {
+            self.clear(&last.explain_lapse());
         }
         if promised.is_past() || (self.cursor.is_none() && !response.whole) {
             return;
@@ -55,9 +55,11 @@ impl ShardTable {
             let listed: BTreeSet<_> = response.shards.iter().map(|owned| owned.shard).collect();
             lost.extend(self.shards.keys().filter(|index| !listed.contains(index)));
         }
-        for index in lost {
-            self.remove(index);
-        }
+        let regranted = response.shards.iter().filter(|owned| self.get(owned.shard, Token(owned.token)).is_none());
+        lost.extend(regranted.map(|owned| owned.shard));
+        let lost: Vec<_> = lost.into_iter().filter_map(|index| self.remove(index)).collect();
+        self.end(lost, REVOKED);
+
         for owned in &response.shards {
             self.update(asked, owned);
         }
@@ -73,77 +75,66 @@ impl ShardTable {
     }
 
     /// Ends the shards whose time is up.
-    pub(super) fn expire(&mut self) {
+    pub(super) fn expire(&mut self, last: &LastConfirmation) {
         if self.member.valid_until().is_past() {
-            self.clear();
+            self.clear(&last.explain_lapse());
         }
+
+        let mut overdue = Vec::new();
         while let Some(&(deadline, index)) = self.releases.first()
             && deadline.is_past()
         {
             self.releases.pop_first();
-            self.shards[&index].0.end();
+            overdue.push(self.shards[&index].clone());
         }
+        self.end(overdue, &last.explain(loss::RELEASE_TIMED_OUT));
     }
 
-    /// Cancels all work. Shards that are granted afterwards are released without a run.
-    pub(super) fn stop(&mut self) {
-        self.is_stopping = true;
-        for (shard, _) in self.shards.values() {
-            shard.cancel();
-        }
+    /// Ends all shards. The next whole response starts those that are still owned.
+    pub(super) fn clear(&mut self, cause: &str) {
+        let all = std::mem::take(&mut self.shards).into_values();
+        self.end(all, cause);
+        self.releases.clear();
+        self.cursor = None;
     }
 
-    /// Gives a message to the task of its shard. Returns it if the table does not have that shard with that token.
-    pub(super) fn deliver(&self, delivery: Delivery) -> Option<Delivery> {
-        let (index, token) = delivery.message.shard();
-        let Some((_, inbox)) = self.shards.get(&index).filter(|(shard, _)| shard.token() == token) else {
-            return Some(delivery);
-        };
-        if let Err(refused) = inbox.try_send(delivery) {
-            refused.into_inner().message.pass_on();
-        }
-        None
+    pub(super) fn get(&self, index: u32, token: Token) -> Option<&Arc<Ownership>> {
+        self.shards.get(&index).filter(|ownership| ownership.token == token)
     }
 
     fn update(&mut self, asked: Deadline, owned: &v1::OwnedShard) {
         let (index, token) = (owned.shard, Token(owned.token));
-        let known = self.shards.get(&index).map(|(shard, _)| shard.clone()).filter(|shard| shard.token() == token);
-        let is_new = known.is_none();
-        let shard = known.unwrap_or_else(|| {
-            self.remove(index);
-            Shard::new(self.member.clone(), index, token)
+        let ownership = self.shards.entry(index).or_insert_with(|| {
+            let ownership = Arc::new(Ownership::new(self.member.clone(), index, token));
+            self.runner.clone().start(ownership.clone());
+            ownership
         });
 
         if owned.releasing {
-            let deadline = shard.request_release(asked.after(Duration::from_millis(owned.release_ms)));
-            self.releases.insert((deadline, index));
-        } else if self.is_stopping {
-            shard.cancel();
-        }
-
-        if is_new {
-            self.shards.insert(index, (shard.clone(), self.runner.start(shard)));
+            let deadline = ownership.release_by.get_or_init(|| asked.after(Duration::from_millis(owned.release_ms)));
+            self.releases.insert((*deadline, index));
+            ownership.scope.cancelled.cancel();
         }
     }
 
-    fn remove(&mut self, index: u32) {
-        let Some((shard, _)) = self.shards.remove(&index) else { return };
-        shard.end();
-        if let Some(deadline) = shard.release_by() {
-            self.releases.remove(&(deadline, index));
+    fn remove(&mut self, index: u32) -> Option<Arc<Ownership>> {
+        let ownership = self.shards.remove(&index)?;
+        if let Some(deadline) = ownership.release_by.get() {
+            self.releases.remove(&(*deadline, index));
         }
+        Some(ownership)
     }
 
-    /// Ends all shards, because their promise has run out. The next whole response starts those that are still owned.
-    fn clear(&mut self) {
-        if !self.shards.is_empty() {
-            let (group, shards) = (self.member.group.name(), self.shards.len());
-            tracing::warn!(group, shards, "shards not confirmed in time, stopping their work");
+    /// Ends shards, and logs those that were neither released nor given up.
+    fn end(&self, shards: impl IntoIterator<Item = Arc<Ownership>>, cause: &str) {
+        let mut count = 0;
+        for ownership in shards {
+            count += u32::from(!ownership.scope.ended.is_cancelled() && !ownership.is_given_up.load(Ordering::Acquire));
+            ownership.scope.end();
         }
-        for (shard, _) in std::mem::take(&mut self.shards).into_values() {
-            shard.end();
+
+        if count > 0 {
+            tracing::warn!(target: LOSS_LOG_TARGET, group = self.member.group.name(), count, cause, "shards lost");
         }
-        self.releases.clear();
-        self.cursor = None;
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use coterie_proto::v1;
 use coterie_proto::v1::operation::Request;
@@ -30,6 +30,33 @@ pub struct Shards {
     pub owners: Vec<ShardOwner>,
     /// The revision of the change or the read.
     pub revision: Revision,
+    /// In a read, the shards that their owners have given up lately, ordered by index.
+    pub failures: Vec<ShardFailure>,
+}
+
+/// The last time that an owner gave up a shard, because its work kept failing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShardFailure {
+    /// The shard's index, from 0.
+    pub shard: u32,
+    /// That owner.
+    pub member: MemberId,
+    /// The name of its sidecar.
+    pub sidecar: String,
+    /// The last error of its work.
+    pub error: String,
+    /// How often in a row the shard was given up.
+    pub count: u32,
+    /// When it was last given up.
+    pub failed: SystemTime,
+}
+
+impl From<v1::ShardFailure> for ShardFailure {
+    fn from(v1::ShardFailure { shard, member, sidecar, error, count, failed_ms }: v1::ShardFailure) -> Self {
+        let failed = SystemTime::UNIX_EPOCH + Duration::from_millis(failed_ms);
+        Self { shard, member: MemberId(member), sidecar, error, count, failed }
+    }
 }
 
 /// Who owns a shard.
@@ -77,6 +104,7 @@ impl From<v1::Shards> for Shards {
             whole: shards.whole,
             owners: shards.owners.into_iter().map(owner).collect(),
             revision: Revision(shards.revision),
+            failures: shards.failures.into_iter().map(Into::into).collect(),
         }
     }
 }

@@ -5,15 +5,18 @@
 //!    └──────────────── lost, or the sidecar's promise runs out ────────────────────────────────────────────┘
 //! ```
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::task::Poll;
+use std::time::Duration;
 
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::shard_of;
 use crate::clock::Deadline;
 use crate::fence::Fence;
 use crate::group::Group;
+use crate::supervisor::Scope;
 use crate::types::{MemberId, Token};
 
 /// A member that takes shards. All its shards refer to it, so one store extends them all.
@@ -23,8 +26,10 @@ pub(super) struct ShardMember {
     pub(super) id: MemberId,
     pub(super) count: u32,
     pub(super) valid_until: Mutex<Deadline>,
-    /// Cancelled when the membership ends, which ends all its shards.
-    pub(super) ended: CancellationToken,
+    /// Ends with the membership, and so ends all its shards.
+    pub(super) scope: Scope,
+    /// The runs that wait for their turn to start.
+    pub(super) starts: mpsc::UnboundedSender<oneshot::Sender<()>>,
 }
 
 impl ShardMember {
@@ -33,47 +38,89 @@ impl ShardMember {
     }
 }
 
-/// A shard that this process owns, as the work of [`Group::own_shards`] receives it. It is cheap to clone.
-#[derive(Clone, Debug)]
-pub struct Shard(Arc<Ownership>);
-
+/// One grant of a shard, for as long as the sidecar confirms it without a gap.
 #[derive(Debug)]
-struct Ownership {
-    member: Arc<ShardMember>,
-    index: u32,
-    token: Token,
-    release_by: OnceLock<Deadline>,
-    /// A child of `ended`.
-    cancelled: CancellationToken,
-    ended: CancellationToken,
+pub(super) struct Ownership {
+    pub(super) member: Arc<ShardMember>,
+    pub(super) index: u32,
+    pub(super) token: Token,
+    /// Contains all runs of the work and of the handlers.
+    pub(super) scope: Scope,
+    /// The deadline of the first request to release.
+    pub(super) release_by: OnceLock<Deadline>,
+    /// Whether the report of a failure may have given the shard away.
+    pub(super) is_given_up: AtomicBool,
+    receiving: Mutex<Option<Scope>>,
+}
+
+impl Ownership {
+    pub(super) fn new(member: Arc<ShardMember>, index: u32, token: Token) -> Self {
+        let scope = member.scope.child();
+        let (release_by, is_given_up, receiving) = Default::default();
+        Self { member, index, token, scope, release_by, is_given_up, receiving }
+    }
+
+    /// Returns the scope of the handlers; `None` while the shard takes no messages.
+    pub(super) fn receiving(&self) -> MutexGuard<'_, Option<Scope>> {
+        self.receiving.lock().expect("nothing panics under this lock")
+    }
+
+    fn valid_for(&self) -> Duration {
+        let promised = *self.member.valid_until();
+        let deadline = self.release_by.get().map_or(promised, |release_by| promised.min(*release_by));
+        if self.scope.ended.is_cancelled() { Duration::ZERO } else { deadline.remaining() }
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        !self.valid_for().is_zero()
+    }
+
+    /// Returns whether work or a handler may begin.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_held() && !self.scope.cancelled.is_cancelled()
+    }
+}
+
+/// A shard that this process owns. Each run of the work of [`Group::own_shards`], and each handler, gets a value of its
+/// own. It is cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Shard {
+    pub(super) ownership: Arc<Ownership>,
+    pub(super) run: Scope,
+    /// The end of the run for work. A handler may leave its message to other code, so it has the end of all handlers.
+    held_until: CancellationToken,
+    /// For work, the scope in which messages are handled once it is ready.
+    handlers: Option<Scope>,
 }
 
 impl Shard {
-    pub(super) fn new(member: Arc<ShardMember>, index: u32, token: Token) -> Self {
-        let ended = member.ended.child_token();
-        let cancelled = ended.child_token();
-        Self(Arc::new(Ownership { member, index, token, release_by: OnceLock::new(), cancelled, ended }))
+    pub(super) fn for_work(ownership: Arc<Ownership>, run: Scope, handlers: Scope) -> Self {
+        Self { ownership, held_until: run.ended.clone(), run, handlers: Some(handlers) }
+    }
+
+    pub(super) fn for_handler(ownership: Arc<Ownership>, handlers: &Scope) -> Self {
+        Self { ownership, run: handlers.child(), held_until: handlers.ended.clone(), handlers: None }
     }
 
     /// Returns the shard's index, from 0.
     pub fn index(&self) -> u32 {
-        self.0.index
+        self.ownership.index
     }
 
     /// Returns the group's number of shards.
     pub fn count(&self) -> u32 {
-        self.0.member.count
+        self.ownership.member.count
     }
 
     /// Returns the fencing token, which is greater than those of the shard's earlier owners.
     pub fn token(&self) -> Token {
-        self.0.token
+        self.ownership.token
     }
 
-    /// Returns the fence of this owner, for [`crate::Map::fenced`]. A map learns a token only from a write, so make a
-    /// fenced write before you read what the former owner has left.
+    /// Returns the fence of this owner, for [`crate::Map::fenced`]. Read what the former owner has left with
+    /// [`crate::Map::get_fenced`].
     pub fn fence(&self) -> Fence {
-        Fence::shard(&self.0.member.group, self.index(), self.token())
+        Fence::shard(&self.ownership.member.group, self.index(), self.token())
     }
 
     /// Returns whether a key belongs to this shard. See [`shard_of`].
@@ -82,59 +129,34 @@ impl Shard {
     }
 
     /// Returns whether this process may act on the shard at this moment. That includes the time for a release.
+    /// It is false for a run of the work that has returned or failed.
     ///
     /// If your process is paused *after* the check, only the token protects the resource.
     pub fn is_held(&self) -> bool {
-        let is_promised = !self.0.member.valid_until().is_past();
-        is_promised && !self.0.ended.is_cancelled() && !self.release_by().is_some_and(Deadline::is_past)
+        !self.valid_for().is_zero()
     }
 
-    /// Waits until the work should return: the shard is asked for or lost, or its worker stops. Cancel safe.
+    /// Returns how long the shard is guaranteed to stay held without another confirmation; zero if it is not held.
+    pub fn valid_for(&self) -> Duration {
+        if self.held_until.is_cancelled() { Duration::ZERO } else { self.ownership.valid_for() }
+    }
+
+    /// Waits until the work should return, because the shard is asked for or lost or its worker stops, or until this run
+    /// has ended. Cancel safe.
     pub async fn cancelled(&self) {
-        self.0.cancelled.cancelled().await;
+        self.run.cancelled.cancelled().await;
     }
 
     /// Returns whether [`Shard::cancelled`] has completed.
     pub fn is_cancelled(&self) -> bool {
-        self.0.cancelled.is_cancelled()
+        self.run.cancelled.is_cancelled()
     }
 
-    pub(super) fn member(&self) -> &ShardMember {
-        &self.0.member
-    }
-
-    /// Returns whether work or a handler may begin.
-    pub(super) fn is_active(&self) -> bool {
-        self.is_held() && !self.is_cancelled()
-    }
-
-    pub(super) fn release_by(&self) -> Option<Deadline> {
-        self.0.release_by.get().copied()
-    }
-
-    /// Cancels the work, and returns when the shard ends. The first request's deadline counts.
-    pub(super) fn request_release(&self, deadline: Deadline) -> Deadline {
-        let deadline = *self.0.release_by.get_or_init(|| deadline);
-        self.cancel();
-        deadline
-    }
-
-    pub(super) fn cancel(&self) {
-        self.0.cancelled.cancel();
-    }
-
-    pub(super) fn end(&self) {
-        self.0.ended.cancel();
-    }
-
-    /// Runs a future until the shard ends. Each poll reads the clock, because after a pause of this process the future
-    /// may be woken before the timer that ends the shard.
-    pub(super) async fn while_held<F: Future>(&self, future: F) -> Option<F::Output> {
-        let mut future = std::pin::pin!(future);
-        let checked = std::future::poll_fn(|context| match self.is_held() {
-            true => future.as_mut().poll(context).map(Some),
-            false => Poll::Ready(None),
-        });
-        self.0.ended.run_until_cancelled(checked).await.flatten()
+    /// Lets the shard's messages in; see [`crate::ShardWorker::wait_for_ready`]. Only running work can do that.
+    pub fn ready(&self) {
+        let mut receiving = self.ownership.receiving();
+        if self.handlers.is_some() && !self.is_cancelled() {
+            receiving.clone_from(&self.handlers);
+        }
     }
 }

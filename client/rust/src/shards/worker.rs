@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use super::membership::{ShardMembership, ShardOptions, is_member_gone};
-use super::run::{Report, ShardRunner, Work};
+use super::membership::{ShardMembership, ShardOptions};
+use super::run::ShardRunner;
 use super::shard::Shard;
 use crate::error::Error;
 use crate::group::Group;
-use crate::member::lead::{FAILED_JOIN_PAUSE, can_join_later};
+use crate::member::presence::keep_joining;
 use crate::message::Message;
+use crate::supervisor::Scope;
 use crate::worker::handler::HandlerError;
 
 /// The most shards that a group can have.
@@ -22,11 +23,14 @@ const SHARDS_MAX: u32 = 4_096;
 ///
 /// | event | the work |
 /// |---|---|
-/// | the shard is granted | starts as a Tokio task, after any earlier run for that shard has ended |
+/// | the shard is granted | starts as a Tokio task, after any earlier run for that shard has ended. Many shards start a few at a time. |
 /// | the earlier run blocks its thread for 5 s more | starts beside it, always with a higher token: a shard whose token is unchanged is released first |
 /// | the shard is asked for, or the worker stops | sees [`Shard::cancelled`]. It can make a last fenced write, and must return. The shard then moves. |
 /// | the shard is lost, the sidecar does not confirm it in time, or the group's release timeout passes | is dropped |
-/// | the work returns, fails or panics without being cancelled | starts again after a second |
+/// | the work returns without being cancelled | starts again after a second |
+/// | the work fails or panics | starts again after a second. After three failures in a row, another member gets the shard. |
+///
+/// Start further tasks with [`crate::Run::spawn`], so that they end with their run.
 ///
 /// ```no_run
 /// # async fn example(client: coterie_client::Client) -> Result<(), coterie_client::Error> {
@@ -45,10 +49,8 @@ const SHARDS_MAX: u32 = 4_096;
 /// ```
 #[must_use = "a worker does nothing until it runs"]
 pub struct ShardWorker {
-    group: Group,
     options: ShardOptions,
-    work: Work,
-    report: Option<Report>,
+    runner: ShardRunner,
 }
 
 impl Group {
@@ -60,7 +62,7 @@ impl Group {
         F: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
         let options = ShardOptions { count, ..ShardOptions::default() };
-        ShardWorker { group: self.clone(), options, work: Arc::new(move |shard| Box::pin(work(shard))), report: None }
+        ShardWorker { options, runner: ShardRunner::new(self.clone(), Arc::new(move |shard| Box::pin(work(shard)))) }
     }
 }
 
@@ -78,6 +80,12 @@ impl ShardWorker {
         self
     }
 
+    /// Makes a shard's messages wait, within their senders' timeouts, until the current run calls [`Shard::ready`].
+    pub fn wait_for_ready(mut self) -> Self {
+        self.runner.waits_for_ready = true;
+        self
+    }
+
     /// Adds one entry to the member's metadata, which [`Group::owner`] returns.
     pub fn metadata(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.join.metadata.insert(key.into(), value.into());
@@ -88,6 +96,7 @@ impl ShardWorker {
     /// to each message, or acknowledge it.
     ///
     /// Handlers run concurrently. Like the work, they delay their shard's release, and are dropped when it is lost.
+    /// After the work has failed, they have 5 s to finish.
     pub fn receive<F>(
         mut self,
         connection: impl Into<String>,
@@ -103,8 +112,9 @@ impl ShardWorker {
 
     /// Calls `report` with each failure that the worker outlasts: of a shard's work or handler, or, without a shard, of
     /// a join. The worker also logs them, with `tracing`.
-    pub fn on_error(self, report: impl Fn(Option<&Shard>, &HandlerError) + Send + Sync + 'static) -> Self {
-        Self { report: Some(Arc::new(report)), ..self }
+    pub fn on_error(mut self, report: impl Fn(Option<&Shard>, &HandlerError) + Send + Sync + 'static) -> Self {
+        self.runner.report = Some(Arc::new(report));
+        self
     }
 
     /// Runs until a permanent error. Dropping the future drops all work, and the member then leaves.
@@ -132,10 +142,9 @@ impl ShardWorker {
         }
 
         // The task keeps the membership until the work has ended, also if the caller drops this future.
-        let dropped = CancellationToken::new();
-        let stopping = dropped.child_token();
-        let mut serving = tokio::spawn(self.serve(stopping.clone(), dropped.clone()));
-        let _running = dropped.drop_guard();
+        let scope = Scope::root();
+        let (stopping, _running) = (scope.ended.child_token(), scope.end_on_drop());
+        let mut serving = tokio::spawn(self.serve(stopping.clone(), scope));
 
         let served = tokio::select! {
             served = &mut serving => served,
@@ -147,23 +156,19 @@ impl ShardWorker {
         served.map_err(|error| Error::Disconnected { message: error.to_string() })?
     }
 
-    async fn serve(self, stopping: CancellationToken, dropped: CancellationToken) -> Result<(), Error> {
-        let Self { group, options, work, report } = self;
-        let runner = Arc::new(ShardRunner::new(group.clone(), options.count, work, report));
+    async fn serve(self, stopping: CancellationToken, scope: Scope) -> Result<(), Error> {
+        let (options, runner) = (self.options, Arc::new(self.runner));
+        let join = || ShardMembership::open(&options, runner.clone(), scope.child());
+        let report = |error: Error| runner.notify(None, &error.into());
 
         let served = loop {
-            let opening = Box::pin(ShardMembership::open(&group, &options, runner.clone(), dropped.child_token()));
-            match stopping.run_until_cancelled(opening).await {
+            match stopping.run_until_cancelled(keep_joining(&runner.group, join, report)).await {
                 None => break Ok(()),
-                Some(Ok(membership)) => Box::pin(membership.run(&stopping)).await,
-                Some(Err(error)) if can_join_later(&error) || is_member_gone(&error) => {
-                    runner.report(None, &error.into(), "join failed, retrying");
-                    let _ = tokio::time::timeout(FAILED_JOIN_PAUSE, stopping.cancelled()).await;
-                }
+                Some(Ok(membership)) => Box::pin(membership.run(&stopping, &scope)).await,
                 Some(Err(error)) => break Err(error),
             }
         };
-        runner.idle().await;
+        scope.idle().await;
         served
     }
 }
@@ -171,7 +176,7 @@ impl ShardWorker {
 impl fmt::Debug for ShardWorker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ShardWorker")
-            .field("group", &self.group.name())
+            .field("group", &self.runner.group.name())
             .field("count", &self.options.count)
             .finish_non_exhaustive()
     }

@@ -3,18 +3,18 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::handler::{Handler, HandlerError};
-use super::heartbeat::Heartbeat;
+use super::heartbeat::{Heartbeat, HeartbeatWatch};
 use crate::backoff::repeat;
-use crate::error::Error;
+use crate::error::{Error, panic_message};
+use crate::loss::{self, LOSS_LOG_TARGET};
 use crate::queue::Task;
 use crate::released;
 use crate::retry::RetryPolicy;
-
-/// The longest reason with which a task can be failed.
-const REASON_BYTES_MAX: usize = 253;
+use crate::supervisor::{RunOutcome, Scope};
 
 type Report = dyn Fn(&Task, &HandlerError) + Send + Sync;
 
@@ -27,7 +27,6 @@ pub(super) struct FailurePolicy {
 
 impl FailurePolicy {
     fn report(&self, task: &Task, error: &HandlerError) {
-        log(task, error, "task attempt failed");
         if let Some(report) = &self.report {
             // The task must be settled even if the callback panics.
             let _ = catch_unwind(AssertUnwindSafe(|| report(task, error)));
@@ -37,8 +36,10 @@ impl FailurePolicy {
     /// Requeues a task whose attempt has failed, or makes it a dead letter.
     async fn settle(&self, task: Task, error: &HandlerError) -> Result<(), Error> {
         match self.retry {
-            _ if error.is_permanent() => task.fail(reason(error)).await,
-            Some(policy) if task.is_from_older_release() => released::retry_or_fail(task, policy, reason(error)).await,
+            _ if error.is_permanent() => task.fail(error.short_reason()).await,
+            Some(policy) if task.is_from_older_release() => {
+                released::retry_or_fail(task, policy, error.short_reason()).await
+            }
             policy => task.requeue_under(policy, error.to_string()).await,
         }
     }
@@ -51,48 +52,71 @@ pub(super) struct Delivery {
     pub(super) disconnected: CancellationToken,
 }
 
-/// Runs one attempt, until the task is settled or the consumer's stream has ended.
-pub(super) async fn run(delivery: Delivery, handler: Handler, heartbeat: Heartbeat, failures: FailurePolicy) {
+/// Runs one attempt as `run`, until the task is settled or the consumer's stream has ended. Returns the run if it hangs.
+pub(super) async fn run(
+    delivery: Delivery,
+    run: Scope,
+    handler: Handler,
+    heartbeat: Heartbeat,
+    failures: FailurePolicy,
+) -> Option<Scope> {
     let Delivery { mut task, disconnected } = delivery;
     if let Some(policy) = failures.retry {
         task.limit_attempts(policy);
     }
 
-    let started = tokio::select! {
-        biased;
-        () = disconnected.cancelled() => return,
-        started = repeat(|| task.start()) => started,
-    };
-    if let Err(error) = started {
+    // The heartbeats also cover a start and a settlement that wait for an election.
+    let mut beats = (!task.is_from_older_release()).then(|| heartbeat.subscribe());
+    if let Err(error) = disconnected.run_until_cancelled(repeat(|| task.start())).await? {
         log(&task, &error, "task start failed, skipping the handler");
-        return give_back(&task, || task.clone().requeue()).await;
+        give_back(&task, || task.clone().requeue()).await;
+        return None;
     }
 
+    // The handler has a task of its own, so that its loss is noticed while it blocks.
+    let handling = handler.call(task.clone());
     let reply = tokio::select! {
         biased;
-        reply = handler.call(task.clone()) => reply,
-        () = disconnected.cancelled() => return failures.report(&task, &lost("the consumer's stream has ended")),
-        () = keep_until_lost(&task, &heartbeat) => Err(lost("this consumer has lost the task or cannot confirm it")),
-    };
-    let error = match reply {
-        Ok(reply) => match repeat(|| task.clone().reply(reply.clone())).await {
-            Ok(()) => return,
-            Err(error) if error.is_task_lost() => return failures.report(&task, &error.into()),
-            Err(rejected) => HandlerError::permanent(format_args!("the reply was rejected: {rejected}")),
+        outcome = tokio::spawn(run.clone().supervise(|| true, || handling)) => match outcome.ok()? {
+            RunOutcome::Returned(reply) => reply.map_err(|error| failed(&task, error)),
+            RunOutcome::Panicked(panic) => {
+                Err(failed(&task, format!("the handler panicked: {}", panic_message(&*panic)).into()))
+            }
+            RunOutcome::Dropped => return None,
         },
-        Err(error) => error,
+        cause = keep_until_lost(&task, beats.as_mut(), &disconnected) => Err(lost(&task, &cause)),
     };
 
-    failures.report(&task, &error);
-    give_back(&task, || failures.settle(task.clone(), &error)).await;
+    let hangs = !run.shut_down().await;
+    if hangs {
+        tracing::warn!(target: LOSS_LOG_TARGET, queue = task.queue(), task = task.id(), "cancelled work has not returned");
+    }
+
+    if let Err(error) = complete(&task, reply).await {
+        failures.report(&task, &error);
+        if !disconnected.is_cancelled() {
+            give_back(&task, || failures.settle(task.clone(), &error)).await;
+        }
+    }
+    hangs.then_some(run)
 }
 
-/// Keeps the task's hold, and returns once this consumer has lost it anyway.
-async fn keep_until_lost(task: &Task, heartbeat: &Heartbeat) {
-    match task.is_from_older_release() {
-        true => released::extend_until_lost(task).await,
-        false => heartbeat.until_lost(task).await,
+/// Keeps the task's hold. Returns the cause once this consumer has lost it anyway.
+async fn keep_until_lost(task: &Task, beats: Option<&mut HeartbeatWatch>, disconnected: &CancellationToken) -> String {
+    if let Some(beats) = beats {
+        return beats.until_lost(task, disconnected).await;
     }
+    let extended = disconnected.run_until_cancelled(released::extend_until_lost(task)).await;
+    extended.map_or(loss::CONSUMER_ENDED, |()| loss::HOLD_ENDED).to_owned()
+}
+
+/// Sends the handler's reply, if it has one.
+async fn complete(task: &Task, reply: Result<Bytes, HandlerError>) -> Result<(), HandlerError> {
+    let reply = reply?;
+    repeat(|| task.clone().reply(reply.clone())).await.map_err(|error| match error.is_task_lost() {
+        true => lost(task, loss::HOLD_ENDED),
+        false => failed(task, HandlerError::permanent(format_args!("the reply was rejected: {error}"))),
+    })
 }
 
 /// Settles a task that is not done. A lost task needs that too, because it uses credit until then.
@@ -104,18 +128,19 @@ async fn give_back<F: Future<Output = Result<(), Error>>>(task: &Task, send: imp
     }
 }
 
-fn lost(cause: &str) -> HandlerError {
-    Error::rejected("task_unknown", format!("{cause}, so the handler was cancelled")).into()
+/// Logs a loss, and returns it as the attempt's error.
+fn lost(task: &Task, cause: &str) -> HandlerError {
+    tracing::warn!(target: LOSS_LOG_TARGET, queue = task.queue(), task = task.id(), cause, "task lost");
+    Error::rejected("task_unknown", format!("{cause}, so the task is lost")).into()
+}
+
+/// Logs the attempt's error, and returns it.
+fn failed(task: &Task, error: HandlerError) -> HandlerError {
+    log(task, &error, "task attempt failed");
+    error
 }
 
 fn log(task: &Task, error: &impl std::fmt::Display, event: &str) {
     let (group, queue) = (task.group().name(), task.queue());
     tracing::warn!(group, queue, task = task.id(), attempt = task.attempt(), %error, "{event}");
-}
-
-/// Returns the error as a reason with which a task can be failed: short, and without control characters.
-fn reason(error: &HandlerError) -> String {
-    let mut reason = error.to_string().replace(char::is_control, " ");
-    reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
-    reason
 }

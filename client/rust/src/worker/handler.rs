@@ -1,19 +1,19 @@
 //! A worker's handler with its codec, and the error that it returns.
 
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
 use crate::codec::{Decode, Encode};
-use crate::error::panic_message;
 use crate::queue::Task;
 
+/// The longest reason that a sidecar stores.
+const REASON_BYTES_MAX: usize = 253;
+
 /// Why the handler of a [`crate::Worker`] failed. `?` turns any error or string into one after which the task is
-/// requeued. A [`crate::ShardWorker`] takes the same errors, and only reports them.
+/// requeued. A [`crate::ShardWorker`] takes the same errors, and treats a permanent one like any other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandlerError {
     reason: String,
@@ -30,6 +30,11 @@ impl HandlerError {
     /// Returns whether the error rules out another attempt.
     pub fn is_permanent(&self) -> bool {
         self.permanent
+    }
+
+    /// Returns the reason as a sidecar accepts it: short, and without control characters.
+    pub(crate) fn short_reason(&self) -> String {
+        self.reason[..self.reason.floor_char_boundary(REASON_BYTES_MAX)].replace(char::is_control, " ")
     }
 }
 
@@ -73,12 +78,7 @@ impl Handler {
         }))
     }
 
-    /// Runs the handler, and turns a panic into an error.
-    pub(super) async fn call(&self, task: Task) -> Reply {
-        let running = AssertUnwindSafe(async { (self.0)(task)?.await });
-        running
-            .catch_unwind()
-            .await
-            .unwrap_or_else(|panic| Err(format!("the handler panicked: {}", panic_message(&*panic)).into()))
+    pub(super) async fn call(self, task: Task) -> Reply {
+        (self.0)(task)?.await
     }
 }

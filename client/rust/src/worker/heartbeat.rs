@@ -7,8 +7,10 @@ use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::result::Response;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::loss::{self, LastConfirmation};
 use crate::operations::{OperationClass, Operations};
 use crate::queue::Task;
 
@@ -24,12 +26,12 @@ struct Beat {
     unanswered: Option<Duration>,
 }
 
-/// Passes the outcome of each heartbeat to the running handlers, each of which has a receiver. Cheap to clone.
+/// Passes the outcome of each heartbeat to the attempts, each of which has a receiver. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct Heartbeat(watch::Sender<Beat>);
 
 impl Heartbeat {
-    /// Sends heartbeats whenever a handler runs. Never returns.
+    /// Sends heartbeats whenever an attempt is unsettled. Never returns.
     pub(super) async fn run(self, operations: Operations, tag: Uuid) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -50,15 +52,33 @@ impl Heartbeat {
         }
     }
 
-    /// Keeps the heartbeats going until one lists the task as lost, or they are unanswered for its heartbeat timeout.
-    pub(super) async fn until_lost(&self, task: &Task) {
-        let (mut beats, mut unanswered) = (self.0.subscribe(), Duration::ZERO);
-        while beats.changed().await.is_ok() {
-            let beat = beats.borrow_and_update();
+    /// Keeps the heartbeats going until the result is dropped.
+    pub(super) fn subscribe(&self) -> HeartbeatWatch {
+        HeartbeatWatch(self.0.subscribe())
+    }
+}
+
+/// The heartbeats as one attempt sees them.
+pub(super) struct HeartbeatWatch(watch::Receiver<Beat>);
+
+impl HeartbeatWatch {
+    /// Returns the cause once the task's stream has ended, a heartbeat lists it as lost, or they are unanswered for its
+    /// heartbeat timeout.
+    pub(super) async fn until_lost(&mut self, task: &Task, disconnected: &CancellationToken) -> String {
+        let mut unanswered = Duration::ZERO;
+        self.0.mark_unchanged();
+        loop {
+            let last = LastConfirmation::new(unanswered.is_zero(), INTERVAL);
+            if !matches!(disconnected.run_until_cancelled(self.0.changed()).await, Some(Ok(()))) {
+                return last.explain(loss::CONSUMER_ENDED);
+            }
+
+            let beat = self.0.borrow_and_update();
             unanswered = beat.unanswered.map_or(Duration::ZERO, |waited| unanswered + waited);
-            let is_listed = beat.lost.iter().any(|lost| (lost.task, lost.attempt) == (task.id(), task.attempt()));
-            if is_listed || unanswered > Duration::ZERO && unanswered >= task.heartbeat_timeout() {
-                return;
+            if beat.lost.iter().any(|lost| (lost.task, lost.attempt) == (task.id(), task.attempt())) {
+                return last.explain(loss::HOLD_ENDED);
+            } else if unanswered > Duration::ZERO && unanswered >= task.heartbeat_timeout() {
+                return last.explain(loss::NO_RESPONSE);
             }
         }
     }

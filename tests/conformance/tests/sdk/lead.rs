@@ -6,7 +6,7 @@ use coterie_client::{Group, JoinOptions, Member, Term};
 use coterie_conformance::{run, shared_sidecars, unique_name};
 use tokio::sync::watch;
 
-use crate::connect::{client, connect_patiently, in_time};
+use crate::connect::{client, code, connect_patiently, in_time};
 use crate::proxy::Proxy;
 
 async fn join(group: &Group) -> Member {
@@ -77,6 +77,7 @@ fn only_a_leader_has_a_fence_and_a_map_rejects_a_former_leaders_fence() {
         assert_eq!(second.fence(), None);
         let old = first.lead(|_| std::future::ready(first.fence())).await.expect("lead").expect("a fence");
         let new = second.lead(|_| std::future::ready(second.fence())).await.expect("lead").expect("a fence");
+        assert_eq!(code(map.get_fenced("plan").await), "invalid_argument");
         map.fenced(new).put("plan", "new").await.expect("put");
         assert_eq!(map.fenced(old).put("plan", "old").await.expect_err("fenced off").code(), "stale_term");
     });

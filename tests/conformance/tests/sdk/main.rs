@@ -13,6 +13,7 @@ mod maps;
 mod messages;
 mod older_sidecar;
 mod proxy;
+mod runs;
 mod schedules;
 mod shards;
 mod shares;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_client::{Change, Client, Consistency, Retry, ScheduleOptions};
+use coterie_client::{Change, Client, Consistency, Fence, QueueConfig, Retry, ScheduleOptions, Term};
 use coterie_conformance::{run, shared_sidecars, unique_name};
 use coterie_proto::v1::operation::Request;
 use coterie_proto::v1::operations_client::OperationsClient;
@@ -43,6 +43,9 @@ fn without_additions(mut batch: OperationBatch) -> OperationBatch {
                 | Request::TakePermits(_)
                 | Request::GetShards(_)
                 | Request::SendToOwner(_)
+                | Request::GetFenced(_)
+                | Request::ConfigureQueue(_)
+                | Request::SetExclusiveSchedule(_)
                 | Request::SubmitInSequence(_),
             ) => operation.request = None,
             _ => {}
@@ -76,6 +79,9 @@ fn what_an_older_sidecar_lacks_fails_by_name_and_leaves_nothing_behind() {
             ("schedules", queue.set_schedule("s", ScheduleOptions::every(hour), "").await.err()),
             ("schedules", queue.schedules().await.err()),
             ("schedules", queue.delete_schedule("s").await.err()),
+            ("overlap", queue.set_schedule("s", ScheduleOptions::every(hour).forbid_overlap(), "").await.err()),
+            ("settings", queue.configure(QueueConfig::default().halt_on_dead_letter(true)).await.err()),
+            ("fenced reads", map.fenced(Fence::leader(&client.group(&name), Term(1))).get_fenced("key").await.err()),
             ("sequences", queue.in_sequence("s").submit("").await.err()),
             ("shards", client.group(&name).owner("key").await.err()),
             ("shards", client.group(&name).messages("c").send_to_owner("key", "").await.err()),

@@ -4,14 +4,15 @@ use std::any::Any;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use coterie_client::{Client, Error, Refusal, Retry};
+use coterie_client::{Client, Error, Group, Refusal, Retry, Run};
 use serde_json::{Value, json};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use crate::request::Request;
+use crate::request::{Request, duration};
 
 pub(crate) type Outcome = Result<Value, Error>;
 /// Ends a callback with the arguments of `callback.return`.
@@ -51,6 +52,10 @@ impl Call {
         self.find(self.request.client)
     }
 
+    pub(crate) fn group(&self) -> Result<Group, Error> {
+        Ok(self.client()?.group(&self.request.group).with_confirm_timeout(duration(self.request.confirm_timeout_ms)))
+    }
+
     pub(crate) fn object<T: Any + Send + Sync>(&self) -> Result<Arc<T>, Error> {
         self.find(self.request.handle)
     }
@@ -67,8 +72,21 @@ impl Call {
         self.call_back_past(event, std::future::pending()).await
     }
 
+    /// Like [`Call::call_back`], as the work of a leader, a shard or a task, which may block or linger.
+    pub(crate) async fn work(&self, event: Value) -> Request {
+        // plays work that loads its state
+        std::thread::sleep(Duration::from_millis(self.request.blocks_ms));
+        if !self.request.lingers {
+            return self.call_back(event).await;
+        }
+
+        // Only work that blocks its thread can outlast its cancellation.
+        let run = Run::current();
+        tokio::task::block_in_place(|| Handle::current().block_on(self.call_back_past(event, run.cancelled())))
+    }
+
     /// Like [`Call::call_back`]. When `cancelled` completes, it reports that and goes on waiting.
-    pub(crate) async fn call_back_past(&self, mut event: Value, cancelled: impl Future<Output = ()>) -> Request {
+    async fn call_back_past(&self, mut event: Value, cancelled: impl Future<Output = ()>) -> Request {
         let (callback, mut answer): (Callback, _) = oneshot::channel();
         let handle = self.keep(callback);
         event["callback"] = handle.into();

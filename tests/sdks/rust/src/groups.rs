@@ -24,7 +24,7 @@ pub(crate) async fn run(call: &Arc<Call>) -> Outcome {
         }
         "member.lead" => {
             let member = call.object::<Member>()?;
-            let answer = member.lead(|term| call.call_back(json!({"term": term.0}))).await?;
+            let answer = member.lead(|term| call.work(json!({"term": term.0}))).await?;
             return answer.error.map_or(Ok(answer.result), |_| Err(rejection("callback_failed")));
         }
         "group.own_shards" | "group.shards" | "group.owner" | "group.watch_shards" => {
@@ -40,7 +40,7 @@ pub(crate) async fn run(call: &Arc<Call>) -> Outcome {
             Some(value) => call.take::<Message>()?.reply(value).await?,
             None => call.take::<Message>()?.ack().await?,
         },
-        _ => return run_on(call.client()?.group(&request.group), call).await,
+        _ => return run_on(call.group()?, call).await,
     }
     Ok(Value::Null)
 }
@@ -86,7 +86,7 @@ async fn run_on(handle: Group, call: &Arc<Call>) -> Outcome {
             return Err(subscription.failed().await);
         }
         "group.lead" => {
-            let answer = handle.lead(options, |term| call.call_back(json!({"term": term.0}))).await?;
+            let answer = handle.lead(options, |term| call.work(json!({"term": term.0}))).await?;
             return answer.error.map_or(Ok(answer.result), |_| Err(rejection("callback_failed")));
         }
         "barrier.enter" => joined(barrier.enter(options).await?),

@@ -16,6 +16,7 @@ pub(crate) async fn run(call: &Call) -> Outcome {
 
     Ok(match request.call.as_str() {
         "map.get" => json!(map.get(key).await?.as_ref().map(entry)),
+        "map.get_fenced" => json!(map.get_fenced(key).await?.as_ref().map(entry)),
         "map.expiry" => {
             let (found, expiry) = map.read_with_expiry(key, Consistency::Linearizable).await?;
             json!(found.entry.map(|_| json!({"at_ms": unix_ms(expiry.at), "ephemeral": expiry.ephemeral})))

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use coterie_client::{
-    CompleteWhen, HandlerError, MemberEnd, MemberId, Missed, Queue, QueueSummary, Schedule, ScheduleOptions,
-    SubmitOptions, Submitted, Task, To,
+    CompleteWhen, HandlerError, MemberEnd, MemberId, Missed, Queue, QueueConfig, QueueSummary, Schedule,
+    ScheduleOptions, SubmitOptions, Submitted, Task, To,
 };
 use serde_json::{Value, json};
 
@@ -29,7 +29,7 @@ pub(crate) async fn run(call: &Arc<Call>) -> Outcome {
         "task.extend" => json!(held()?.extend(duration(request.hold_ms)).await?.remaining().as_millis()),
         "worker.run" => work(call).await?,
         _ => {
-            let queue = call.client()?.group(&request.group).queue(&request.name);
+            let queue = call.group()?.queue(&request.name);
             run_on(queue.with_options(submit_options(request)).in_sequence(&request.sequence), call).await?
         }
     })
@@ -50,6 +50,10 @@ async fn run_on(queue: Queue, call: &Call) -> Outcome {
                 "consumers": info.consumers, "oldest_ms": unix_ms(info.oldest), "blocked": blocked,
             })
         }
+        "queue.configure" => {
+            json!(queue.configure(QueueConfig::default().halt_on_dead_letter(request.halt_on_dead_letter)).await?)
+        }
+        "queue.halted_sequences" => json!(queue.summary().await?.halted_sequences),
         "queue.consume" => {
             let mut consumer = match request.member {
                 Some(member) => queue.consume_as(MemberId(member), request.count),
@@ -100,8 +104,7 @@ async fn run_on(queue: Queue, call: &Call) -> Outcome {
 
 async fn work(call: &Arc<Call>) -> Outcome {
     let request = &call.request;
-    let mut worker =
-        call.client()?.group(&request.group).worker().grace(duration(request.grace_ms).unwrap_or_default());
+    let mut worker = call.group()?.worker().grace(duration(request.grace_ms).unwrap_or_default());
     if let Some(retry) = &request.retry {
         worker = worker.retry(retry.policy());
     }
@@ -115,7 +118,7 @@ async fn work(call: &Arc<Call>) -> Outcome {
 async fn handle(call: Arc<Call>, value: Value, task: Task) -> Result<Value, HandlerError> {
     let mut event = delivery(&call, &task, value);
     event["queue"] = task.queue().into();
-    call.call_back(event).await.into_handled()
+    call.work(event).await.into_handled()
 }
 
 fn delivery(call: &Call, task: &Task, value: Value) -> Value {
@@ -163,6 +166,7 @@ fn schedule_options(request: &Request) -> ScheduleOptions {
     options.time_zone.clone_from(&request.time_zone);
     options.missed = if request.missed == "none" { Missed::None } else { Missed::One };
     options.grace = duration(request.grace_ms);
+    options.forbid_overlap = request.forbid_overlap;
     options
 }
 

@@ -34,6 +34,9 @@ pub(crate) struct Request {
     pub(crate) max_shards: Option<u32>,
     pub(crate) rebalance_delay_ms: Option<u64>,
     pub(crate) lingers: bool,
+    pub(crate) blocks_ms: u64,
+    pub(crate) confirm_timeout_ms: Option<u64>,
+    pub(crate) wait_for_ready: bool,
 
     pub(crate) fence: Option<u64>,
     pub(crate) key: String,
@@ -67,6 +70,8 @@ pub(crate) struct Request {
     pub(crate) time_zone: Option<String>,
     pub(crate) interval_ms: Option<u64>,
     pub(crate) missed: String,
+    pub(crate) forbid_overlap: bool,
+    pub(crate) halt_on_dead_letter: bool,
     pub(crate) grace_ms: Option<u64>,
     pub(crate) queues: Vec<String>,
     pub(crate) retry: Option<Policy>,

@@ -4,23 +4,22 @@ use std::sync::Arc;
 
 use coterie_client::{Group, HandlerError, Message, Shard, ShardOwner, Shards, ShardsEvent, shard_of};
 use serde_json::{Value, json};
-use tokio::runtime::Handle;
 
 use crate::call::{Call, Outcome, rejection, text};
 use crate::request::duration;
 
 pub(crate) async fn run(call: &Arc<Call>) -> Outcome {
     let request = &call.request;
-    let group = || call.client().map(|client| client.group(&request.group));
     Ok(match request.call.as_str() {
         "shard.of" => json!(shard_of(&request.key, request.count)),
         "shard.is_held" => json!(call.object::<Shard>()?.is_held()),
+        "shard.ready" => json!(call.object::<Shard>()?.ready()),
         "shard.contains" => json!(call.object::<Shard>()?.contains(&request.key)),
-        "group.own_shards" => own(group()?, call).await?,
-        "group.shards" => shards(&group()?.shards().await?),
-        "group.owner" => owner(&group()?.owner(&request.key).await?),
+        "group.own_shards" => own(call.group()?, call).await?,
+        "group.shards" => shards(&call.group()?.shards().await?),
+        "group.owner" => owner(&call.group()?.owner(&request.key).await?),
         "group.watch_shards" => {
-            let mut watch = group()?.watch_shards();
+            let mut watch = call.group()?.watch_shards();
             while let Some(event) = watch.next().await.transpose()? {
                 if let ShardsEvent::Owners(changed) = event {
                     call.send("event", shards(&changed));
@@ -41,6 +40,9 @@ async fn own(group: Group, call: &Arc<Call>) -> Outcome {
     for (key, value) in &request.metadata {
         worker = worker.metadata(key, value);
     }
+    if request.wait_for_ready {
+        worker = worker.wait_for_ready();
+    }
     if !request.name.is_empty() {
         worker = worker.receive(&request.name, move |shard, message| handle(handling.clone(), shard, message));
     }
@@ -48,18 +50,11 @@ async fn own(group: Group, call: &Arc<Call>) -> Outcome {
 }
 
 async fn work(call: Arc<Call>, shard: Shard) -> Result<(), HandlerError> {
-    let event = ownership(&call, &shard);
-    let answer = if call.request.lingers {
-        // Only work that blocks its thread can outlast the loss of its shard.
-        tokio::task::block_in_place(|| Handle::current().block_on(call.call_back_past(event, shard.cancelled())))
-    } else {
-        tokio::select! {
-            biased;
-            answer = call.call_back(event) => answer,
-            () = shard.cancelled() => return Ok(()),
-        }
-    };
-    answer.into_handled().map(drop)
+    tokio::select! {
+        biased;
+        answer = call.work(ownership(&call, &shard)) => answer.into_handled().map(drop),
+        () = shard.cancelled() => Ok(()),
+    }
 }
 
 async fn handle(call: Arc<Call>, shard: Shard, message: Message) -> Result<(), HandlerError> {
