@@ -75,7 +75,7 @@ pub enum Command {
     Map(map::Args),
     Lock(lock::Args),
     Queue(queue::Args),
-    /// Lists groups with their leaders.
+    /// Lists groups with their leaders. The table also counts failing shards.
     #[command(after_long_help = "Example:\n  $ coterie groups")]
     Groups(list::Args),
     /// Lists maps with their sizes.
@@ -143,8 +143,9 @@ Exit status:
 const LEAD_HELP: &str = "\
 Environment of the command:
   COTERIE_GROUP  the group's name
-  COTERIE_TERM   the term. Use it as a fencing token: if `coterie lead` or its machine is frozen,
-                 the command can outlast its leadership.
+  COTERIE_TERM   the term. Use it as a fencing token: if the whole machine is frozen, the command
+                 can outlast its leadership.
+  COTERIE_FENCE  the same as a fence for `coterie map`: group/GROUP/TERM
   COTERIE_RUN    the run's key, with --once or --once-per
 
 Signals:
@@ -156,8 +157,12 @@ Signals:
   step-down, eviction or drain   the same, within the group's release      waits again
                                  timeout (5 s by default)
   leadership is lost             SIGKILL                                   waits again
+  the command stays stopped      SIGKILL after --confirm-timeout           waits again
+  `coterie lead` is frozen       SIGKILL before another member can lead    waits again
   `coterie lead` is killed       SIGKILL
   SIGUSR1, SIGUSR2               that signal                               continues
+
+  A command that starts again has a higher term.
 
   On Linux, SIGTERM and SIGKILL reach all descendants, including daemons. A command that reads from
   the terminal gets the terminal, and from then on receives Ctrl-C itself. Ctrl-Z does not suspend,

@@ -4,28 +4,35 @@
 //!  join ─► wait ─► lead, the command runs ─► it exits ─► record the run (--once) ─► leave, exit with its status
 //!           ▲                 │
 //!           │                 ├─ asked to release: SIGTERM, SIGKILL after the grace period, release
-//!           └─────────────────┴─ leadership lost: SIGKILL
+//!           └─────────────────┴─ leadership lost, or the command stays stopped: SIGKILL, release
 //! ```
 
+use std::cell::Cell;
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
-use coterie_client::{Client, Group, JoinOptions, Member, Retry, SessionState, Term};
+use coterie_client::{Client, Fence, Group, JoinOptions, Member, Retry, SessionState, Term};
 use rustix::process::Signal;
 use tokio::sync::watch;
 
 use crate::exit::TEMPORARY_FAILURE;
 use crate::output::log;
-use crate::parse;
 use crate::signals::{self, SHUTDOWN, Signals};
+use crate::{fence, parse};
 use once::RunRecord;
 use supervised::Interruption;
+use supervisor::SupervisorOptions;
+use validity::ValidityFile;
 
 pub(crate) mod descendants;
+pub(crate) mod losses;
 pub(crate) mod program;
 pub(crate) mod state;
 pub(crate) mod supervised;
 pub mod supervisor;
+pub(crate) mod supervisors;
+pub(crate) mod validity;
 
 mod once;
 mod terminal;
@@ -36,6 +43,8 @@ const BACKOFF: Duration = Duration::from_millis(500);
 const NO_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a finished run tries to record itself. It outlasts the restart of a sidecar.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a killed command may take to be gone, before it counts as hanging.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a command in one place at a time: wherever the group's leader is.
 ///
@@ -52,6 +61,9 @@ pub struct Args {
     /// How long the command may take to exit after SIGTERM.
     #[arg(long, default_value = "4s", value_parser = parse::duration, value_name = "DURATION")]
     grace: Duration,
+    /// How long `coterie lead` may be frozen, or its command stopped, before another member leads: 1s to 1h. Default: 5s.
+    #[arg(long, value_parser = parse::confirm_timeout, value_name = "DURATION")]
+    confirm_timeout: Option<Duration>,
     /// Skips the command if another member leads.
     #[arg(long, short)]
     no_wait: bool,
@@ -83,11 +95,12 @@ pub async fn run(client: &Client, args: Args) -> anyhow::Result<u8> {
     let mut shutdown = supervised::prepare()?;
 
     let partition_group = args.partition_group.as_deref().unwrap_or_default();
-    let group = client.group(&args.group).in_partition_group(partition_group);
+    let group =
+        client.group(&args.group).in_partition_group(partition_group).with_confirm_timeout(args.confirm_timeout);
     let map = client.map(once::MAP).in_partition_group(partition_group);
     let key = args.once_per.map(|period| once::period_key(jiff::Timestamp::now(), period)).or(args.once.clone());
     let record = key.map(|key| RunRecord { map, group: args.group.clone(), key });
-    let candidate = Candidate { args, group, record, started: watch::Sender::new(None) };
+    let candidate = Candidate { args, group, record, started: watch::Sender::new(None), has_hung: Cell::new(false) };
     state::serve(candidate.started.subscribe()).await?;
 
     let mut membership = None;
@@ -120,6 +133,8 @@ struct Candidate {
     record: Option<RunRecord>,
     /// When the command started; `None` unless it should pass its probes.
     started: watch::Sender<Option<Instant>>,
+    /// Whether the last command has hung, so that the removal of its member may be in flight.
+    has_hung: Cell<bool>,
 }
 
 impl Candidate {
@@ -153,12 +168,16 @@ impl Candidate {
                 Some(Interruption::Shutdown(_)) => return Ok(status),
                 Some(Interruption::Release) => {
                     log(format_args!("asked to release {group} in term {term}; stopped the command"));
-                    // If this fails, the release timeout ends the term.
-                    let _ = unless_lost(member.session(), member.release(term)).await;
                 }
                 Some(Interruption::Lost) => {
                     log(format_args!("lost leadership of {group} in term {term}; killed the command"));
                 }
+            }
+
+            // No term runs twice, even if the sidecar confirms it again. If this fails, the SDK repeats it.
+            let _ = unless_lost(member.session(), member.release(term)).await;
+            if self.has_hung.take() {
+                *membership = None;
             }
             if *no_wait {
                 return Ok(TEMPORARY_FAILURE);
@@ -232,9 +251,17 @@ impl Candidate {
         term: Term,
         shutdown: &mut Signals,
     ) -> anyhow::Result<(u8, Option<Interruption>)> {
-        let mut command = supervisor::command(&self.args.command, self.args.grace)?;
-        command.env("COTERIE_TERM", term.to_string()).env("COTERIE_GROUP", &self.args.group);
-        command.envs(self.record.as_ref().map(|record| ("COTERIE_RUN", &record.key)));
+        let stopped_max = self.args.confirm_timeout.unwrap_or(supervisor::LEADER_CONFIRM_TIMEOUT);
+        let options = SupervisorOptions { grace: self.args.grace, stopped_max, is_background: false };
+        let mut command = supervisor::command(&self.args.command, options, ValidityFile::create()?.reserve()?)?;
+        command.process.env("COTERIE_TERM", term.to_string()).env("COTERIE_GROUP", &self.args.group);
+        command.process.envs(self.record.as_ref().map(|record| ("COTERIE_RUN", &record.key)));
+        fence::export(&mut command.process, Some(Fence::leader(&self.group, term)));
+
+        let valid_for = || match member.guard() == Some(term) {
+            true => member.leadership().borrow().valid_until.remaining(),
+            false => Duration::ZERO,
+        };
         let mut leadership = member.leadership();
         leadership.mark_changed();
         let interrupted = async || loop {
@@ -245,11 +272,27 @@ impl Candidate {
                 return Interruption::Release;
             }
         };
+
         self.started.send_replace(Some(Instant::now()));
-        let ended = supervised::run(command, shutdown, interrupted).await;
+        let ended = tokio::select! {
+            biased;
+            ended = supervised::run(command, valid_for, shutdown, interrupted) => ended,
+            never = leave_if_command_hangs(member, term, &self.has_hung) => match never {},
+        };
         self.started.send_replace(None);
         ended
     }
+}
+
+/// Ends the candidacy if the command survives its SIGKILL, as in a hung mount, so that it wins no term for nothing.
+async fn leave_if_command_hangs(member: &Member, term: Term, hangs: &Cell<bool>) -> Infallible {
+    let _ = member.leadership().wait_for(|now| !now.leads || now.term != term).await;
+    tokio::time::sleep(KILL_TIMEOUT).await;
+
+    hangs.set(true);
+    log(format_args!("cancelled work has not returned group={:?} term={term}", member.group().name()));
+    let _ = retry("leave the group", async || Ok(member.group().remove(member.id()).await?)).await;
+    std::future::pending().await
 }
 
 /// Returns the term in which the member leads, unless it was asked to release.

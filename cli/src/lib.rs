@@ -45,6 +45,7 @@ pub mod shards;
 pub mod status;
 pub mod up;
 
+mod fence;
 mod http;
 mod signals;
 mod system;

@@ -1,11 +1,19 @@
 //! `coterie groups`, `maps`, `locks` and `queues`. JSON fields are named as in the HTTP API.
 
-use coterie_client::{Client, ListOptions, LockSummary, MapSummary, QueueSummary};
+use coterie_client::{Client, GroupInfo, ListOptions, LockSummary, MapSummary, QueueSummary};
+use futures_util::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
 
 use crate::output::Format;
 use crate::table::table;
 use crate::value::unix_ms;
+
+/// The column that appears once a queue halts at dead letters.
+pub(crate) const HALTED_SEQUENCES: &str = "HALTED SEQUENCES";
+/// The column that appears once a group has failing shards.
+const FAILING_SHARDS: &str = "FAILING SHARDS";
+/// How many groups have their shards read at once.
+const SHARD_READS_MAX: usize = 32;
 
 /// The filters of a listing.
 #[derive(clap::Args, Debug)]
@@ -27,13 +35,31 @@ impl From<Args> for ListOptions {
 /// Runs `coterie groups`.
 pub async fn groups(client: &Client, args: Args, format: Format) -> anyhow::Result<()> {
     let groups = client.list_groups(&args.into()).await?;
-    let mut table = table(&["NAME", "PARTITION GROUP", "MEMBERS", "LEADER", "TERM"]);
-    for group in &groups {
+    if format == Format::Json {
+        return Ok(format.result("", &groups.iter().map(crate::group::json::group).collect())?);
+    }
+
+    let reads = stream::iter(&groups).map(|group| failing_shards(client, group));
+    let failing: Vec<_> = reads.buffered(SHARD_READS_MAX).collect().await;
+
+    let mut table = table(&["NAME", "PARTITION GROUP", "MEMBERS", "LEADER", "TERM", FAILING_SHARDS]);
+    for (group, failing) in groups.iter().zip(&failing) {
         let leader = group.leading().map_or("-".to_owned(), |leader| format!("{} on {}", leader.id, leader.sidecar));
         let (members, term) = (group.members.len().to_string(), group.term.to_string());
-        table.add_row([&group.name, &group.partition_group, &members, &leader, &term]);
+        let count = failing.map_or("-".to_owned(), |count| count.to_string());
+        table.add_row([&group.name, &group.partition_group, &members, &leader, &term, &count]);
     }
-    Ok(format.result(table.trim_fmt(), &groups.iter().map(crate::group::json::group).collect())?)
+
+    if failing.iter().flatten().all(|count| *count == 0) {
+        table.hide_column(FAILING_SHARDS);
+    }
+    Ok(format.result(table.trim_fmt(), &Value::Null)?)
+}
+
+/// Counts a group's failing shards. `None`: they cannot be read, as from an older cluster.
+async fn failing_shards(client: &Client, info: &GroupInfo) -> Option<usize> {
+    let group = client.group(&info.name).in_partition_group(&info.partition_group);
+    Some(group.shards().await.ok()?.failures.len())
 }
 
 /// Runs `coterie maps`.
@@ -70,15 +96,19 @@ pub async fn queues(client: &Client, group: Option<String>, args: Args, format: 
             "there is no group `{name}`; `coterie groups` lists them"
         );
     }
-    let header = ["NAME", "GROUP", "PARTITION GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS", "BLOCKED"];
+    let mut header =
+        vec!["NAME", "GROUP", "PARTITION GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS", "BLOCKED"];
+    header.extend(queues.iter().any(|queue| queue.halt_on_dead_letter).then_some(HALTED_SEQUENCES));
     print(format, &header, queues.iter().map(queue).collect())
 }
 
-pub(crate) fn queue(QueueSummary { name, group, partition_group, info, blocked, .. }: &QueueSummary) -> Value {
+pub(crate) fn queue(summary: &QueueSummary) -> Value {
+    let QueueSummary { name, group, partition_group, info, blocked, .. } = summary;
     json!({
         "name": name, "group": group, "ready": info.ready.to_string(), "delayed": info.delayed.to_string(),
         "held": info.held.to_string(), "dead": info.dead.to_string(), "consumers": info.consumers.to_string(),
         "oldest_ms": unix_ms(info.oldest), "blocked": blocked.to_string(), "partition_group": partition_group,
+        "halt_on_dead_letter": summary.halt_on_dead_letter, "halted_sequences": summary.halted_sequences.to_string(),
     })
 }
 

@@ -8,6 +8,7 @@ use coterie_client::{Changed, Client, Consistency, Entry, Map, Revision};
 use coterie_core::limits::ENTRY_TTL_MS_MIN;
 use serde_json::{Value, json};
 
+use crate::fence::FenceOptions;
 use crate::output::Format;
 use crate::{exit, list, parse, value};
 
@@ -46,16 +47,20 @@ enum Command {
     Drop {
         /// The map's name.
         map: String,
+        #[command(flatten)]
+        fence: FenceOptions,
     },
 }
 
-/// The address of an entry.
+/// The address of an entry, and the fence of the call.
 #[derive(clap::Args, Debug)]
 struct EntryName {
     /// The map's name.
     map: String,
     /// The entry's key.
     key: String,
+    #[command(flatten)]
+    fence: FenceOptions,
 }
 
 /// What ends a written entry.
@@ -117,13 +122,14 @@ struct Put {
 
 /// Prints the value of an entry unchanged, or exits with status 3.
 ///
-/// With --json, it also prints the entry's revision and expiry.
+/// With --json, it also prints the entry's revision and expiry. With --fence, it records the token of a leader, a lock or
+/// a shard first, so that no write with an older token follows the read.
 #[derive(clap::Args, Debug)]
 struct Get {
     #[command(flatten)]
     entry: EntryName,
     /// Reads from the nearest replica. This works without a quorum.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "fence")]
     stale: bool,
 }
 
@@ -168,20 +174,21 @@ struct Delete {
 /// Runs `coterie map`.
 pub async fn run(client: &Client, Args { partition_group, command }: Args, format: Format) -> anyhow::Result<()> {
     let open = |name: &str| client.map(name).in_partition_group(partition_group.as_deref().unwrap_or_default());
+    let open_entry = |entry: &EntryName| entry.fence.apply(open(&entry.map));
     match command {
-        Command::Put(args) => put(open(&args.entry.map), args, format).await,
-        Command::Get(args) => get(open(&args.entry.map), args, format).await,
-        Command::Touch(args) => touch(open(&args.entry.map), args, format).await,
-        Command::Add(args) => add(open(&args.entry.map), args, format).await,
-        Command::Delete(args) => delete(open(&args.entry.map), args, format).await,
-        Command::Transact(args) => transact::run(open(&args.map), args, format).await,
+        Command::Put(args) => put(open_entry(&args.entry), args, format).await,
+        Command::Get(args) => get(open_entry(&args.entry), args, format).await,
+        Command::Touch(args) => touch(open_entry(&args.entry), args, format).await,
+        Command::Add(args) => add(open_entry(&args.entry), args, format).await,
+        Command::Delete(args) => delete(open_entry(&args.entry), args, format).await,
+        Command::Transact(args) => transact::run(args.fence.apply(open(&args.map)), args, format).await,
         Command::Watch(args) => entries::watch(open(&args.map), args, format).await,
         Command::List(args) => match &args.map {
             Some(name) => entries::list(open(name), args, format).await,
             None => list::maps(client, list::Args { partition_group, prefix: args.prefix }, format).await,
         },
-        Command::Drop { map } => {
-            let revision = open(&map).drop_map().await?;
+        Command::Drop { map, fence } => {
+            let revision = fence.apply(open(&map)).drop_map().await?;
             Ok(format.result(format_args!("dropped {map}"), &json!({"revision": revision.to_string()}))?)
         }
     }
@@ -196,8 +203,11 @@ async fn put(map: Map, args: Put, format: Format) -> anyhow::Result<()> {
     Ok(format.result(format_args!("revision {}", changed.revision), &changed_json(changed))?)
 }
 
-async fn get(map: Map, Get { entry: EntryName { key, .. }, stale }: Get, format: Format) -> anyhow::Result<()> {
-    let (found, expiry) = map.read_with_expiry(&key, consistency(stale)).await?;
+async fn get(map: Map, Get { entry: EntryName { key, fence, .. }, stale }: Get, format: Format) -> anyhow::Result<()> {
+    let (found, expiry) = match fence.is_given() {
+        true => map.read_fenced(&key).await?,
+        false => map.read_with_expiry(&key, consistency(stale)).await?,
+    };
     let entry =
         found.entry.ok_or_else(|| exit::with(exit::NOT_FOUND, format!("{} has no entry `{key}`", map.name())))?;
     let mut json = entry_json(&entry);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coterie_core::limits::{SESSION_TTL_MS_MAX, SESSION_TTL_MS_MIN};
 use jiff::{Span, SpanRelativeTo};
 
 /// Parses a number of seconds, or a duration with units: `30`, `1.5`, `500ms`, `1h30m`, `1d`.
@@ -13,6 +14,12 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     };
     let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     seconds.or_else(with_units).ok_or("use seconds, or a duration such as 500ms, 30s, 5m, 1h30m or 1d")
+}
+
+/// Parses `--confirm-timeout`, which has the bounds of a session timeout.
+pub(crate) fn confirm_timeout(text: &str) -> Result<Duration, &'static str> {
+    let bounds = Duration::from_millis(SESSION_TTL_MS_MIN)..=Duration::from_millis(SESSION_TTL_MS_MAX);
+    Some(duration(text)?).filter(|timeout| bounds.contains(timeout)).ok_or("use 1s to 1h")
 }
 
 /// Expands a port, a `host:port` or a socket's path to an endpoint. The client validates the result.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_client::{Client, Queue, SubmitOptions};
+use coterie_client::{Client, Queue, QueueConfig, SubmitOptions};
 
 use crate::output::Format;
 use crate::{list, parse};
@@ -31,9 +31,20 @@ enum Command {
     Wait(submit::Wait),
     #[command(after_long_help = consume::HELP)]
     Consume(consume::Args),
-    /// Shows how many tasks and consumers a queue has.
+    /// Shows how many tasks and consumers a queue has, and how many of its sequences are halted.
     #[command(after_long_help = "Example:\n  $ coterie queue get workers mail")]
     Get(QueueName),
+    /// Changes the settings of a queue, and then shows it.
+    #[command(after_long_help = "Example:\n  $ coterie queue configure workers mail --halt-on-dead-letter")]
+    Configure {
+        #[command(flatten)]
+        name: QueueName,
+        /// Whether a dead letter halts its sequence, until it is redriven in its place or purged. `false` lets all
+        /// sequences continue.
+        #[arg(long, required = true, action = clap::ArgAction::Set, num_args = 0..=1)]
+        #[arg(default_missing_value = "true", value_name = "BOOL")]
+        halt_on_dead_letter: bool,
+    },
     /// Lists queues with their backlogs.
     #[command(visible_alias = "ls", after_long_help = "Example:\n  $ coterie queue list workers")]
     List {
@@ -108,10 +119,10 @@ pub async fn run(client: &Client, Args { partition_group, command }: Args, forma
             submit::wait(&open(&args.name).submitted(args.task), args.timeout, format).await?;
         }
         Command::Consume(args) => return consume::run(group(&args.name), args, format).await,
-        Command::Get(name) => {
-            let item = list::queue(&open(&name).summary().await?);
-            let header = ["NAME", "GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS", "BLOCKED"];
-            format.result(list::render(&header, std::slice::from_ref(&item)), &item)?;
+        Command::Get(name) => show(&open(&name), format).await?,
+        Command::Configure { name, halt_on_dead_letter } => {
+            open(&name).configure(QueueConfig::default().halt_on_dead_letter(halt_on_dead_letter)).await?;
+            show(&open(&name), format).await?;
         }
         Command::List { group, prefix } => {
             list::queues(client, group, list::Args { partition_group, prefix }, format).await?
@@ -124,4 +135,13 @@ pub async fn run(client: &Client, Args { partition_group, command }: Args, forma
         Command::Schedule(command) => schedule::run(open, command, format).await?,
     }
     Ok(0)
+}
+
+async fn show(queue: &Queue, format: Format) -> anyhow::Result<()> {
+    let summary = queue.summary().await?;
+    let mut header = vec!["NAME", "GROUP", "READY", "DELAYED", "HELD", "DEAD", "CONSUMERS", "BLOCKED"];
+    header.extend(summary.halt_on_dead_letter.then_some(list::HALTED_SEQUENCES));
+
+    let item = list::queue(&summary);
+    Ok(format.result(list::render(&header, std::slice::from_ref(&item)), &item)?)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_client::{Client, Group, ShardOwner, Shards, ShardsEvent};
+use coterie_client::{Client, Group, ShardFailure, ShardOwner, Shards, ShardsEvent};
 use serde_json::{Value, json};
 
 use crate::group::json::session;
@@ -10,7 +10,7 @@ use crate::output::Format;
 use crate::table::table;
 use crate::{escape, value};
 
-/// Lists the owners of a group's shards.
+/// Lists the owners of a group's shards, and the failing shards with their last errors.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// The group's name.
@@ -42,7 +42,13 @@ pub async fn run(client: &Client, args: Args, format: Format) -> anyhow::Result<
     if shards.count > 0 {
         text += &format!("\n{}", render(&shards.owners));
     }
-    Ok(format.result(text, &shards_json(&shards))?)
+    if !shards.failures.is_empty() {
+        text += &format!("\n\n{}", render_failures(&shards.failures));
+    }
+
+    let mut json = shards_json(&shards);
+    json["failures"] = shards.failures.iter().map(failure_json).collect();
+    Ok(format.result(text, &json)?)
 }
 
 async fn watch(group: &Group, format: Format) -> anyhow::Result<()> {
@@ -67,12 +73,11 @@ fn headline(group: &Group, shards: &Shards) -> String {
         return format!("{name} has no shards; `coterie own` or an SDK takes them");
     }
 
-    let unowned = match shards.owners.iter().filter(|owner| owner.member.is_none()).count() {
-        0 => String::new(),
-        unowned => format!(", {unowned} unowned"),
-    };
+    let part = |count: usize, state: &str| if count == 0 { String::new() } else { format!(", {count} {state}") };
+    let unowned = part(shards.owners.iter().filter(|owner| owner.member.is_none()).count(), "unowned");
+    let failing = part(shards.failures.len(), "failing");
     let (plural, delay) = (if count == 1 { "" } else { "s" }, value::duration(shards.rebalance_delay));
-    format!("{name}: {count} shard{plural}{unowned}, rebalance delay {delay}, revision {}", shards.revision)
+    format!("{name}: {count} shard{plural}{unowned}{failing}, rebalance delay {delay}, revision {}", shards.revision)
 }
 
 fn render(owners: &[ShardOwner]) -> String {
@@ -83,6 +88,15 @@ fn render(owners: &[ShardOwner]) -> String {
             None => ["-"; 3].map(str::to_owned),
         };
         table.add_row([owner.shard.to_string(), id, sidecar, token, state(owner).to_owned()]);
+    }
+    table.trim_fmt()
+}
+
+fn render_failures(failures: &[ShardFailure]) -> String {
+    let mut table = table(&["FAILING", "TIMES", "GIVEN UP", "BY", "LAST ERROR"]);
+    for ShardFailure { shard, member, sidecar, error, count, failed, .. } in failures {
+        let owner = format!("{member} on {sidecar}");
+        table.add_row([&shard.to_string(), &count.to_string(), &value::time(Some(*failed)), &owner, error]);
     }
     table.trim_fmt()
 }
@@ -112,6 +126,13 @@ fn shards_json(shards: &Shards) -> Value {
     json["whole"] = shards.whole.into();
     json["revision"] = shards.revision.to_string().into();
     json
+}
+
+fn failure_json(ShardFailure { shard, member, sidecar, error, count, failed, .. }: &ShardFailure) -> Value {
+    json!({
+        "shard": shard, "member": member.to_string(), "sidecar": sidecar, "error": error, "count": count,
+        "failed_ms": value::unix_ms(Some(*failed)),
+    })
 }
 
 fn owners_json(owners: &[ShardOwner]) -> Value {

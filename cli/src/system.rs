@@ -5,18 +5,22 @@
 //! | keep track of a command's descendants | a subreaper, and /proc | only the command's process group |
 //! | learn that the parent has died | a death signal | frequent checks of the parent's ID |
 //! | start this program again | /proc/self/exe | the path that it was started from |
+//! | share a file with a child | a file in memory, through /proc | a temporary file |
 //! | learn whether an upload still moves | the send queues in /proc/self/net | nothing |
 //! | learn whether SIGHUP is ignored | /proc/self/status | a child that sends itself SIGHUP |
 //!
 //! A debug build uses the portable forms on Linux too if `COTERIE_TEST_PORTABLE` is set, so that tests run them.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
+use rustix::time::{ClockId, clock_gettime};
 
 fn is_portable() -> bool {
     !cfg!(target_os = "linux") || (cfg!(debug_assertions) && std::env::var_os("COTERIE_TEST_PORTABLE").is_some())
@@ -49,6 +53,42 @@ pub(crate) fn signal_parent_death(signal: Signal) -> io::Result<bool> {
 /// Returns a path that starts this program. Linux's also works after an upgrade has replaced the binary.
 pub(crate) fn own_program() -> io::Result<PathBuf> {
     if is_portable() { std::env::current_exe() } else { Ok("/proc/self/exe".into()) }
+}
+
+/// Reads a clock that all processes share, and that keeps running while the machine is suspended.
+pub(crate) fn since_boot() -> Duration {
+    #[cfg(target_os = "linux")]
+    let clock = ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    let clock = ClockId::Monotonic;
+
+    clock_gettime(clock).try_into().expect("the time since the boot is not negative")
+}
+
+/// A file that a child can open by its path, until this value is dropped.
+pub(crate) struct SharedFile {
+    pub(crate) file: File,
+    pub(crate) path: PathBuf,
+    _temporary: Option<tempfile::TempPath>,
+}
+
+impl SharedFile {
+    /// Linux's form also works in a container without a writable directory.
+    pub(crate) fn create() -> io::Result<Self> {
+        #[cfg(target_os = "linux")]
+        if !is_portable()
+            // Otherwise /proc hides the descriptors of this process.
+            && rustix::process::dumpable_behavior() == Ok(rustix::process::DumpableBehavior::Dumpable)
+            && let Ok(memory) = rustix::fs::memfd_create("coterie", rustix::fs::MemfdFlags::CLOEXEC)
+        {
+            let path =
+                std::fs::canonicalize("/proc/self/fd")?.join(std::os::fd::AsRawFd::as_raw_fd(&memory).to_string());
+            return Ok(Self { file: memory.into(), path, _temporary: None });
+        }
+
+        let (file, path) = tempfile::NamedTempFile::with_prefix("coterie-")?.into_parts();
+        Ok(Self { file, path: path.to_path_buf(), _temporary: Some(path) })
+    }
 }
 
 /// Returns the bytes that this process has written to TCP sockets and that no peer has acknowledged, if that is known.

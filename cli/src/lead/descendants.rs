@@ -12,7 +12,7 @@ use crate::system::{self, processes};
 pub(super) const POLL: Duration = Duration::from_millis(10);
 
 /// Makes this process a subreaper.
-pub(super) fn adopt() {
+pub(crate) fn adopt() {
     if let Err(error) = system::adopt_orphans() {
         crate::output::log(format_args!("processes that the command leaves behind may outlive it: {error}"));
     }

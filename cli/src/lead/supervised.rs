@@ -1,11 +1,13 @@
 //! Runs a command under the supervisor for as long as this process has the right to: a leadership or a lock.
 
 use std::os::unix::process::ExitStatusExt as _;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{descendants, supervisor};
+use super::supervisor::{self, SupervisorCommand};
+use super::{descendants, losses};
 use crate::output::log;
 use crate::signals::{self, SHUTDOWN, Signals};
 
@@ -15,7 +17,7 @@ pub(crate) enum Interruption {
     Shutdown(Signal),
     /// This process is asked to give up its right. The command gets SIGTERM, and SIGKILL after the grace period.
     Release,
-    /// This process has lost its right. The command gets SIGKILL.
+    /// This process has lost its right, or the command cannot use it. The command gets SIGKILL.
     Lost,
 }
 
@@ -31,19 +33,23 @@ pub(crate) fn prepare() -> anyhow::Result<Signals> {
         }
     });
     descendants::adopt();
+    losses::print();
     Ok(shutdown)
 }
 
 /// Runs a command from [`supervisor::command`], and returns its exit status once all its processes are gone.
 /// `interrupted` waits for the next reason to stop it, and must be cancel safe.
 pub(crate) async fn run(
-    mut command: tokio::process::Command,
+    SupervisorCommand { process, validity }: SupervisorCommand,
+    valid_for: impl Fn() -> Duration,
     shutdown: &mut Signals,
     mut interrupted: impl AsyncFnMut() -> Interruption,
 ) -> anyhow::Result<(u8, Option<Interruption>)> {
     let (mut forwarded, mut exits) = (Signals::listen(&supervisor::FORWARDED)?, Signals::listen(&[Signal::CHILD])?);
-    let mut child = command.spawn().context("start the command's supervisor")?;
+    validity.write(&valid_for);
+    let mut child = tokio::process::Command::from(process).spawn().context("start the command's supervisor")?;
     let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("the child has not been reaped");
+
     let (mut interruption, mut is_killed) = (None, false);
     let exited = loop {
         tokio::select! {
@@ -63,8 +69,10 @@ pub(crate) async fn run(
             signal = forwarded.next() => { let _ = kill_process(pid, signal); }
             // The first process of a container inherits the orphans of probes and of `kubectl exec`.
             _ = exits.next() => { let _ = descendants::reap(Some(pid)); }
+            never = validity.keep(&valid_for, || _ = kill_process(pid, Signal::CONT)) => match never {},
         }
     };
+
     let status = match exited.signal() {
         Some(signal) => {
             descendants::stop(Signal::KILL).await;
@@ -72,6 +80,11 @@ pub(crate) async fn run(
         }
         None => exited.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX),
     };
+    if let Some(cause) = validity.kill_cause().await {
+        log(cause);
+        interruption.get_or_insert(Interruption::Lost);
+    }
+
     match interruption {
         // A command that SIGTERM killed has no status of its own. The caller expects 130 after Ctrl-C.
         Some(Interruption::Shutdown(signal)) if status == signals::exit_status(Signal::TERM.as_raw()) => {

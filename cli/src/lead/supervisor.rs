@@ -5,10 +5,16 @@
 //! |---|---|
 //! | the command exits, or a shutdown signal arrives | SIGTERM, and SIGKILL after the grace period |
 //! | [`KILL`] arrives, or `coterie lead` dies | SIGKILL |
+//! | the [validity](super::validity) ends, as when `coterie lead` is frozen | SIGKILL |
+//! | the command stays stopped by SIGSTOP | SIGKILL |
 //! | the supervisor dies | SIGKILL from `coterie lead`, only on Linux |
 
+use std::cell::Cell;
 use std::ffi::OsString;
-use std::time::Duration;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use rustix::process::{
@@ -16,6 +22,7 @@ use rustix::process::{
 };
 
 use super::terminal::TerminalLoan;
+use super::validity::{KillCause, ValidityReader, ValidityWriter};
 use super::{descendants, program};
 use crate::output::log;
 use crate::signals::{self, SHUTDOWN, Signals};
@@ -29,6 +36,10 @@ pub(crate) const KILL: Signal = Signal::ALARM;
 pub(crate) const FORWARDED: [Signal; 2] = [Signal::USR1, Signal::USR2];
 /// The message for Ctrl-Z.
 pub(super) const NOT_SUSPENDED: &str = "not suspended, since that would block the others; Ctrl-C stops it";
+/// The default of `--confirm-timeout` for a leader, as a sidecar has it by default.
+pub(crate) const LEADER_CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for shards and tasks.
+pub(crate) const WORKER_CONFIRM_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval of checks for events that no signal announces.
 const POLL: Duration = Duration::from_millis(250);
 
@@ -40,27 +51,47 @@ pub struct Args {
     lead: i32,
     #[arg(value_parser = parse::duration)]
     grace: Duration,
+    #[arg(value_parser = parse::duration)]
+    stopped_max: Duration,
+    validity_file: PathBuf,
+    validity_offset: u64,
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
 
+/// How a supervisor treats its command.
+#[derive(Clone, Copy)]
+pub(crate) struct SupervisorOptions {
+    /// How long the command may take to exit after SIGTERM.
+    pub(crate) grace: Duration,
+    /// How long it may stay stopped.
+    pub(crate) stopped_max: Duration,
+    /// Whether the processes are not polled for one that needs the terminal, so that many supervisors can run.
+    pub(crate) is_background: bool,
+}
+
+/// A supervisor that is yet to start. Its command inherits the environment and the standard streams.
+pub(crate) struct SupervisorCommand {
+    pub(crate) process: Command,
+    pub(super) validity: ValidityWriter,
+}
+
 /// Prepares a supervisor for `command`, as a child of this process.
-pub(crate) fn command(command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
-    prepare(&[], command, grace)
-}
+pub(crate) fn command(
+    command: &[OsString],
+    options: SupervisorOptions,
+    validity: ValidityWriter,
+) -> std::io::Result<SupervisorCommand> {
+    let SupervisorOptions { grace, stopped_max, is_background } = options;
+    let (file, offset) = validity.address();
 
-/// Prepares a supervisor that does not poll the processes for one that needs the terminal, so that many can run.
-pub(crate) fn background_command(command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
-    prepare(&["--background"], command, grace)
-}
-
-fn prepare(options: &[&str], command: &[OsString], grace: Duration) -> std::io::Result<tokio::process::Command> {
-    let mut supervisor = tokio::process::Command::new(system::own_program()?);
-    supervisor.arg0("coterie").arg(NAME).args(options);
-    supervisor.args([&std::process::id().to_string(), &grace.as_secs_f64().to_string(), "--"]);
-    // In its own process group it survives a SIGKILL to the group of `coterie lead`.
-    supervisor.args(command).process_group(0);
-    Ok(supervisor)
+    let mut process = Command::new(system::own_program()?);
+    process.arg0("coterie").arg(NAME).args(is_background.then_some("--background"));
+    process.arg(std::process::id().to_string()).args([grace, stopped_max].map(|time| time.as_secs_f64().to_string()));
+    process.arg(file).arg(offset.to_string()).arg("--").args(command);
+    // In its own process group it survives a SIGKILL or a SIGSTOP to the group of `coterie lead`.
+    process.process_group(0);
+    Ok(SupervisorCommand { process, validity })
 }
 
 /// Runs the supervisor, and returns the command's exit status.
@@ -72,12 +103,21 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
     let has_death_signal = system::signal_parent_death(KILL).context("watch `coterie lead`")?;
     // The next leader starts as soon as `coterie lead` is dead, so without that signal the check must be frequent.
     let parent_poll = if has_death_signal { POLL } else { descendants::POLL };
+
+    let validity = &ValidityReader::open(&args.validity_file, args.validity_offset)?;
+    if validity.remaining().is_none() {
+        validity.report(KillCause::Expired);
+        return Ok(signals::exit_status(Signal::KILL.as_raw()));
+    }
+
     let pid = match program::spawn(&args.command) {
         Ok(child) => Pid::from_child(&child),
         Err(error) => return Ok(program::report(&args.command[0], &error)),
     };
     let has_terminal = !args.background && std::fs::File::open("/dev/tty").is_ok();
-    let mut tree = ProcessTree { pid, lead, signals, has_terminal, terminal: None, status: None };
+    let stopped_since = &Cell::new(None);
+    let mut tree = ProcessTree { pid, lead, signals, has_terminal, terminal: None, stopped_since, status: None };
+
     let graceful = async {
         tokio::select! {
             _ = tree.wait() => {}
@@ -85,12 +125,31 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
         }
         tokio::time::timeout(args.grace, tree.stop(Signal::TERM)).await
     };
-    tokio::select! {
-        stopped = graceful => if let Ok(status) = stopped { return status },
-        _ = kill.next() => {}
-        () = orphaned(lead, parent_poll) => {}
+    let cause = tokio::select! {
+        biased;
+        stopped = graceful => if let Ok(status) = stopped { return status } else { None },
+        _ = kill.next() => None,
+        () = orphaned(lead, parent_poll) => {
+            // A killed parent leaves the portable form of this file behind.
+            let _ = std::fs::remove_file(&args.validity_file);
+            None
+        }
+        () = validity.expired() => Some(KillCause::Expired),
+        () = stopped_for(args.stopped_max, stopped_since) => Some(KillCause::Stopped),
+    };
+
+    // A command that has exited has finished, whatever happens to the processes that it has left.
+    if let Some(cause) = cause.filter(|_| tree.status.is_none()) {
+        validity.report(cause);
     }
     tree.stop(Signal::KILL).await
+}
+
+/// Waits until the command has been stopped for `limit`.
+async fn stopped_for(limit: Duration, stopped_since: &Cell<Option<Instant>>) {
+    while stopped_since.get().is_none_or(|since| since.elapsed() < limit) {
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// Waits until the parent has died. This covers a parent that died before its death signal was set, and systems without
@@ -102,18 +161,20 @@ async fn orphaned(parent: Pid, interval: Duration) {
 }
 
 /// The command and its descendants.
-struct ProcessTree {
+struct ProcessTree<'a> {
     /// The ID of the command and of its process group.
     pid: Pid,
     lead: Pid,
     signals: Signals,
     has_terminal: bool,
     terminal: Option<TerminalLoan>,
+    /// Since when SIGSTOP has stopped the command.
+    stopped_since: &'a Cell<Option<Instant>>,
     /// Set once the command is reaped.
     status: Option<u8>,
 }
 
-impl ProcessTree {
+impl ProcessTree<'_> {
     /// Waits for the command itself. Cancel safe.
     async fn wait(&mut self) -> anyhow::Result<u8> {
         let (has_terminal, mut needs_terminal, mut may_have_zombies) = (self.has_terminal, false, false);
@@ -123,7 +184,12 @@ impl ProcessTree {
             }
             let peek = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
             let may_lend = has_terminal && self.terminal.is_none();
-            let is_blocked = match waitid(WaitId::Pid(self.pid), peek).context("wait for the command")? {
+            let state = waitid(WaitId::Pid(self.pid), peek).context("wait for the command")?;
+
+            let is_stopped = state.is_some_and(|state| state.stopping_signal() == Some(Signal::STOP.as_raw()));
+            self.stopped_since.set(is_stopped.then(|| self.stopped_since.get().unwrap_or_else(Instant::now)));
+
+            let is_blocked = match state {
                 Some(state) if state.stopped() => self.resume(state.stopping_signal().and_then(Signal::from_named_raw)),
                 Some(state) => {
                     // If `coterie lead` is dead, its shell has taken the terminal back. The call fails if the terminal
@@ -150,7 +216,7 @@ impl ProcessTree {
                     Signal::CHILD => may_have_zombies = true,
                     forwarded => _ = kill_process(self.pid, forwarded),
                 },
-                () = tokio::time::sleep(POLL), if has_terminal || needs_terminal => if self.terminal.is_some() {
+                () = tokio::time::sleep(POLL), if has_terminal || needs_terminal || is_stopped => if self.terminal.is_some() {
                     // A pager that reads the lent terminal stops its whole pipeline, and a stopped lead cannot end the command.
                     let _ = kill_process(self.lead, Signal::CONT);
                 },

@@ -5,19 +5,23 @@ use std::time::Duration;
 
 use coterie_client::{Client, Error, LockGuard, LossReason, Share};
 
+use crate::lead::program;
 use crate::lead::supervised::{self, Interruption};
-use crate::lead::{program, supervisor};
+use crate::lead::supervisor::{self, SupervisorOptions};
+use crate::lead::validity::ValidityFile;
 use crate::output::log;
-use crate::{exit, parse, signals};
+use crate::{exit, fence, parse, signals};
 
 pub(super) const HELP: &str = "\
 Environment of the command:
   COTERIE_LOCK        the lock's name
-  COTERIE_LOCK_TOKEN  the fencing token; unset for a share, which has none. If `coterie lock run` or
-                      its machine is frozen, the command can outlast the lock.
+  COTERIE_LOCK_TOKEN  the fencing token; unset for a share, which has none. If the whole machine is
+                      frozen, the command can outlast the lock.
+  COTERIE_FENCE       the same as a fence for `coterie map`: lock/LOCK/TOKEN
 
-Signals reach the command and its descendants as under `coterie lead`. If the lock is lost, they
-get SIGKILL, and the command is not started again.
+Signals reach the command and its descendants as under `coterie lead`. They get SIGKILL if the lock
+is lost, `coterie lock run` is frozen until its lease ends, or the command stays stopped. The command
+is not started again.
 
 Exit status:
   the command's         the command exited, by itself or in response to a signal
@@ -51,6 +55,9 @@ pub(super) struct Args {
     /// How long the command may take to exit after SIGTERM.
     #[arg(long, default_value = "4s", value_parser = parse::duration, value_name = "DURATION")]
     grace: Duration,
+    /// How long the command may be stopped before it is killed and the lock is released: 1s to 1h.
+    #[arg(long, default_value = "5s", value_parser = parse::confirm_timeout, value_name = "DURATION")]
+    confirm_timeout: Duration,
     /// The command with its arguments.
     #[arg(required = true, last = true)]
     command: Vec<OsString>,
@@ -71,6 +78,13 @@ impl Grant {
         }
         let semaphore = client.semaphore(&args.lock, args.of.unwrap_or(u32::MAX)).in_partition_group(partition_group);
         Ok(semaphore.acquire_within(args.permits.unwrap_or(1), wait).await?.map(Self::Share))
+    }
+
+    fn valid_for(&self) -> Duration {
+        match self {
+            Self::Whole(guard) => guard.valid_for(),
+            Self::Share(share) => share.valid_for(),
+        }
     }
 
     async fn lost(&self) -> LossReason {
@@ -104,22 +118,26 @@ pub(super) async fn run(client: &Client, partition_group: &str, args: Args) -> a
         return Ok(args.skip_status);
     };
 
-    let mut command = supervisor::command(&args.command, args.grace)?;
-    command.env("COTERIE_LOCK", lock);
+    let options = SupervisorOptions { grace: args.grace, stopped_max: args.confirm_timeout, is_background: false };
+    let mut command = supervisor::command(&args.command, options, ValidityFile::create()?.reserve()?)?;
+    let process = command.process.env("COTERIE_LOCK", lock);
     match &grant {
-        Grant::Whole(guard) => command.env("COTERIE_LOCK_TOKEN", guard.token().to_string()),
-        // It may be set by an outer `coterie lock run`.
-        Grant::Share(_) => command.env_remove("COTERIE_LOCK_TOKEN"),
-    };
+        Grant::Whole(guard) => {
+            fence::export(process.env("COTERIE_LOCK_TOKEN", guard.token().to_string()), Some(guard.fence()))
+        }
+        // They may be set by an outer `coterie lock run`.
+        Grant::Share(_) => fence::export(process.env_remove("COTERIE_LOCK_TOKEN"), None),
+    }
+
     let lost = async || {
         log(format_args!("lost lock {lock}: {}; killing the command", grant.lost().await));
         Interruption::Lost
     };
-    let (status, interruption) = supervised::run(command, &mut shutdown, lost).await?;
+    let (status, interruption) = supervised::run(command, || grant.valid_for(), &mut shutdown, lost).await?;
+
+    let is_lost = matches!(interruption, Some(Interruption::Lost)) && grant.valid_for().is_zero();
     // After any other failure, the lock ends with the connection.
-    if !matches!(interruption, Some(Interruption::Lost))
-        && grant.release().await.is_err_and(|error| error.code() == "token_unknown")
-    {
+    if !is_lost && grant.release().await.is_err_and(|error| error.code() == "token_unknown") {
         log(format_args!("lost lock {lock} before its release; the command may have overlapped with the next holder"));
     }
     Ok(status)

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Lifetime, Limits};
 use crate::exit;
+use crate::fence::FenceOptions;
 use crate::output::Format;
 
 pub(super) const EXAMPLE: &str =
@@ -46,6 +47,8 @@ pub(super) struct Args {
     lifetime: Lifetime,
     #[command(flatten)]
     limits: Limits,
+    #[command(flatten)]
+    pub(super) fence: FenceOptions,
 }
 
 pub(super) async fn run(map: Map, args: Args, format: Format) -> anyhow::Result<()> {

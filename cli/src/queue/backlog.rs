@@ -1,6 +1,6 @@
 //! `coterie queue waiting`, `cancel`, `dead`, `redrive` and `purge`.
 
-use coterie_client::{Error, Queue};
+use coterie_client::{DeadLetterDetails, Error, Queue};
 use serde_json::{Value, json};
 
 use super::QueueName;
@@ -61,14 +61,16 @@ fn render(mut table: Table, items: &[Value]) -> String {
 pub(super) async fn dead(queue: Queue, format: Format) -> anyhow::Result<()> {
     let mut table = table(&["TASK", "ATTEMPTS", "REASON", "SEQUENCE", "VALUE"]);
     let (mut letters, mut items) = (queue.dead_letters(), Vec::new());
-    while let Some((letter, sequence)) = letters.next_with_sequence().await.transpose()? {
+    while let Some(details) = letters.next_with_details().await.transpose()? {
+        let DeadLetterDetails { letter, sequence, halts_sequence, .. } = details;
         let (id, member) = (letter.id.to_string(), letter.member.unwrap_or_default().to_string());
         let sequence = sequence.unwrap_or_default();
         let item = json!({
             "task": id, "attempts": letter.attempts, "reason": letter.reason, "member": member, "sequence": sequence,
+            "halts_sequence": halts_sequence,
         });
         items.push(value::with_value(item, &letter.value));
-        let sequence = or_dash(&sequence).to_owned();
+        let sequence = if halts_sequence { format!("{sequence} (halted)") } else { or_dash(&sequence).to_owned() };
         table.add_row([id, letter.attempts.to_string(), letter.reason, sequence, value::cell(&letter.value)]);
     }
     Ok(format.result(render(table, &items), &items.into())?)

@@ -8,22 +8,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_client::{Group, HandlerError, Raw, Task};
-use rustix::process::{Pid, kill_process};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::Child;
+use tokio::process::{ChildStdin, ChildStdout};
 use tokio::sync::{mpsc, oneshot};
 
 use super::QueueName;
-use crate::lead::{program, supervisor};
+use crate::lead::supervisor::{self, SupervisorOptions};
+use crate::lead::supervisors::Supervisors;
+use crate::lead::{descendants, losses, program};
 use crate::output::{self, Format, log};
 use crate::signals::{SHUTDOWN, Signals};
-use crate::{parse, value};
+use crate::{fence, parse, value};
 
 /// `EX_DATAERR` of sysexits.h: the command's input is wrong, so another attempt cannot succeed.
-const BAD_INPUT: i32 = 65;
+const BAD_INPUT: u8 = 65;
 /// How long the processes that a command leaves behind may take to exit after SIGTERM.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(4);
+/// The time between two heartbeats of the SDK.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) const HELP: &str = "\
 Environment of the command:
@@ -34,6 +37,8 @@ Environment of the command:
   COTERIE_SEQUENCE  the task's sequence; empty if it has none
   COTERIE_SEQUENCE_TOKEN
                     a fencing token that rises with every delivery in the sequence; 0 without one
+  COTERIE_FENCE     a fence for `coterie map put`: task/GROUP/TASK/ATTEMPT, or
+                    sequence/GROUP/QUEUE/SEQUENCE/TOKEN
 
 Exit status of the command:
   0      the task is done, and the command's standard output is its reply
@@ -41,8 +46,11 @@ Exit status of the command:
   other  the task is delivered again after a growing pause, until its attempts are used up
 
 The task's hold is extended while the command runs. If the task goes to another consumer anyway,
-the command and its descendants get SIGKILL. After SIGTERM or Ctrl-C, `consume` begins no new task,
-and exits with status 0 once its commands have finished or --grace has passed.";
+the command and its descendants get SIGKILL. If `consume` is frozen, they get it before the task can
+move. A command that stays stopped (SIGSTOP) is killed, and its attempt has failed.
+
+After SIGTERM or Ctrl-C, `consume` begins no new task, and exits with status 0 once its commands
+have finished or --grace has passed.";
 
 /// Consumes tasks until Ctrl-C. It runs a command for each, with the payload on standard input.
 ///
@@ -61,6 +69,10 @@ pub(super) struct Args {
     /// How long running tasks may take to finish when `consume` stops. They then go to other consumers.
     #[arg(long, default_value = "25s", value_parser = parse::duration, value_name = "DURATION")]
     grace: Duration,
+    /// How long `consume` may be frozen, or a command stopped, before a task without a hold time is delivered again: 1s to
+    /// 1h. Default: 15s.
+    #[arg(long, value_parser = parse::confirm_timeout, value_name = "DURATION")]
+    confirm_timeout: Option<Duration>,
     /// The command with its arguments.
     #[arg(last = true)]
     command: Vec<OsString>,
@@ -76,6 +88,11 @@ pub(super) async fn run(group: Group, args: Args, format: Format) -> anyhow::Res
     // A consumer waits for a missing sidecar, which would hide a wrong address.
     group.client().status().await?;
     let mut shutdown = Signals::listen(&SHUTDOWN)?;
+    descendants::adopt();
+    losses::print();
+
+    let (group, supervisors) = (group.with_confirm_timeout(args.confirm_timeout), Supervisors::start()?);
+    let confirm_timeout = args.confirm_timeout.unwrap_or(supervisor::WORKER_CONFIRM_TIMEOUT);
 
     // Each delivery reports its end here, with the error if standard output has failed.
     let (handled, mut deliveries) = mpsc::unbounded_channel();
@@ -83,12 +100,13 @@ pub(super) async fn run(group: Group, args: Args, format: Format) -> anyhow::Res
     let printer = Printer::start(format);
     let handler = move |_: Bytes, task: Task| {
         let (command, handled, printer) = (command.clone(), handled.clone(), printer.clone());
+        let supervisors = supervisors.clone();
         async move {
             let (reply, printed) = if command.is_empty() {
                 let printed = printer.print(task).await;
                 (printed.as_ref().map(|()| Bytes::new()).map_err(|error| error.to_string().into()), printed)
             } else {
-                (execute(&command, &task).await, Ok(()))
+                (execute(&supervisors, &command, &task, confirm_timeout).await, Ok(()))
             };
             // The receiver outlives the worker.
             let _ = handled.send(printed);
@@ -153,16 +171,30 @@ fn print(task: &Task, format: Format) -> io::Result<()> {
 }
 
 /// Runs the command for one task, and returns its output.
-async fn execute(command: &[OsString], task: &Task) -> Result<Bytes, HandlerError> {
-    let mut command = supervisor::command(command, LEFTOVER_GRACE)?;
-    command.env("COTERIE_TASK", task.id().to_string()).env("COTERIE_ATTEMPT", task.attempt().to_string());
-    command
+async fn execute(
+    supervisors: &Supervisors,
+    command: &[OsString],
+    task: &Task,
+    confirm_timeout: Duration,
+) -> Result<Bytes, HandlerError> {
+    let silence_max = task.hold().unwrap_or(confirm_timeout);
+    let options = SupervisorOptions { grace: LEFTOVER_GRACE, stopped_max: silence_max, is_background: false };
+    let mut command = supervisors.command(command, options)?;
+    let process = command.process.stdin(Stdio::piped()).stdout(Stdio::piped());
+    process.env("COTERIE_TASK", task.id().to_string()).env("COTERIE_ATTEMPT", task.attempt().to_string());
+    process
         .env("COTERIE_SCHEDULE", task.schedule().unwrap_or_default())
         .env("COTERIE_DUE_MS", value::unix_ms(task.due()))
         .env("COTERIE_SEQUENCE", task.sequence().unwrap_or_default())
         .env("COTERIE_SEQUENCE_TOKEN", task.sequence_token().unwrap_or_default().to_string());
-    let mut running = Supervisor(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
-    let (mut input, mut output) = running.0.stdin.take().zip(running.0.stdout.take()).expect("both are piped");
+    fence::export(process, Some(task.fence()));
+
+    // A heartbeat extends a hold only once a quarter of it has passed.
+    let valid_for = || (silence_max * 3 / 4).saturating_sub(HEARTBEAT_INTERVAL);
+    let mut running = supervisors.spawn(command, &valid_for).await?;
+    let (input, output) = running.child.stdin.take().zip(running.child.stdout.take()).expect("both are piped");
+    let (mut input, mut output) = (ChildStdin::from_std(input)?, ChildStdout::from_std(output)?);
+
     // A command need not read its input.
     let write = async move { input.write_all(task.value()).await.unwrap_or_default() };
     let read = async {
@@ -171,25 +203,13 @@ async fn execute(command: &[OsString], task: &Task) -> Result<Bytes, HandlerErro
         let excess = tokio::io::copy(&mut output, &mut tokio::io::sink()).await?;
         Ok::<_, io::Error>((reply, excess))
     };
-    let ((), read, status) = tokio::join!(write, read, running.0.wait());
+    let ((), read, status) = tokio::join!(write, read, running.exited());
+
     let ((reply, excess), status) = (read?, status?);
-    match status.code() {
-        Some(0) if excess == 0 => Ok(reply.into()),
-        Some(0) => Err(HandlerError::permanent("the command printed more than 1 MiB, which is the limit of a reply")),
-        Some(BAD_INPUT) => Err(HandlerError::permanent(format_args!("the command exited with status {BAD_INPUT}"))),
-        Some(code) => Err(format!("the command exited with status {code}").into()),
-        None => Err(format!("the command's supervisor ended with {status}").into()),
-    }
-}
-
-/// The supervisor of a running command. Dropping it kills the command and its descendants.
-struct Supervisor(Child);
-
-impl Drop for Supervisor {
-    fn drop(&mut self) {
-        // A child that was reaped has no ID.
-        if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            let _ = kill_process(pid, supervisor::KILL);
-        }
+    match status {
+        0 if excess == 0 => Ok(reply.into()),
+        0 => Err(HandlerError::permanent("the command printed more than 1 MiB, which is the limit of a reply")),
+        BAD_INPUT => Err(HandlerError::permanent(format_args!("the command exited with status {BAD_INPUT}"))),
+        _ => Err(format!("the command exited with status {status}").into()),
     }
 }

@@ -58,6 +58,9 @@ pub(super) struct Set {
     /// How late a task may be before the delay counts as an outage. Default: until the next due time, at most 1m.
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     grace: Option<Duration>,
+    /// Skips a due time while an earlier task of this schedule waits or is held.
+    #[arg(long)]
+    forbid_overlap: bool,
     #[command(flatten)]
     options: TaskOptions,
 }
@@ -65,11 +68,12 @@ pub(super) struct Set {
 pub(super) async fn run(open: impl Fn(&QueueName) -> Queue, command: Command, format: Format) -> anyhow::Result<()> {
     match command {
         Command::Set(args) => {
-            let Set { name, schedule, value, cron, time_zone, every, missed, grace, options: task } = *args;
+            let Set { name, schedule, value, cron, time_zone, every, missed, grace, forbid_overlap, options: task } =
+                *args;
             let every = value::at_least("--every", every, INTERVAL_MS_MIN)?;
             let mut options =
                 every.map_or_else(|| ScheduleOptions::cron(cron.unwrap_or_default()), ScheduleOptions::every);
-            (options.time_zone, options.grace) = (time_zone, grace);
+            (options.time_zone, options.grace, options.forbid_overlap) = (time_zone, grace, forbid_overlap);
             options.missed = if missed.eq_ignore_ascii_case("none") { Missed::None } else { Missed::One };
             let value = value::read(Some(value.unwrap_or_default()))?;
             let schedule = open(&name).with_options(task.into()).set_schedule(&schedule, options, value).await?;
@@ -98,6 +102,7 @@ fn render(schedules: &[Schedule]) -> String {
                 format!("{} ({})", cron.as_deref().unwrap_or_default(), options.time_zone.as_deref().unwrap_or("UTC"))
             }
         };
+        let due = if options.forbid_overlap { due + ", no overlap" } else { due };
         table.add_row([name.clone(), due, value::time(*next_due), value::time(*last_due), value::cell(value)]);
     }
     table.trim_fmt()
@@ -111,6 +116,7 @@ fn json(Schedule { name, options, value, task_options: task, next_due, last_due,
         "max_attempts": task.max_attempts, "priority": task.priority, "retention_ms": value::ms(task.retention),
         "hold_ms": value::ms(task.hold), "next_due_ms": value::unix_ms(*next_due),
         "last_due_ms": value::unix_ms(*last_due), "last_task": last_task.unwrap_or_default().to_string(),
+        "forbid_overlap": options.forbid_overlap,
     });
     value::with_value(schedule, value)
 }

@@ -18,6 +18,8 @@ mod copies;
 mod demo;
 #[path = "command_line/dev.rs"]
 mod dev;
+#[path = "command_line/faults.rs"]
+mod faults;
 #[path = "command_line/group.rs"]
 mod group;
 #[path = "command_line/installed.rs"]

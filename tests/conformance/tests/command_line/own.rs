@@ -81,7 +81,8 @@ fn no_daemon_outlives_its_shard_its_supervisor_or_its_owner() {
 fn a_failing_command_starts_again_and_wrong_arguments_are_refused() {
     run(async {
         let shell = Shell::new(1).await;
-        let mut own = shell.spawn("coterie own g --shards 3 --max-shards 1 -- sh -c 'exit 7' 2>&1");
+        let fails_twice = "echo >> runs; [ $(wc -l < runs) -gt 2 ] || exit 7; exec sleep 600";
+        let mut own = shell.spawn(&format!("coterie own g --shards 3 --max-shards 1 -- sh -c '{fails_twice}' 2>&1"));
         for _ in 0..2 {
             own.wait_for("the command exited with status 7").await;
         }
@@ -92,6 +93,7 @@ fn a_failing_command_starts_again_and_wrong_arguments_are_refused() {
             ("own g --shards 4 -- true", 1, "exists_differently"),
             ("own g --shards 0 -- true", 2, "4096"),
             ("own g --shards 4097 -- true", 2, "4096"),
+            ("own g --shards 3 --confirm-timeout 0 -- true", 2, "1s to 1h"),
             ("own g -- true", 2, "--shards"),
             ("own --shards 3 -- env true", 2, "<GROUP>"),
             ("own g --shards 3 -- missing", 127, "PATH"),

@@ -114,15 +114,38 @@ fn a_schedule_is_set_consumed_listed_and_deleted() {
         let shell = shell_with_group().await;
         let error = shell.exits(1, "coterie queue schedule set g q tick now --every 0 2>&1").await;
         assert!(error.contains("--every is 0s; give at least 100ms"), "{error}");
-        shell.exits(0, "coterie queue schedule set g q tick now --every 100ms --grace 1m --missed None").await;
+        shell
+            .exits(0, "coterie queue schedule set g q tick now --every 100ms --grace 1m --missed None --forbid-overlap")
+            .await;
         let task = shell.json("coterie queue consume g q --count 1 --json").await;
         assert!(task["schedule"] == "tick" && task["text"] == "now" && task["due_ms"] != "0", "{task}");
         let listed = shell.json("coterie queue schedule list g q --json").await;
         assert!(listed[0]["interval_ms"] == "100" && listed[0]["missed"] == "none", "{listed}");
+        assert!(listed[0]["forbid_overlap"] == true && task["sequence"] == "tick", "{listed}");
         for (status, line) in
             [(0, "delete g q tick"), (3, "delete g q tick"), (2, "set g q a"), (1, "set g q a --cron soon")]
         {
             shell.exits(status, &format!("coterie queue schedule {line}")).await;
         }
+    });
+}
+
+#[test]
+fn a_halted_sequence_is_shown_until_its_dead_letter_is_redriven_in_its_place() {
+    run(async {
+        let shell = shell_with_group().await;
+        shell.exits(2, "coterie queue configure g q").await;
+        shell.exits(0, "coterie queue configure g q --halt-on-dead-letter | grep 'HALTED SEQUENCES'").await;
+        shell.exits(0, "for step in pay ship; do coterie queue submit g q $step --sequence eu/ada; done").await;
+        let script = "coterie map put m k v --fence $COTERIE_FENCE && exit 65";
+        shell.exits(0, &format!("coterie queue consume g q --count 1 -- sh -c '{script}'")).await;
+
+        assert_eq!(shell.json("coterie queues --json").await[0]["halted_sequences"], "1");
+        assert_eq!(shell.json("coterie queue dead g q --json").await[0]["halts_sequence"], true);
+        shell.exits(0, "coterie queue dead g q | grep 'eu/ada (halted)' && coterie queue redrive g q --all").await;
+        assert_eq!(shell.exits(0, "coterie queue consume g q --count 2").await, "pay\nship");
+
+        let queue = shell.json("coterie queue configure g q --halt-on-dead-letter false --json").await;
+        assert!(queue["halt_on_dead_letter"] == false && queue["halted_sequences"] == "0", "{queue}");
     });
 }
