@@ -14,6 +14,7 @@ from local_cluster import local_cluster
 from cluster import RESTART_DELAY, SIDECARS, Cluster
 from languages import BIN, LANGUAGES, SUITE, Language
 from sdk import Client, Queue
+from table import Stopwatch, rows
 from world import SharedDriver, World
 
 KINDS = ["members", "clients"]
@@ -29,7 +30,21 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "world" in metafunc.fixturenames:
         languages = metafunc.config.getoption("language") or list(LANGUAGES)
         metafunc.parametrize("language", languages, indirect=True, scope="session")
-        metafunc.parametrize("kind", metafunc.config.getoption("sidecars") or KINDS)
+        kinds = metafunc.config.getoption("sidecars") or KINDS
+        is_cell = metafunc.definition.get_closest_marker("cell")
+        metafunc.parametrize("kind", [kind for kind in kinds if kind == "clients" or not is_cell])
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Prints after how long the work has moved, for each language."""
+    tables: dict[str, dict[tuple[str, str], str]] = {}
+    for report in terminalreporter.getreports("passed"):
+        if timed := dict(report.user_properties).get("cell"):
+            language, cell, stopwatch = timed
+            tables.setdefault(language, {})[cell] = f"{stopwatch.seconds:.1f} s" if stopwatch.seconds else "stays"
+
+    for language, cells in tables.items():
+        terminalreporter.write_line("\n" + "\n".join(rows(language, cells)))
 
 
 @pytest.fixture(scope="session")
@@ -76,6 +91,14 @@ async def world(
         yield world
         await world.repair()
         await shared_driver.reset()
+
+
+@pytest.fixture(autouse=True)
+def stopwatch(request: pytest.FixtureRequest) -> Stopwatch:
+    stopwatch = Stopwatch()
+    if cell := request.node.get_closest_marker("cell"):
+        request.node.user_properties.append(("cell", (request.node.callspec.params["language"], cell.args, stopwatch)))
+    return stopwatch
 
 
 @pytest.fixture

@@ -38,7 +38,8 @@ class Handle:
         return self.driver.stream(call, convert, **self.names | arguments)
 
     def _callbacks(self, call: str, **arguments: Json) -> Stream[Callback]:
-        return self._stream(call, lambda event: Callback(self.driver, event), **arguments)
+        lingers = arguments.get("lingers", False)
+        return self._stream(call, lambda event: Callback(self.driver, event, lingers=lingers), **arguments)
 
     def _part(self, kind: type[H], /, **names: Json) -> H:
         return kind(self.driver, self.names | names)
@@ -111,7 +112,16 @@ class Client(Handle):
         return self._callbacks("policy.run", retry=policy)
 
 
-class ShardOptions(TypedDict, total=False):
+class WorkOptions(TypedDict, total=False):
+    confirm_timeout_ms: int
+    lingers: bool
+    """The work goes on after its cancellation, until the scenario ends it."""
+    blocks_ms: int
+    """For how long the work blocks its thread or its event loop, before it reports its start."""
+
+
+class ShardOptions(WorkOptions, total=False):
+    wait_for_ready: bool
     max_shards: int
     rebalance_delay_ms: int
     metadata: dict[str, str]
@@ -122,6 +132,9 @@ class ShardCallback(Callback):
 
     def is_held(self) -> Call[bool]:
         return self._driver.call("shard.is_held", unchanged, handle=self["handle"])
+
+    def ready(self) -> Call[None]:
+        return self._driver.call("shard.ready", unchanged, handle=self["handle"])
 
     def contains(self, key: str) -> Call[bool]:
         return self._driver.call("shard.contains", unchanged, handle=self["handle"], key=key)
@@ -171,23 +184,22 @@ class Group(Handle):
         """The callback reports `leader` and `term`. With `panics`, it then panics or raises."""
         return self._stream("group.on_leader", panics=panics)
 
-    def lead(self) -> Stream[Callback]:
+    def lead(self, **options: Unpack[WorkOptions]) -> Stream[Callback]:
         """Joins, and works as `Member.lead` does."""
-        return self._callbacks("group.lead", candidate=True)
+        return self._callbacks("group.lead", candidate=True, **options)
 
     def own_shards(
-        self, count: int, *, receiver: str | None = None, lingers: bool = False, **options: Unpack[ShardOptions]
+        self, count: int, *, receiver: str | None = None, **options: Unpack[ShardOptions]
     ) -> Stream[ShardCallback]:
         """Reports each work, and each handler of the receiver, whose result is the reply.
 
-        Work that `lingers` goes on after its cancellation, until the scenario ends it. Cancelling this call begins the
-        graceful stop, after which it returns null.
+        Cancelling this call begins the graceful stop, after which it returns null.
         """
 
         def started(event: Json) -> ShardCallback:
-            return ShardCallback(self.driver, event, lingers=lingers or "key" in event)
+            return ShardCallback(self.driver, event, lingers=options.get("lingers") or "key" in event)
 
-        return self._stream("group.own_shards", started, count=count, name=receiver, lingers=lingers, **options)
+        return self._stream("group.own_shards", started, count=count, name=receiver, **options)
 
     def shards(self) -> Call[Json]:
         """Returns `count`, `rebalance_delay_ms` and `owners`."""
@@ -220,12 +232,15 @@ class Group(Handle):
         concurrency: int = 1,
         grace_ms: int = 1,
         retry: Policy | None = None,
+        **options: Unpack[WorkOptions],
     ) -> Stream[Callback]:
         """Runs a worker with JSON values. Cancelling it begins its graceful stop, after which it returns null.
 
         A handler's event has `queue`, and the fields of a `Task` with the value decoded.
         """
-        return self._callbacks("worker.run", queues=queues, count=concurrency, grace_ms=grace_ms, retry=retry)
+        return self._callbacks(
+            "worker.run", queues=queues, count=concurrency, grace_ms=grace_ms, retry=retry, **options
+        )
 
 
 @dataclass(frozen=True)
@@ -304,6 +319,10 @@ class Map(Handle):
     def get(self, key: str) -> Call[Json]:
         """Returns the entry, or null."""
         return self._call("map.get", key=key)
+
+    def get_fenced(self, key: str) -> Call[Json]:
+        """Records the map's fence, and returns what `get` does."""
+        return self._call("map.get_fenced", key=key)
 
     def expiry(self, key: str) -> Call[Json]:
         """Returns `at_ms` and `ephemeral`, or null."""
@@ -444,6 +463,7 @@ class ScheduleOptions(TaskOptions, total=False):
     interval_ms: int
     missed: Literal["one", "none"]
     grace_ms: int
+    forbid_overlap: bool
 
 
 class Queue(Handle):
@@ -460,6 +480,12 @@ class Queue(Handle):
     def get(self) -> Call[Json]:
         """Returns `ready`, `delayed`, `blocked`, `held`, `dead`, `consumers` and `oldest_ms`."""
         return self._call("queue.get")
+
+    def configure(self, *, halt_on_dead_letter: bool) -> Call[None]:
+        return self._call("queue.configure", halt_on_dead_letter=halt_on_dead_letter)
+
+    def halted_sequences(self) -> Call[int]:
+        return self._call("queue.halted_sequences")
 
     def consume(self, credit: int = 1, *, member: int | None = None) -> Stream[Task]:
         return self._stream("queue.consume", self._object(Task), count=credit, member=member)

@@ -288,3 +288,15 @@ async def test_listings_name_groups_maps_locks_and_queues(here: Client, name: st
     assert await here.maps(name) == [{"name": name, "entries": 1}]
     assert await here.locks(name) == [Like(name=name, token=guard["token"])]
     assert await here.queues(name) == [{"name": queue, "ready": 1} for queue in queues]
+
+
+@pytest.mark.sidecar_newer_than(12)
+async def test_the_only_candidate_is_not_elected_again_while_its_work_hangs(here: Client, name: str) -> None:
+    group = here.group(name)
+    leading = group.lead(lingers=True)
+    hung = await leading.next()
+    await group.step_down()
+    assert await until(group.get, Like(leader=0)) == Like(term=hung["term"])
+
+    await hung.returns()
+    assert (await leading.next())["term"] == hung["term"] + 1

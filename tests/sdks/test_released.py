@@ -1,4 +1,4 @@
-"""What a sidecar of machine version 7 lacks, and no fallback can replace."""
+"""What a sidecar of a release lacks, and no fallback can replace."""
 
 from __future__ import annotations
 
@@ -22,3 +22,17 @@ async def test_shards_and_sequences_are_refused_and_not_ignored(queue: Queue, he
             await call
     assert await here.queues(name) == []
     await until(group.member_ids, [])
+
+
+@pytest.mark.sidecar_up_to(12)
+async def test_halts_exclusive_schedules_and_fenced_reads_are_refused_and_not_ignored(
+    queue: Queue, here: Client, name: str
+) -> None:
+    guard = await here.lock(name).acquire()
+    for call in (
+        queue.configure(halt_on_dead_letter=True),
+        queue.set_schedule("tick", 0, interval_ms=1_000, forbid_overlap=True),
+        here.map(name).fenced(guard["fence"]).get_fenced("checkpoint"),
+    ):
+        with fails("not_in_this_version"):
+            await call

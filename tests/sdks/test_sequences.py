@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from protocol import Like, fails
+from protocol import Like, fails, until
 from sdk import Client, Queue
 
 pytestmark = pytest.mark.sidecar_newer_than(7)
@@ -57,3 +57,41 @@ async def test_a_wrong_sequence_is_refused(queue: Queue) -> None:
         await queue.submit(sequence="two\nlines")
     with fails("invalid_argument", "sequence"):
         await queue.submit(sequence="ada", everyone=True)
+
+
+@pytest.mark.sidecar_newer_than(12)
+async def test_a_sequence_halts_at_its_dead_letter_until_that_is_redriven_or_purged(queue: Queue) -> None:
+    await queue.configure(halt_on_dead_letter=True)
+    for step in ("order", "pay", "ship"):
+        await queue.submit(step, sequence="ada")
+    consumer = queue.consume(credit=3)
+    await (await consumer.next()).fail("the database is down")
+    assert await queue.get() == Like(dead=1, blocked=2, held=0)
+    assert await queue.halted_sequences() == 1
+
+    await queue.redrive()
+    order = await consumer.next()
+    await order.ack()
+    pay = await consumer.next()
+    await pay.fail("the card has expired")
+    await queue.purge()
+    assert [task["value"] for task in (order, pay, await consumer.next())] == ["order", "pay", "ship"]
+    assert await queue.halted_sequences() == 0
+
+
+@pytest.mark.sidecar_newer_than(12)
+async def test_a_schedule_that_forbids_overlap_skips_due_times_while_its_task_runs(queue: Queue) -> None:
+    interval_ms = 100
+    await queue.set_schedule("tick", 0, interval_ms=interval_ms, forbid_overlap=True)
+    consumer = queue.consume(credit=2)
+    first = await consumer.next()
+
+    async def has_skipped() -> bool:
+        [schedule] = await queue.schedules()
+        return bool(schedule["next_due_ms"] > first["due_ms"] + 2 * interval_ms)
+
+    await until(has_skipped, True)
+    assert await queue.get() == Like(held=1, ready=0, blocked=0)
+    await first.ack()
+    assert (await consumer.next())["due_ms"] > first["due_ms"] + 2 * interval_ms
+    await queue.delete_schedule("tick")

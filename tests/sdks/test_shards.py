@@ -7,7 +7,6 @@ import itertools
 import re
 import time
 import zlib
-from unittest.mock import ANY
 
 import pytest
 
@@ -127,19 +126,6 @@ async def test_a_stop_hands_each_shard_over_as_its_work_returns(group: Group, th
     assert await group.shards() == Like(rebalance_delay_ms=HOUR_MS)
 
 
-async def test_hung_work_loses_its_shard_at_the_release_timeout(here: Client, there: Client, name: str) -> None:
-    await here.group(name).create(max_members=2, release_timeout_ms=100)
-    works = await started(here.group(name).own_shards(2, lingers=True), 2)
-    moved = await there.group(name).own_shards(2, rebalance_delay_ms=0).next()
-    hung = works.pop(moved["index"])
-    assert not await hung.is_held()
-    assert await works[0].is_held()
-
-    await hung.cancelled()
-    await hung.returns()
-    assert await here.group(name).owner(key_of(moved["index"], 2)) == Like(token=moved["token"], releasing=False)
-
-
 async def test_work_that_ends_fails_or_panics_runs_again_with_the_same_token(group: Group) -> None:
     owner = group.own_shards(3)
     works = await started(owner, 3)
@@ -222,29 +208,6 @@ async def test_the_shards_of_a_crashed_owner_move_without_the_delay(world: World
     await crashing.driver.kill()
     for work, moved in zip(works, await started(successor, 2), strict=True):
         assert moved["token"] > work["token"]
-
-
-async def test_a_frozen_owner_loses_its_shard_to_an_idle_member_and_joins_again(
-    world: World, group: Group, name: str, kind: str
-) -> None:
-    if kind == "members":
-        pytest.skip("it takes 20 s, and both kinds of sidecar run the same code")
-    frozen = await world.spawn()
-    owner = frozen.group(name).own_shards(1)
-    work = await owner.next()
-    idle = group.own_shards(1)
-    _, successor = await until(group.member_ids, [ANY, ANY])
-
-    frozen.driver.pause()
-    moved = await idle.next()
-    assert await group.member_ids() == [successor], "a member without shards keeps asking"
-
-    is_held = work.is_held()
-    frozen.driver.resume()
-    assert not await is_held
-    await work.cancelled()
-    await idle.cancel()
-    assert (await owner.next())["token"] > moved["token"] > work["token"]
 
 
 async def test_a_cut_off_owner_stops_by_its_own_clock_and_resumes_with_the_same_token(world: World, name: str) -> None:
@@ -339,3 +302,22 @@ async def test_a_release_waits_for_handlers_and_later_messages_go_to_the_next_ow
     [handler] = [callback for callback in await successor.take(2) if callback.event.get("key")]
     await handler.returns("next owner")
     assert (handler["value"], await late) == ("late", "next owner")
+
+
+async def test_messages_wait_until_each_run_is_ready_and_delay_no_other_shard(group: Group) -> None:
+    chat, owner = group.messages("chat"), group.own_shards(2, receiver="chat", wait_for_ready=True)
+    loading, loaded = await started(owner, 2)
+    await loaded.ready()
+
+    for _ in range(2):
+        waiting = chat.send_to_owner(key_of(0, 2), "early")
+        overtaking = chat.send_to_owner(key_of(1, 2), "late")
+        await (await owner.next()).returns("loaded")
+        assert await overtaking == "loaded"
+        assert waiting.is_running and not owner.unread()
+
+        await loading.ready()
+        await (await owner.next()).returns("ready")
+        assert await waiting == "ready"
+        await loading.fails("the cache is corrupt")
+        loading = await owner.next()

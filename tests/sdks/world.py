@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 
 from cluster import Cluster, Sidecar
 from fake_sidecar import FakeSidecar
 from languages import Language
-from protocol import Driver
+from protocol import Driver, Json
 from proxy import Proxy
 from sdk import Client
 
@@ -53,6 +54,7 @@ class World:
     _cleanup: AsyncExitStack
     _proxies: list[Proxy] = field(default_factory=list)
     _has_outage: bool = False
+    _drained: list[Sidecar] = field(default_factory=list)
 
     async def connect(self, endpoint: str, *, timeout_ms: int = TIMEOUT_MS) -> Client:
         return await Client.connect(self.driver, endpoint, timeout_ms)
@@ -81,10 +83,17 @@ class World:
         self._has_outage = True
         sidecar.kill()
 
+    def drain(self, sidecar: Sidecar) -> asyncio.Task[Json]:
+        """Calls the preStop hook of a pod that stops."""
+        self._drained.append(sidecar)
+        return asyncio.create_task(sidecar.http("POST", "/v1/sidecar/drain"))
+
     async def repair(self) -> None:
         """Ends all faults of sidecars and connections."""
         for proxy in self._proxies:
             proxy.restore()
+        while self._drained:
+            self.kill(self._drained.pop())
         if self._has_outage:
             await self.cluster.recover()
             self._has_outage = False
