@@ -61,6 +61,25 @@ all_wires! {
         assert!(confirm_until_leading(&a, &group, hung.id()).await.term > next_term);
     }
 
+    async fn s191_unfinished_work_keeps_its_time_to_release_and_gets_no_further_term<W: Wire>() {
+        let ([a, _, _], group) = (clients::<W>().await, unique_name("releasing"));
+        let config = v1::GroupConfig { release_timeout_ms: Some(NEVER_MS), max_members: None };
+        a.create(&group, Some(config)).await.expect("create");
+        let mut slow = join(&a, &group, Some(0)).await;
+        let (term, member) = (slow.leads().await, slow.id());
+
+        eventually("it is suspended, and still leads while it releases", || async {
+            let state = a.confirm(&group, member, term).await.expect("confirm");
+            if state.leads && state.releasing && !state.suspension.is_empty() { Ok(()) } else { Err(format!("{state:?}")) }
+        })
+        .await;
+        eventually("its silence ends the term, and nobody is elected", || async {
+            let view = a.get(&group).await.expect("read");
+            if (view.leader, view.term) == (0, term) { Ok(()) } else { Err(format!("{view:?}")) }
+        })
+        .await;
+    }
+
     async fn s192_the_task_of_a_silent_consumer_goes_to_another_although_it_has_no_hold_time<W: Wire>() {
         let ([a, b, _], queue) = create_queue::<W>().await;
         let options = |timeout_ms| v1::ConsumeRequest { confirm_timeout_ms: Some(timeout_ms), ..Default::default() };

@@ -3,7 +3,8 @@
 //! ```text
 //!   candidate ── leads and is silent, or reports unfinished work ──▶ suspended ── confirms without such work ──▶ candidate
 //! ```
-//! A suspended member stays in its group. Nothing is promised to it, and its term ends only after its earlier promises.
+//! A suspended member stays in its group. Its term ends only after its earlier promises. Unfinished work of the current
+//! term has the release timeout, and may still write its last results.
 
 use coterie_core::command::{Absence, Command, GroupOp, Reply};
 use coterie_core::{Rejection, Term, version};
@@ -21,7 +22,7 @@ impl Presences {
             let rejection = loop {
                 let cause = tokio::select! {
                     biased;
-                    term = unfinished_work(membership, confirmations) => Suspension::UnfinishedWork(term),
+                    term = self.unfinished_work(membership, confirmations) => Suspension::UnfinishedWork(term),
                     () = silent_leadership(membership, confirmations) => Suspension::Silent,
                 };
                 if let Err(rejection) = Box::pin(self.suspend_until_fit(membership, confirmations, cause)).await {
@@ -56,8 +57,11 @@ impl Presences {
             self.suspend(membership, cause).await?;
 
             while next == Some(cause) {
-                reports.changed().await.expect("the membership holds the sender");
-                next = reports.borrow_and_update().map(Suspension::UnfinishedWork);
+                next = tokio::select! {
+                    biased;
+                    _ = reports.changed() => reports.borrow_and_update().map(Suspension::UnfinishedWork),
+                    () = silent_leadership(membership, confirmations) => Some(Suspension::Silent),
+                };
             }
         }
 
@@ -90,19 +94,22 @@ impl Presences {
         let written = self.0.router.write_until_done(&membership.partition, &command, &self.0.stopping).await;
         written.ok_or_else(shutting_down)?
     }
-}
 
-/// Waits for a report of unfinished work. A leader that is asked to release has the release timeout for its work.
-async fn unfinished_work(membership: &Membership, confirmations: &Confirmations) -> Term {
-    let mut reports = confirmations.unfinished_term.subscribe();
-    loop {
-        let reported = *reports.borrow_and_update();
-        let is_releasing =
-            |term| membership.reflector.with(|group| group.term == term && group.release_until_ms.is_some());
-        if let Some(term) = reported.filter(|term| !is_releasing(*term)) {
-            return term;
+    /// Waits for a report of unfinished work.
+    async fn unfinished_work(&self, membership: &Membership, confirmations: &Confirmations) -> Term {
+        // Without suspensions the member would leave, which must not cut a hand-over short.
+        let counts = |term: &Term| {
+            self.0.router.machine_version() >= version::SUSPENSIONS || membership.elected() != (true, *term)
+        };
+
+        let mut reports = confirmations.unfinished_term.subscribe();
+        loop {
+            let reported = *reports.borrow_and_update();
+            if let Some(term) = reported.filter(counts) {
+                return term;
+            }
+            reports.changed().await.expect("the membership holds the sender");
         }
-        reports.changed().await.expect("the membership holds the sender");
     }
 }
 

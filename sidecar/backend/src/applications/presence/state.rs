@@ -211,7 +211,7 @@ impl MembershipControl {
     /// Returns whether a term must not be promised.
     pub fn has_given_up(&self, term: Term) -> bool {
         self.withdrawn
-            || self.suspension.is_some()
+            || self.suspension.is_some_and(|cause| cause != Suspension::UnfinishedWork(term))
             || self.released >= Some(term)
             || self.last_term.is_some_and(|last| term > last)
     }
