@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import pickle
 import queue
+import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -12,6 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from contextvars import copy_context
 from dataclasses import asdict
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import pytest
 from support import FaultProxy, until
@@ -120,9 +123,11 @@ async def test_a_task_that_outlives_its_run_learns_of_the_end_and_is_not_cancell
     async with background(repeat(claim, clients[0].group(name), work)):
         ended, current = await fences.get(), await fences.get()
         assert await left_behind[0]
-        if fails or claim == "shard":
+        if claim == "shard":
             with pytest.raises(Error, match="stale_term"):
                 await entries.fenced(ended).put("checkpoint", "late")
+        else:
+            await entries.fenced(ended).put("checkpoint", "before any higher token")
         await entries.fenced(current).put("checkpoint", "next")
         assert pickle.loads(pickle.dumps(current)) == Fence(**asdict(current)) == current
 
@@ -196,6 +201,43 @@ async def test_messages_go_on_after_the_work_has_returned_also_with_its_fence(cl
     async with background(group.own_shards(1, runs.put, receivers={"chat": handle})):
         first, _ = await runs.get(), await runs.get()
         assert await group.messages("chat").send_to_owner("key", "") == b"False True"
+
+
+def test_a_handler_gets_the_shard_of_the_work_and_holds_it_beyond_the_next_run(endpoints: list[str], name: str) -> None:
+    runs: queue.SimpleQueue[Shard] = queue.SimpleQueue()
+    started = threading.Event()
+
+    def work(shard: Shard) -> None:
+        runs.put(shard)
+        shard.ready()
+        started.set()
+
+    def handle(shard: Shard, message: sync.Message) -> None:
+        while runs.get_nowait() is not shard:
+            pass
+        runs.get()
+        client.map(name).fenced(shard.fence()).put(message.key, "")
+        message.reply(f"inside: {shard.is_held()}, outside: {threads.submit(shard.is_held).result()}")
+
+    with ThreadPoolExecutor() as threads, sync.Client(endpoints[0]) as client:
+        group = client.group(name)
+        threads.submit(group.own_shards, 1, work, receivers={"chat": handle}, wait_for_ready=True)
+        started.wait()
+        assert group.messages("chat").send_to_owner("key", "") == b"inside: True, outside: False"
+
+
+async def test_state_that_is_kept_by_the_shard_outlasts_its_runs(clients: list[Client], name: str) -> None:
+    by_shard: WeakKeyDictionary[Shard, int] = WeakKeyDictionary()
+    counts: asyncio.Queue[tuple[int, int]] = asyncio.Queue()
+
+    async def work(shard: Any) -> None:
+        gc.collect()
+        by_shard[shard] = by_shard.get(shard, 0) + 1
+        shard.runs = getattr(shard, "runs", 0) + 1
+        counts.put_nowait((by_shard[shard], shard.runs))
+
+    async with background(clients[0].group(name).own_shards(1, work)):
+        assert [await counts.get() for _ in range(3)] == [(1, 1), (2, 2), (3, 3)]
 
 
 async def test_a_later_membership_is_suspended_until_the_hung_work_returns(

@@ -14,11 +14,7 @@ from coterie._connection import Connection
 from coterie._consumer import Task
 from coterie._error import Error
 from coterie._http2 import Call
-from coterie._monitor import (
-    CALL_TIMEOUT,
-    ENDED_BY_SIDECAR,
-    LossLog,
-)
+from coterie._monitor import CALL_TIMEOUT, ENDED_BY_SIDECAR, LossLog
 from coterie._run import Run
 from coterie.v1 import coterie_pb2 as v1
 

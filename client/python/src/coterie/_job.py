@@ -99,7 +99,7 @@ class TaskHandler(Generic[T, R]):
         log.warning(message, self.queue.name, task.id, task.attempt, exc_info=error)
         return partial(self._requeue, task, describe(error))
 
-    async def call(self, task: Task, fence: Fence) -> Settlement:
+    async def call(self, task: Task) -> Settlement:
         """Starts the task, calls the handler, and returns the call that settles the task."""
         try:
             await _through_outage(task.start)
@@ -115,7 +115,7 @@ class TaskHandler(Generic[T, R]):
         allowed = self.retry.attempts if self.retry is not None else None
         counts = task.attempts_used, min(task.max_attempts, allowed or task.max_attempts)
         sequence = task.sequence, task.sequence_token
-        job = Job(value, task.id, task.attempt, task.schedule, task.due, fence, *counts, *sequence)
+        job = Job(value, task.id, task.attempt, task.schedule, task.due, task.fence(), *counts, *sequence)
         called = self.handler(job)
         if not inspect.isawaitable(called):
             # Another attempt would only repeat what the function has done.

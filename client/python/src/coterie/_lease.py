@@ -9,11 +9,7 @@ from coterie._error import Error, inherited
 from coterie._fence import Fence
 from coterie._handle import Handle
 from coterie._http2 import Call
-from coterie._monitor import (
-    ENDED_BY_SIDECAR,
-    NO_QUORUM,
-    LossLog,
-)
+from coterie._monitor import ENDED_BY_SIDECAR, NO_QUORUM, LossLog
 from coterie._types import Token
 from coterie.v1 import coterie_pb2 as v1
 

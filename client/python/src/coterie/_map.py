@@ -24,7 +24,7 @@ class Map(MapEntries):
         Once the map has seen a newer fence of the same group or lock, these writes fail with `stale_term`. So a deposed
         leader cannot overwrite its successor's data. Writes without a fence are not checked.
 
-        They fail in the same way once the work or the handler that got the fence has failed.
+        With the fence of a shard, they fail in the same way once its run has failed, or the next has started.
         """
         if not isinstance(fence, Fence):
             raise TypeError(f"fence: must be a Fence, not {type(fence).__name__}; pass member.fence() or guard.fence()")

@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 from coterie._clock import now
 from coterie._connection import Connection
 from coterie._error import Error, inherited
-from coterie._fence import Fence, revocable
+from coterie._fence import Fence
 from coterie._handle import Handle
 from coterie._monitor import (
     CALL_TIMEOUT,
@@ -173,10 +173,7 @@ class Member:
         if term is None:
             message = f"this member does not lead {self._group!r}: call fence() inside lead() or after elected()"
             raise Error("not_leader", message, "later")
-
-        runs = tuple(self._runs)
-        fence = Fence(group=self._group, partition_group=self._partition_group, token=term)
-        return revocable(fence, lambda: any(run.has_failed() for run in runs))
+        return Fence(group=self._group, partition_group=self._partition_group, token=term)
 
     async def elected(self) -> Term:
         """Waits until this member leads, and returns the term. Fails with `member_unknown` if the membership ends."""

@@ -14,12 +14,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from coterie import _released
 from coterie._callback import describe
@@ -28,17 +29,13 @@ from coterie._connection import Connection
 from coterie._error import Error
 from coterie._fence import Fence, revocable
 from coterie._message import Message
-from coterie._monitor import (
-    RETRY_DELAY,
-)
-from coterie._run import Run, all_returned
+from coterie._monitor import RETRY_DELAY
+from coterie._run import Run, all_returned, current_run
 from coterie._shards import shard_of
 from coterie._tasks import Changes, Tasks, spawn
 from coterie._types import Token
 from coterie._value import reason_to_wire
 from coterie.v1 import coterie_pb2 as v1
-
-T = TypeVar("T")
 
 RERUN_PAUSE = 1.0
 """Seconds that a shard's work pauses after it has returned."""
@@ -51,10 +48,13 @@ log = logging.getLogger("coterie")
 
 
 class Shard:
-    """An owned shard, as one run of its work or one handler gets it. Any thread may use it.
+    """An owned shard, as one run of its work and the handlers that follow that run get it. Any thread may use it.
 
-    The values of one ownership are equal.
+    The values of one ownership are equal, and share the attributes that you set.
     """
+
+    # What differs between runs is not in the shared dictionary.
+    __slots__ = ("__dict__", "__weakref__", "_fence", "_is_ready", "_is_valid")
 
     def __init__(self, index: int, count: int, fence: Fence, is_valid: Callable[[], bool]) -> None:
         self.index = index
@@ -86,7 +86,8 @@ class Shard:
     def is_held(self) -> bool:
         """Returns whether this member may act for the shard at this moment, as `Member.guard` does for a leader.
 
-        It stays true while cancelled work writes its last checkpoint, and is false once the work's run has ended.
+        It stays true while cancelled work writes its last checkpoint. It is false once the run has failed or the next
+        has started, except inside a handler that got this value and is not cancelled.
         """
         return self._is_valid()
 
@@ -99,10 +100,11 @@ ShardWork = Callable[[Shard], Awaitable[object]]
 ShardHandler = Callable[[Shard, Message], Awaitable[object]]
 
 
-async def until_accepted(call: Callable[[], Awaitable[T]]) -> T:
+async def until_accepted(call: Callable[[], Awaitable[object]]) -> None:
     while True:
         with suppress(Error):
-            return await call()
+            await call()
+            return
         await asyncio.sleep(RETRY_DELAY)
 
 
@@ -140,7 +142,7 @@ class ShardRuns:
     work: ShardWork
     wait_for_ready: bool
     unfinished: set[Run[object]] = field(default_factory=set)
-    latest: dict[int, set[Run[object]]] = field(default_factory=dict)
+    latest: dict[int, dict[Run[object], Shard]] = field(default_factory=dict)
     """For each shard, the unfinished runs of the last ownership that has started its work."""
 
 
@@ -169,11 +171,12 @@ class Ownership:
         self._runs = runs
         self._membership = membership
         self._ends_at = math.inf
-        self._unfinished: set[Run[object]] = set()
+        self._unfinished: dict[Run[object], Shard] = {}
         self._work: Run[object] | None = None
         self._serving: Shard | None = None
         """The value of the last run, while messages may follow it."""
-        self._aborts = 0
+        self._values: list[Shard] = []
+        """The earlier values that a weak dictionary may have as its key, and then that of the last run."""
         self._repeating = spawn(membership.tasks, self._repeat())
 
     def is_over(self) -> bool:
@@ -189,7 +192,6 @@ class Ownership:
     def abort(self) -> None:
         """Cancels the current run of the work, and the handlers."""
         self._serving = None
-        self._aborts += 1
         for run in self._unfinished:
             run.cancel()
 
@@ -207,23 +209,16 @@ class Ownership:
 
     def deliver(self, message: Message, handler: ShardHandler) -> bool:
         """Starts a handler, unless the shard takes no messages at this moment."""
-        is_ready = self._serving is not None and (self._serving._is_ready or not self._runs.wait_for_ready)
-        if not (is_ready and self._is_held()):
+        shard = self._serving
+        if shard is None or not self._is_held() or (self._runs.wait_for_ready and not shard._is_ready):
             return False
 
-        def is_aborted(aborts: int = self._aborts) -> bool:
-            return self._aborts != aborts
-
-        self._start("handler", partial(handler, self._shard(is_aborted, is_aborted), message))
+        self._start("handler", shard, partial(handler, shard, message))
         return True
 
     def _is_held(self) -> bool:
         # The loop ends a shard before it extends the validity of the others, so another thread reads in this order.
         return self._membership.is_valid() and now() < self._ends_at
-
-    def _shard(self, has_ended: Callable[[], bool], is_revoked: Callable[[], bool]) -> Shard:
-        fence = revocable(self._fence, is_revoked)
-        return Shard(self._index, self._runs.count, fence, lambda: self._is_held() and not has_ended())
 
     async def _repeat(self) -> None:
         while await self._follow_earlier_runs():
@@ -246,32 +241,44 @@ class Ownership:
     async def _follow_earlier_runs(self) -> bool:
         """Waits for the shard's cancelled runs. Returns false if one with this token hangs, which nothing fences."""
         await self._membership.confirmed.until(self._membership.is_valid)
-        earlier = self._runs.latest.get(self._index, set())
+        earlier = self._runs.latest.get(self._index, {})
         if await all_returned((run for run in earlier if run.cancellation.is_set()), EARLIER_RUN_TIMEOUT):
             return True
         log.warning("earlier shard work hangs group=%s shard=%d", self._fence.group, self._index)
         return earlier is not self._unfinished
 
     def _start_work(self) -> Run[object]:
-        async def work() -> None:
-            shard = self._shard(run.task.done, lambda: run.has_failed() or self._work is not run)
-            # The starts before this one may have blocked the event loop.
-            if not shard.is_held():
-                return
-            self._serving = shard
-            try:
-                await self._runs.work(shard)
-            except BaseException:
-                self._serving = None
-                raise
+        def is_revoked() -> bool:
+            caller = current_run()
+            if caller and not caller.cancellation.is_set() and self._unfinished.get(caller) is shard:
+                return False
+            return run.has_failed() or self._work is not run
+
+        fence = revocable(self._fence, is_revoked)
+        shard = Shard(self._index, self._runs.count, fence, lambda: self._is_held() and not is_revoked())
+        if self._values:
+            shard.__dict__ = self._values[-1].__dict__
+        self._values = [*filter(weakref.getweakrefcount, self._values), shard]
 
         self._runs.latest[self._index] = self._unfinished
-        run = self._start("work", work)
+        run = self._start("work", shard, partial(self._serve, shard))
         return run
 
-    def _start(self, what: str, function: Callable[[], Awaitable[object]]) -> Run[object]:
+    async def _serve(self, shard: Shard) -> None:
+        # The starts before this one may have blocked the event loop.
+        if not self._is_held():
+            return
+
+        self._serving = shard
+        try:
+            await self._runs.work(shard)
+        except BaseException:
+            self._serving = None
+            raise
+
+    def _start(self, what: str, shard: Shard, function: Callable[[], Awaitable[object]]) -> Run[object]:
         def on_end() -> None:
-            self._unfinished.discard(run)
+            del self._unfinished[run]
             self._runs.unfinished.discard(run)
             # The end of the event loop cancels all tasks at once.
             has_obeyed = run.task.cancelled() and (run.is_cancelled or self._repeating.cancelling())
@@ -280,7 +287,7 @@ class Ownership:
 
         run = Run(function)
         run.on_change = on_end
-        self._unfinished.add(run)
+        self._unfinished[run] = shard
         self._runs.unfinished.add(run)
         return run
 

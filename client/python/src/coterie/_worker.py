@@ -14,20 +14,18 @@ import asyncio
 import uuid
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
+from functools import partial
 from typing import Any, TypeVar
 
 from coterie import _fork
 from coterie._codec import JSON, Codec
 from coterie._consumer import CREDIT_MAX, Consumer, Task
 from coterie._error import Error
-from coterie._fence import revocable
 from coterie._handle import GroupPart, Handle
-from coterie._heartbeat import Heartbeat, Hold, Settlement
+from coterie._heartbeat import Heartbeat, Hold
 from coterie._http2 import Call
 from coterie._job import Job, TaskHandler
-from coterie._monitor import (
-    CALL_TIMEOUT,
-)
+from coterie._monitor import CALL_TIMEOUT
 from coterie._retry import RetryPolicy
 from coterie._run import CANCEL_WAIT, Run, all_returned
 from coterie._stream import detach
@@ -206,10 +204,7 @@ class _QueueRunner:
                 self._start(task, consumer._stream.call, heartbeat)
 
     def _start(self, task: Task, stream: Call, heartbeat: Heartbeat) -> None:
-        def call() -> Awaitable[Settlement]:
-            return self._handler.call(task, revocable(task.fence(), run.has_failed))
-
-        run: Run[Settlement] = Run(call, log_fields=f"queue={self._queue.name} task={task.id}")
+        run = Run(partial(self._handler.call, task), log_fields=f"queue={self._queue.name} task={task.id}")
         processing = asyncio.create_task(self._process(Hold(task, stream, run), heartbeat))
         self._slots[processing] = run
         processing.add_done_callback(self._slots.pop)
