@@ -98,6 +98,29 @@ testWithSidecar(
   },
 );
 
+testWithSidecar("work that returns keeps its shard, whose properties reach handlers and later runs", async (client) => {
+  type CountingShard = Shard & { runs?: number };
+  const [group, stop, handled] = [client.group("group"), new AbortController(), [] as Shard[]];
+  let latest: CountingShard | undefined;
+  const work = (shard: CountingShard): void => {
+    shard.runs = (shard.runs ?? 0) + 1;
+    latest = shard;
+  };
+  const chat: ShardHandler = (shard: CountingShard, message) => {
+    handled.push(shard);
+    return message.reply(`${shard.runs === latest?.runs} ${latest?.isHeld()} ${shard.signal.aborted}`);
+  };
+  const owning = group.ownShards(1, work, { receivers: { chat }, signal: stop.signal });
+  await until(() => (latest?.runs ?? 0) > 1, true);
+
+  assert.equal(String(await group.messages("chat").sendToOwner("key", "")), "true true false");
+  await until(() => handled[0]?.signal.aborted, true);
+  assert.equal(handled[0]?.isHeld(), true);
+  stop.abort();
+  await owning;
+  assert.deepEqual([latest?.isHeld(), handled[0].isHeld()], [false, false]);
+});
+
 testWithSidecar("a shard that keeps failing shows its error, and its move is no loss", async (_, sidecar) => {
   const [client, log] = withLog(sidecar);
   const [group, stop, tokens] = [client.group("group"), new AbortController(), [] as bigint[]];

@@ -23,7 +23,7 @@ const EARLIER_RUN_TIMEOUT_MS = 5_000;
 /** How long running handlers get to finish after the work has failed. */
 const HANDLER_GRACE_MS = 5_000;
 
-/** A shard as one run of its work or of a handler sees it. */
+/** A shard as one run of its work or of a handler sees it. Each has the properties that the work has set on its own. */
 export interface Shard {
   /** From 0. */
   readonly index: number;
@@ -35,7 +35,10 @@ export interface Shard {
   readonly fence: () => Fence;
   /** Returns whether a key belongs to this shard. */
   readonly contains: (key: string) => boolean;
-  /** Returns whether this run may act for the shard. It stays true during the last checkpoint before a release. */
+  /**
+   * Returns whether this run may act for the shard. It stays true during the last checkpoint before a release.
+   * For the work, it is false once the run has failed or the next has started.
+   */
   readonly isHeld: () => boolean;
 }
 
@@ -93,6 +96,8 @@ export class Ownership {
   /** The claim of the handlers. A failure of the work ends and replaces it. */
   #serving: Scope;
   #isReady = false;
+  /** What the latest run of the work has got. */
+  #shard: Shard | undefined;
 
   constructor(
     private readonly owner: OwnerContext,
@@ -110,8 +115,14 @@ export class Ownership {
 
   /** Starts a handler. Returns false if the shard takes no messages. */
   deliver(message: Message, handler: ShardHandler): boolean {
-    if (!this.#isReady || this.working.signal.aborted) return false;
-    void this.#handlers.track(this.#run("handler", this.#serving.signal, (shard) => handler(shard, message)));
+    const [shard, serving] = [this.#shard, this.#serving.signal];
+    if (!shard || !this.#isReady || this.working.signal.aborted) return false;
+
+    // A handler needs a copy, because a release aborts the signal of the work and lets handlers finish.
+    const isHeld = (): boolean => !serving.aborted;
+    void this.#handlers.track(
+      this.#run("handler", serving, (signal) => handler({ ...shard, signal, isHeld }, message)),
+    );
     return true;
   }
 
@@ -125,7 +136,7 @@ export class Ownership {
       if (grant.backoff) await settledWithin(Infinity, grant.backoff, signal);
       await owner.starts.turn(signal);
 
-      const outcome = await this.#run("work", signal, (shard) => this.#work(shard));
+      const outcome = await this.#run("work", signal, (run) => this.#work(run));
       if (outcome.status === "rejected" && !outcome.isCancelled) await this.#fail(outcome.reason);
       else await outlasts(RERUN_PAUSE_MS, signal);
     }
@@ -143,14 +154,33 @@ export class Ownership {
     if (earlier.grant === this.grant) this.owner.release(this.grant);
   }
 
-  #work(shard: Shard): unknown {
-    const { work, waitForReady } = this.owner;
+  async #work(signal: AbortSignal): Promise<void> {
+    const { address, count, work, waitForReady } = this.owner;
+    const { index, token } = this.grant;
+    let hasFailed = false;
+    const shard: RunningShard = {
+      ...this.#shard,
+      index,
+      token,
+      signal,
+      fence: () => ({ ...address, shard: index, token }),
+      contains: (key) => shardOf(key, count) === index,
+      isHeld: () => this.#shard === shard && !hasFailed && !this.held.signal.aborted,
+      ready: () => {
+        if (shard.isHeld()) this.#isReady = true;
+      },
+    };
+
+    this.#shard = shard;
     this.isInUse = true;
     this.#isReady = !waitForReady;
-    const ready = (): void => {
-      if (!shard.signal.aborted) this.#isReady = true;
-    };
-    return work({ ...shard, ready });
+    try {
+      await work(shard);
+    } catch (error) {
+      // This precedes the abort, so that nothing takes the failure for the time of a last checkpoint.
+      hasFailed = !signal.aborted;
+      throw error;
+    }
   }
 
   /** Nothing may act for the shard once the sidecar knows of the failure, because it may give the shard away. */
@@ -164,28 +194,11 @@ export class Ownership {
     this.grant.backoff = this.owner.fail(this.grant, error);
   }
 
-  /** Runs the work or a handler with a shard of its own. Logs every error but the cancellation itself. */
-  async #run(kind: string, claim: AbortSignal, callback: ShardWork): Promise<Outcome<unknown>> {
-    const { address, count, logger } = this.owner;
-    const { index, token } = this.grant;
-    const serving = this.#serving.signal;
-    let hasSettled = false;
-    const shard = {
-      index,
-      token,
-      fence: () => ({ ...address, shard: index, token }),
-      contains: (key: string) => shardOf(key, count) === index,
-      isHeld: () => !hasSettled && !serving.aborted,
-    };
-    const outcome = await supervise(async (signal) => {
-      try {
-        await callback({ ...shard, signal });
-      } finally {
-        // Whatever reacts to the end of the run must not take it for a last checkpoint.
-        hasSettled = true;
-      }
-    }, claim);
-
+  /** Runs the work or a handler. Logs every error but the cancellation itself. */
+  async #run(kind: string, claim: AbortSignal, callback: (signal: AbortSignal) => unknown): Promise<Outcome<unknown>> {
+    const { address, logger } = this.owner;
+    const { index } = this.grant;
+    const outcome = await supervise(callback, claim);
     if (outcome.status === "rejected" && !(outcome.isCancelled && isAbort(outcome.reason, claim)))
       logger.warn(`shard ${kind} failed group=${address.group} shard=${index} error=${inspect(outcome.reason)}`);
     return outcome;
