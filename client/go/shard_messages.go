@@ -50,10 +50,9 @@ func (o *ownedShards) deliver(message *Message, handler ShardHandler) {
 		defer end()
 	}
 
-	if period := o.admit(message.message); period != nil {
-		defer period.handlers.Done()
-		shard := &Shard{period: period}
-		_ = period.call(period.held, "handler", func(ctx context.Context) error { return handler(ctx, shard, message) })
+	if shard := o.admit(message.message); shard != nil {
+		defer o.endHandler(shard)
+		_ = shard.period.call(shard.period.held, "handler", func(ctx context.Context) error { return handler(ctx, shard, message) })
 		return
 	}
 
@@ -61,8 +60,8 @@ func (o *ownedShards) deliver(message *Message, handler ShardHandler) {
 	_, _ = message.client.messages.Reply(context.Background(), &wire.ReplyRequest{Message: message.message.Message, NotOwner: true})
 }
 
-// admit counts a handler for the period that a message is for. It returns nil if the shard takes no messages.
-func (o *ownedShards) admit(message *wire.DirectMessage) *shardPeriod {
+// admit counts a handler for the run that a message is for. It returns nil if the shard takes no messages.
+func (o *ownedShards) admit(message *wire.DirectMessage) *Shard {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	shard := o.shards[int(message.Shard)]
@@ -76,5 +75,13 @@ func (o *ownedShards) admit(message *wire.DirectMessage) *shardPeriod {
 		return nil
 	}
 	period.handlers.Add(1)
-	return period
+	period.run.handlers++
+	return period.run
+}
+
+func (o *ownedShards) endHandler(shard *Shard) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	shard.handlers--
+	shard.period.handlers.Done()
 }

@@ -16,12 +16,13 @@ const (
 	earlierRunTimeout = 5 * time.Second
 )
 
-// Shard is an owned shard, as [Group.OwnShards] passes it. Each run of the work has its own value, and handlers have
-// another. So look up a shard's state by [Shard.Index].
+// Shard is an owned shard, as [Group.OwnShards] passes it. Each run of the work has its own value, and a handler gets
+// that of the latest run.
 type Shard struct {
 	period *shardPeriod
 	// The mutex of the owned shards guards these.
-	isReady, hasReturned bool
+	isReady, hasReturned, hasFailed bool
+	handlers                        int // those that run with this value
 }
 
 // Index returns the shard's index, from 0.
@@ -42,11 +43,13 @@ func (s *Shard) Fence() Fence {
 }
 
 // IsHeld reports whether this run or handler may act for the shard at this moment, as [Member.Guard] does for a leader. It
-// stays true while cancelled work writes its last checkpoint before a release, and is false once that run has returned.
+// stays true while cancelled work writes its last checkpoint before a release. It is false once the run has failed.
+// After a return without a failure, it is true only while a handler runs with this value.
 func (s *Shard) IsHeld() bool {
 	s.period.owned.mu.Lock()
 	defer s.period.owned.mu.Unlock()
-	return !s.hasReturned && s.period.held.Err() == nil && s.period.isValid()
+	isInUse := !s.hasReturned || s.handlers > 0
+	return isInUse && !s.hasFailed && s.period.held.Err() == nil && s.period.isValid()
 }
 
 // Ready lets the shard's messages through; see [ShardOptions.WaitForReady]. Only the current run's call has an effect.
@@ -121,12 +124,12 @@ func (p *shardPeriod) runWork() {
 
 	shard := &Shard{period: p, isReady: !runner.options.WaitForReady}
 	owned.mu.Lock()
-	p.run = shard
-	mayStart := p.isWorking()
-	owned.mu.Unlock()
-	if !mayStart {
+	if !p.isWorking() {
+		owned.mu.Unlock()
 		return
 	}
+	p.run = shard
+	owned.mu.Unlock()
 
 	err := p.call(p.working, "work", func(ctx context.Context) error { return runner.work(ctx, shard) })
 
@@ -134,7 +137,7 @@ func (p *shardPeriod) runWork() {
 	defer owned.mu.Unlock()
 	shard.hasReturned = true
 	if err != nil && p.isWorking() {
-		p.isFailing = true
+		shard.hasFailed, p.isFailing = true, true
 		p.stop(nil)
 		go p.fail(err) // a stop does not wait for the sidecar's response
 	}

@@ -63,23 +63,46 @@ func TestAShardsRunIsCancelledAndNotHeldBeforeTheNextAndItsThirdFailureIsListed(
 	})
 }
 
-func TestHandlersEndWithTheirReturnOrBeforeFailedWorkRunsAgain(t *testing.T) {
+// ownShardWithHandler reports each run of one shard. send returns the handler of a new message.
+func ownShardWithHandler(t *testing.T) (runs <-chan shardCall, send func() shardCall) {
 	group, handling := dial(t, 0).Group(name(t)), make(chan shardCall, 1)
 	handler := func(ctx context.Context, shard *Shard, message *Message) error {
 		return errors.Join(message.Ack(ctx), reportCall(ctx, shard, handling))
 	}
 	started := ownShards(t, group, 1, ShardOptions{Receivers: map[string]ShardHandler{"chat": handler}})
-	send := func() shardCall {
+	return started, func() shardCall {
 		must(t, errorOf(group.Messages("chat").SendToOwner(within(t), "key", nil)))
 		return awaitItem(t, handling)
 	}
+}
+
+func TestAHandlerGetsTheLatestRunsShardWhichStaysHeldForItAfterTheWorkReturns(t *testing.T) {
+	started, send := ownShardWithHandler(t)
+	first, slow := awaitItem(t, started), send()
+	first.end <- func() error { return nil }
+	second := awaitItem(t, started)
+	if slow.shard != first.shard || !slow.shard.IsHeld() {
+		t.Error("the handler does not hold the first run's shard")
+	}
+
+	slow.end <- func() error { return nil }
+	eventually(t, "the first run is not held", func() bool { return !first.shard.IsHeld() })
+	later := send()
+	later.end <- func() error { return nil }
+	if later.shard != second.shard || first.shard.IsHeld() {
+		t.Error("a later handler does not get the second run's shard")
+	}
+}
+
+func TestHandlersEndWithTheirReturnOrBeforeFailedWorkRunsAgain(t *testing.T) {
+	started, send := ownShardWithHandler(t)
 	run, quick, slow := awaitItem(t, started), send(), send()
 
 	quick.end <- func() error { return nil }
 	awaitClosed(t, "the handler's context ends", quick.ctx.Done())
 	run.fail()
 	eventually(t, "the failed run is not held", func() bool { return !run.shard.IsHeld() })
-	if slow.ctx.Err() != nil || !slow.shard.IsHeld() {
+	if slow.ctx.Err() != nil {
 		t.Error("a running handler gets no time to finish")
 	}
 

@@ -39,8 +39,6 @@ final class OwnedShards {
   private Scope untilPush = new Scope();
   private final ShardStarts starts = new ShardStarts(() -> untilPush.cancel());
   private Scope expiry = new Scope();
-  /** Completes after the next call that starts. */
-  private CompletableFuture<Void> refreshed = new CompletableFuture<>();
   private volatile Deadline validity = Deadline.now();
   private String causeOfLapse = LossLog.NO_RESPONSE;
   private long cursor;
@@ -62,8 +60,6 @@ final class OwnedShards {
     if (untilEnd.isCancelled() || member.ended.isDone()) {
       return;
     }
-    CompletableFuture<Void> waiters = refreshed;
-    refreshed = new CompletableFuture<>();
     untilPush = new Scope();
 
     var request = Wire.SelfShardsRequest.newBuilder().setGroup(group.name()).setPartitionGroup(group.partitionGroup)
@@ -74,7 +70,6 @@ final class OwnedShards {
       if (error == null) {
         apply(report, sent);
       }
-      waiters.complete(null);
 
       long validMs = error == null ? report.getValidMs() : 0;
       long pauseMs = starts.areWaiting() ? STARTS_INTERVAL_MS : Membership.confirmationIntervalMs(validMs);
@@ -96,21 +91,13 @@ final class OwnedShards {
     isStopping = true;
     List.of(untilEnd, untilPush, expiry).forEach(Scope::cancel);
     List.copyOf(shards.keySet()).forEach(this::forget);
-    refreshed.complete(null);
   }
 
   /** Runs a handler if the message's shard is running, and completes with whether it was called. */
   CompletableFuture<Boolean> deliver(Wire.DirectMessage message, ShardWork handler) {
-    CompletableFuture<Void> known = Futures.done();
-    if (!isStopping && (isPaused || !isKnown(message.getShard(), message.getToken()))) {
-      known = refreshed; // The message may have overtaken the grant.
-      untilPush.cancel();
-    }
-    return known.thenCompose(ignored -> {
-      ShardRuns.Activation active = running.get(message.getShard());
-      boolean isOwner = active != null && active.grant.fence.token() == message.getToken();
-      return isOwner ? active.deliver(handler) : CompletableFuture.completedFuture(false);
-    });
+    ShardRuns.Activation active = running.get(message.getShard());
+    boolean isOwner = active != null && active.grant.fence.token() == message.getToken();
+    return isOwner ? active.deliver(handler) : CompletableFuture.completedFuture(false);
   }
 
   private boolean isKnown(int index, long token) {

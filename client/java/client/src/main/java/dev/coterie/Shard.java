@@ -1,16 +1,19 @@
 package dev.coterie;
 
 import java.nio.charset.StandardCharsets;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
 import java.util.zip.CRC32;
 
 /**
- * An owned shard, as one run of its work or its handlers see it. Two values are equal if they have the same shard and
- * token. Any thread may use it.
+ * An owned shard, as one run of its work sees it. A handler gets the object of the latest run. Two objects are equal if
+ * they have the same shard and token. Any thread may use it.
  */
 public final class Shard {
   volatile boolean isReady;
-  volatile boolean hasEnded;
+  volatile boolean hasFailed;
+  /** Counts the work and the handlers that run with this object. */
+  final AtomicInteger users = new AtomicInteger(1);
   private final int count;
   private final Fence fence;
   private final BooleanSupplier isValid;
@@ -50,10 +53,10 @@ public final class Shard {
 
   /**
    * Returns whether this run may act for the shard. It stays true during the last checkpoint before a release, and is
-   * false once the run's work has returned or thrown.
+   * false once the work has failed. After the work has returned, it is true only while a handler runs with this object.
    */
   public boolean isHeld() {
-    return isValid.getAsBoolean() && !hasEnded;
+    return isValid.getAsBoolean() && !hasFailed && users.get() > 0;
   }
 
   /** Lets the shard's messages through, with {@link ShardOptions#withWaitForReady}. Each run of the work calls it. */

@@ -79,17 +79,16 @@ final class ShardRuns {
     /** Completes with the error of failed work, once no run may act for the shard. */
     final CompletableFuture<Throwable> failed = new CompletableFuture<>();
     private final ShardStarts starts;
-    private final Shard ofHandlers;
     private final Scope untilStop = new Scope();
     private final CompletableFuture<Void> returned = new CompletableFuture<>();
     private final Set<Supervisor.Run<Boolean>> runs = new HashSet<>();
     private Supervisor.Run<Boolean> working;
     private Shard ofWork;
+    private volatile boolean isAborted;
 
     private Activation(ShardGrant grant, ShardStarts starts) {
       this.grant = grant;
       this.starts = starts;
-      ofHandlers = new Shard(count, grant.fence, grant::isHeld);
     }
 
     /** Cancels the work, and lets running handlers finish. */
@@ -103,7 +102,7 @@ final class ShardRuns {
 
     /** Cancels the work and the handlers, and ends their right to act. */
     void abort() {
-      ofHandlers.hasEnded = true;
+      isAborted = true;
       runs.forEach(this::cancel);
       stop();
     }
@@ -113,8 +112,16 @@ final class ShardRuns {
       if (untilStop.isCancelled() || ofWork == null || options.waitsForReady && !ofWork.isReady) {
         return CompletableFuture.completedFuture(false);
       }
-      Supervisor.Run<Boolean> run = launch("handler", ofHandlers, handler);
+
+      Shard shard = ofWork;
+      shard.users.incrementAndGet();
+      Supervisor.Run<Boolean> run = launch("handler", shard, handler);
+      Futures.ended(run.result).thenRun(shard.users::decrementAndGet);
       return run.result.exceptionally(error -> error != run.interruption());
+    }
+
+    private boolean isHeld() {
+      return grant.isHeld() && !isAborted;
     }
 
     private void workInTurn() {
@@ -124,18 +131,21 @@ final class ShardRuns {
     private void work() {
       latest.put(grant.index, this);
       unfinished.add(this);
-      ofWork = new Shard(count, grant.fence, ofHandlers::isHeld);
+      ofWork = new Shard(count, grant.fence, this::isHeld);
       working = launch("work", ofWork, shard -> {
         try {
           work.run(shard);
+        } catch (Throwable error) {
+          shard.hasFailed = !Cancellation.current().isCancelled();
+          throw error;
         } finally {
-          shard.hasEnded = true;
+          shard.users.decrementAndGet();
         }
       });
 
       working.result.whenComplete((ignored, error) -> {
         // Work that checks `isHeld` can throw before its cancellation arrives.
-        if (error != null && working.interruption() == null && ofHandlers.isHeld()) {
+        if (error != null && working.interruption() == null && isHeld()) {
           fail(error);
         } else {
           loop.delay(untilStop, RERUN_PAUSE_MS).thenRun(this::workInTurn);

@@ -2,6 +2,7 @@ package dev.coterie;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -104,11 +105,33 @@ class SupervisorTest extends SidecarFixture {
     remote.messages().producer("chat").sendToOwner("key", "hello");
 
     assertEquals(List.of("handler cancelled", first), events.next(2));
-    assertEquals(first, handled.get());
+    assertSame(first, handled.get());
     assertFalse(handled.get().isHeld());
     awaitEquals(List.of("java.io.IOException: the disk is full"),
         () -> remote.shardFailures().get().stream().map(ShardFailure::error).toList());
     assertEquals(List.of(), losses());
+  }
+
+  @Test
+  void a_shard_stays_held_for_a_handler_after_its_work_has_returned() throws Exception {
+    var handled = new CompletableFuture<Shard>();
+    var mayReturn = new CountDownLatch(1);
+    var options = ShardOptions.defaults().withReceiver("chat", (shard, message) -> {
+      handled.complete(shard);
+      mayReturn.await();
+    });
+    group.ownShards(1, options, shard -> {
+      events.accept(shard);
+      handled.get();
+    });
+    Shard first = (Shard) events.next();
+
+    remote.messages().producer("chat").sendToOwner("key", "hello");
+    events.next();
+    assertTrue(first.isHeld());
+
+    mayReturn.countDown();
+    awaitEquals(false, first::isHeld);
   }
 
   @Test
