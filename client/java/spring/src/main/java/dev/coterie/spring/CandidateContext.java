@@ -65,15 +65,16 @@ final class CandidateContext implements Context {
 
   /** Returns whether the application's code returned normally. */
   private boolean call(String callback, LeaderTerm.Work<InterruptedException> work) {
+    String name = callback + " of " + getRole();
     try {
-      work.run();
+      failures.run(name, work, () -> false);
       return true;
     } catch (InterruptedException termEnded) {
       return false;
     } catch (Throwable error) {
       LOG.warn("leader callback failed callback=" + callback + " role=" + getRole(), error);
       if (term.isValid()) {
-        failures.markFailing(callback + " of " + getRole(), error); // It gets no second call in this term.
+        failures.markFailing(name, error); // It gets no second call in this term.
       }
       return false;
     }

@@ -4,7 +4,6 @@ import dev.coterie.Coterie;
 import dev.coterie.SidecarStatus;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.TreeMap;
 import java.util.concurrent.CompletionException;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -29,12 +28,12 @@ final class HealthConfiguration {
       Map<String, Object> details = new TreeMap<>(Map.of("cluster", sidecar.cluster(), "sidecar", sidecar.member(),
           "state", sidecar.state(), "reason", sidecar.reason(), "quorum", sidecar.hasQuorum(),
           "failing", election.failures.failing()));
-      Optional<String> suspension = election.suspension();
-      suspension.ifPresent(reason -> details.put("suspension", reason));
+      // A suspension is only a detail: a probe must not restart a replica during a slow hand-over.
+      election.suspension().ifPresent(reason -> details.put("suspension", reason));
 
       // A draining sidecar serves locks and maps until the application has exited.
       boolean serves = List.of("running", "draining").contains(sidecar.state()) && sidecar.hasQuorum();
-      return new Report(serves && suspension.isEmpty() ? "UP" : "DOWN", details);
+      return new Report(serves ? "UP" : "DOWN", details);
     } catch (CompletionException failed) {
       return new Report("DOWN", Map.of("error", failed.getCause().toString()));
     }

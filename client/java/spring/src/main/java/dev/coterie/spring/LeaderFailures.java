@@ -6,10 +6,11 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.function.BooleanSupplier;
 
 /**
  * Decides when a leader whose work keeps failing lets another replica try. The work may fail everywhere, so a step-down
- * waits until no healthy method runs, and backs off.
+ * waits until no healthy method or callback runs, and backs off.
  */
 final class LeaderFailures {
   /** The same backoff as that of a member whose shards fail. */
@@ -25,6 +26,17 @@ final class LeaderFailures {
 
   LeaderFailures(int maxFailures) {
     this.maxFailures = maxFailures;
+  }
+
+  <E extends Throwable> void run(String name, LeaderTerm.Work<E> work, BooleanSupplier countsError) throws E {
+    begin(name);
+    try {
+      work.run();
+    } catch (Throwable error) {
+      end(name, countsError.getAsBoolean() ? error : null);
+      throw error;
+    }
+    end(name, null);
   }
 
   synchronized void begin(String work) {

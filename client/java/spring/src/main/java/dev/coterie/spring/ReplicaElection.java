@@ -83,20 +83,9 @@ final class ReplicaElection implements SmartLifecycle {
   <E extends Throwable> void runIfLeader(String method, boolean isScheduled, LeaderTerm.Work<E> work) throws E {
     require(); // a lazy bean appears after the start
     LeaderTerm term = latestTerm;
-    if (term == null) {
-      return;
+    if (term != null) {
+      term.<E>run(() -> failures.run(method, work, () -> isScheduled && term.isValid()));
     }
-
-    term.<E>run(() -> {
-      failures.begin(method);
-      try {
-        work.run();
-      } catch (Throwable error) {
-        failures.end(method, isScheduled && term.isValid() ? error : null);
-        throw error;
-      }
-      failures.end(method, null);
-    });
   }
 
   @Override

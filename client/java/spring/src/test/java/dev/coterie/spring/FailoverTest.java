@@ -36,8 +36,8 @@ class FailoverTest extends SpringTestBase {
     hanging.cleanup.acquire();
 
     observer.getGroup(GROUP).election().stepDown("test");
-    until(() -> health(application, "coterie").equals("DOWN"));
-    assertTrue(healthDetails(application).contains("term " + term));
+    until(() -> healthDetails(application).contains("term " + term));
+    assertEquals("UP", health(application, "coterie"));
     var successor = start(LongJob.class);
     long between = next(successor.getBean(Probe.class).started);
     long successorId = group().leader();
@@ -50,7 +50,7 @@ class FailoverTest extends SpringTestBase {
 
     hanging.cleanup.release();
     assertEquals(terms.get(0).term() + 1, next(hanging.started));
-    assertEquals("UP", health(application, "coterie"));
+    assertFalse(healthDetails(application).contains("suspension"));
   }
 
   @Test
@@ -113,6 +113,31 @@ class FailoverTest extends SpringTestBase {
     until(() -> healthDetails(failing).contains("the disk is full"));
 
     assertEquals(term + 1, next(start(LongJob.class).getBean(Probe.class).started));
+  }
+
+  static class BusyListener {
+    final CompletableFuture<Void> started = new CompletableFuture<>();
+    final CompletableFuture<Void> mayReturn = new CompletableFuture<>();
+
+    @EventListener
+    void on(OnGrantedEvent event) throws Exception {
+      started.complete(null);
+      mayReturn.get();
+    }
+  }
+
+  @Test
+  void a_failing_method_does_not_interrupt_a_healthy_listener() throws Exception {
+    var application = start(BusyListener.class, EVENTS);
+    BusyListener listener = application.getBean(BusyListener.class);
+    LeaderFailures failures = application.getBean(ReplicaElection.class).failures;
+    listener.started.get();
+
+    failures.markFailing("export", new IOException("the disk is full"));
+    assertFalse(failures.isStepDownDue(System.nanoTime()));
+
+    listener.mayReturn.complete(null);
+    until(() -> failures.isStepDownDue(System.nanoTime()));
   }
 
   @Test
