@@ -233,8 +233,14 @@ impl Reassignment<'_> {
         self.state.rebalancing.remove(&failed.shard);
         self.state.failing.record(owner, failed, failed_ms, self.time_ms);
 
+        let has_failed_elsewhere = self.state.failing.all()[&failed.shard].former_owners.len() > 1;
         self.state.takers.update(owner.id, |taker| {
-            taker.probation = Some(Probation::after_failure(taker.probation, taker.kept.len(), failed, self.time_ms));
+            let load_max = taker.kept.len();
+            taker.probation = Some(match taker.probation {
+                // A shard that fails everywhere would otherwise keep all probations from ending.
+                Some(probation) if has_failed_elsewhere => Probation { load_max, ..probation },
+                earlier => Probation::after_failure(earlier, load_max, failed, self.time_ms),
+            });
         });
         self.have_takers_changed = true;
     }

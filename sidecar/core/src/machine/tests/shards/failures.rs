@@ -62,12 +62,27 @@ fn a_shard_that_fails_everywhere_backs_off_and_moves_no_other() {
 
         let owners = workers.fail_for(HOUR_MS / 4, |_, shard| shard == 0);
         assert!(owners.len() as u64 <= 5 + HOUR_MS / 4 / SHARD_BACKOFF_MS_MAX);
-        assert!(member_count == 1 || owners.windows(2).all(|pair| pair[0] != pair[1]), "{owners:?} of {members:?}");
+        let has_its_turn = |member| owners[..members.len()].contains(member);
+        assert!(members.iter().all(has_its_turn), "{owners:?} of {members:?}");
         assert_eq!(others(&workers), before, "with {member_count} members");
 
         let [failure] = &workers.read(ShardSelection::All).failures[..] else { panic!("one shard fails") };
         assert_eq!((failure.shard, &*failure.error, failure.count as usize), (0, "disk full", owners.len()));
         workers.assert_recovers();
+    }
+}
+
+#[test]
+fn a_new_member_gets_its_share_beside_a_shard_that_fails_everywhere() {
+    for member_count in 1..4 {
+        let (mut workers, _) = Workers::balanced(61, member_count);
+        workers.fail_for(2 * PROBATION_MS_FIRST, |_, shard| shard == 0);
+        workers.start(None);
+        workers.fail_for(3 * PROBATION_MS_FIRST, |_, shard| shard == 0);
+
+        // The failing shard may count as one of a member's share.
+        let loads = workers.loads();
+        assert!(loads.iter().all(|load| load + 1 >= 61 / loads.len()), "{loads:?}");
     }
 }
 
