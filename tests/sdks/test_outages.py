@@ -103,6 +103,22 @@ async def test_the_crash_of_a_parallel_worker_uses_an_attempt_of_exactly_the_sta
         assert (await left.consume().next())["attempts_used"] == 1
 
 
+@pytest.mark.sidecar_newer_than(12)
+async def test_the_hold_time_of_a_finished_task_does_not_shield_a_frozen_worker(
+    world: World, queue: Queue, name: str
+) -> None:
+    frozen = await world.spawn()
+    worker = frozen.group(name).work(concurrency=2, confirm_timeout_ms=5_000)
+    unlimited = await queue.submit()
+    await worker.next()
+    finished = await queue.submit(hold_ms=3_600_000)
+    await (await worker.next()).returns()
+    await finished.end()
+
+    frozen.driver.pause()
+    assert (await queue.consume().next())["id"] == unlimited["id"]
+
+
 async def test_an_isolated_application_stops_acting_before_others_may(world: World, here: Client, name: str) -> None:
     client, proxy = await world.proxied()
     member = await client.group(name).join()

@@ -77,6 +77,13 @@ impl Liveness {
         !state.has_lapsed
     }
 
+    /// Takes back what [`Liveness::confirm_for`] has granted beyond this tolerance, and beyond `promised_until_ms`.
+    pub(super) fn shorten(&self, tolerance_ms: u64, promised_until_ms: u64) {
+        let until_ms = self.clock.monotonic_ms().saturating_add(tolerance_ms.max(self.tolerance_ms));
+        let mut state = self.state();
+        state.until_ms = state.until_ms.min(until_ms.max(promised_until_ms));
+    }
+
     /// Begins anew, after a time in which the application had nothing to confirm.
     pub(super) fn restart(&self) {
         let mut state = self.state();

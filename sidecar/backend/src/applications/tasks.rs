@@ -351,12 +351,9 @@ impl Tasks {
             if let Some(delivered) = consumer.attempt_mut(task, attempt) {
                 delivered.promised_until_ms = delivered.promised_until_ms.max(promised_ms);
                 let now_ms = self.0.env.clock.monotonic_ms();
-                consumer.confirm(if until_ms == u64::MAX { promised_ms } else { until_ms }.saturating_sub(now_ms));
-                return if consumer.liveness.as_ref().is_some_and(|it| it.has_lapsed()) {
-                    0
-                } else {
-                    promised_ms.saturating_sub(now_ms)
-                };
+                let extended_ms = if until_ms == u64::MAX { promised_ms } else { until_ms };
+                let is_in_time = consumer.confirm_extension(task, extended_ms, now_ms);
+                return if is_in_time { promised_ms.saturating_sub(now_ms) } else { 0 };
             }
         }
         0

@@ -89,6 +89,7 @@ all_wires! {
         let mut silent = a.consume_with(&queue, options(SHORT_MS)).await.expect("consume");
         b.submit(queue.task_in("a", "work")).await.expect("submit");
         let first = silent.task().await;
+        assert_eq!(first.heartbeat_timeout_ms, SHORT_MS);
 
         let second = b.consume(&queue, 1).await.expect("consume").task().await;
         assert_eq!((second.task, second.attempt, second.hold_ms), (first.task, 2, 0));

@@ -48,6 +48,8 @@ pub(super) struct LocalConsumer {
     pub(super) started: StartedAttempts,
     /// Set if the application has promised to confirm its tasks.
     pub(super) liveness: Option<Arc<Liveness>>,
+    /// Until when such an application has extended its open tasks, in monotonic milliseconds.
+    extensions: BTreeMap<TaskId, u64>,
 }
 
 /// The latest attempt of a task that was delivered to a consumer.
@@ -75,6 +77,7 @@ impl LocalConsumer {
             settled: BTreeSet::new(),
             started: StartedAttempts::default(),
             liveness: None,
+            extensions: BTreeMap::new(),
         }
     }
 
@@ -87,6 +90,15 @@ impl LocalConsumer {
         if let Some(liveness) = &self.liveness {
             liveness.confirm_for(hold_ms);
         }
+    }
+
+    /// Records an extension, during which the application may be silent. Returns false if it comes too late.
+    pub(super) fn confirm_extension(&mut self, task: TaskId, until_ms: u64, now_ms: u64) -> bool {
+        let Some(liveness) = &self.liveness else { return true };
+        self.extensions.retain(|_, until_ms| *until_ms > now_ms);
+        let extension = self.extensions.entry(task).or_default();
+        *extension = until_ms.max(*extension);
+        liveness.confirm_for(until_ms.saturating_sub(now_ms))
     }
 
     pub(super) fn deliver(&mut self, delivery: Delivery, details: DeliveryDetails) {
@@ -129,7 +141,11 @@ impl LocalConsumer {
         if let Some(delivered) = self.attempt_mut(task, attempt) {
             delivered.promised_until_ms = 0;
             self.settled.insert(task);
-            self.confirm(0);
+            self.extensions.remove(&task);
+            if let Some(liveness) = &self.liveness {
+                liveness.confirm();
+                liveness.shorten(self.started.longest_hold_ms(), self.extensions.values().copied().max().unwrap_or(0));
+            }
         }
     }
 }

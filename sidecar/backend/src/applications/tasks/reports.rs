@@ -36,11 +36,11 @@ pub(super) struct Reports {
 }
 
 impl Tasks {
-    /// Reports that a consumer has ended.
+    /// Reports that a consumer has ended. A silent one ends again with its stream, and only the first report knows its starts.
     pub(super) fn report_departure(&self, address: &QueueAddress, consumer: ConsumerId, departure: Departure) {
         let mut reports = self.reports();
         let is_first = !reports.leaving.contains_key(address);
-        reports.leaving.entry(address.clone()).or_default().insert(consumer, departure);
+        reports.leaving.entry(address.clone()).or_default().entry(consumer).or_insert(departure);
         if !is_first {
             return;
         }

@@ -80,12 +80,13 @@ impl Ops {
         });
         let (consumer, permit) = consumer.await?;
         let session_timeout_ms = self.backend().session_timeout_ms;
+        let confirm_timeout_ms = request.confirm_timeout_ms.filter(|ms| *ms > 0).unwrap_or(u64::MAX);
         let wrap = |kind| v1::ConsumeResponse { kind: Some(kind) };
         let tasks = futures_util::stream::unfold(consumer, move |mut consumer: Consumer| async move {
             let (Delivery { consumer: _, task, attempt, value, sequence }, details) = consumer.next().await?;
             let DeliveryDetails { attempts_used, attempts_max: max_attempts, hold_ms, due } = details;
             let (schedule, due_ms) = due.map_or((String::new(), 0), |due| (due.schedule.to_string(), due.due_ms));
-            let heartbeat_timeout_ms = if hold_ms == 0 { session_timeout_ms } else { hold_ms.min(session_timeout_ms) };
+            let heartbeat_timeout_ms = session_timeout_ms.min(if hold_ms == 0 { confirm_timeout_ms } else { hold_ms });
             let task = v1::Task {
                 task: task.0,
                 attempt,
