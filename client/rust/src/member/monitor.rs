@@ -207,7 +207,9 @@ impl MembershipMonitor {
 
         self.leadership.send_if_modified(|now| {
             *now = next;
-            (before.leads, before.term, before.releasing) != (next.leads, next.term, next.releasing)
+            // A waiter may have seen the earlier deadline pass.
+            let was_past = before.leads && before.valid_until.is_past();
+            was_past || (before.leads, before.term, before.releasing) != (next.leads, next.term, next.releasing)
         });
     }
 }
