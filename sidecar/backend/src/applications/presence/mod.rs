@@ -77,6 +77,8 @@ struct Inner {
     /// The number of shards that their owners have not released in time.
     timed_out_releases: AtomicU64,
     start_caution: Mutex<start_pacer::Caution>,
+    /// Each fenced read in flight holds a clone.
+    fenced_reads: Arc<()>,
 }
 
 #[derive(Default)]
@@ -181,7 +183,7 @@ impl Presences {
     /// Creates an empty table. `stopping` ends all background tasks.
     pub fn new(env: &Env, router: Router, sessions: Sessions, stopping: &CancellationToken) -> Self {
         let (env, stopping, probing) = (env.clone(), stopping.clone(), stopping.child_token());
-        let (table, timed_out_releases, start_caution) = Default::default();
+        let (table, timed_out_releases, start_caution, fenced_reads) = Default::default();
         Self(OpaqueArc::new(Inner {
             env,
             router,
@@ -191,6 +193,7 @@ impl Presences {
             table,
             timed_out_releases,
             start_caution,
+            fenced_reads,
         }))
     }
 

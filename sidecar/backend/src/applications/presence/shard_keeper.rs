@@ -83,7 +83,14 @@ impl ShardKeeper<'_> {
         let inner = &self.presences.0;
         let mut pacer = self.shards.pacer.lock().expect("no panic while the lock is held");
         let mut caution = inner.start_caution.lock().expect("no panic while the lock is held");
-        call(&mut pacer, &mut caution, inner.env.clock.monotonic_ms())
+        let now_ms = inner.env.clock.monotonic_ms();
+        let earlier_level = caution.level(now_ms);
+        let result = call(&mut pacer, &mut caution, now_ms);
+
+        if caution.level(now_ms) > earlier_level {
+            tracing::warn!(group = %self.membership.group, "application blocked after starting shards, slowing its starts");
+        }
+        result
     }
 
     /// Ends the membership of an application that has stopped asking for its shards. Its calls are its lease.

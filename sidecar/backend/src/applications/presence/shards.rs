@@ -94,11 +94,17 @@ impl Presences {
         let mut owned = membership.promise_shards(after);
         if let Some(keeper) = self.shard_keeper(&membership).filter(|keeper| keeper.shards.count.get().is_some()) {
             keeper.confirm();
+            let is_reading = Arc::strong_count(&self.0.fenced_reads) > 1;
             owned.starts = started.map(|started| {
-                keeper.pace(|pacer, caution, now_ms| pacer.allow(caution, started, owned.valid_ms, now_ms))
+                keeper.pace(|pacer, caution, now_ms| pacer.allow(caution, started, is_reading, owned.valid_ms, now_ms))
             });
         }
         Ok(owned)
+    }
+
+    /// Slows the starts of shards until the result is dropped.
+    pub fn begin_fenced_read(&self) -> Arc<()> {
+        Arc::clone(&self.0.fenced_reads)
     }
 
     /// Records that a local member's work on a shard has failed. Returns when it should start again, unless the ownership is over.

@@ -127,6 +127,7 @@ impl Ops {
             }
             self.require_version("a fenced read", version::FENCED_READS)?;
 
+            let _reading = self.backend().presences.begin_fenced_read();
             self.resolve_fence(&mut fence, caller.deadline).await?;
             let location = router.record(location, caller.deadline).await?;
             let command = check_fence(&location, map_command(&location, fence, MapOp::RecordFence))?;
