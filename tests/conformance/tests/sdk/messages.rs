@@ -98,9 +98,8 @@ fn concurrent_messages_arrive_in_the_order_of_sending() {
                 messages.push(message);
             }
             // Acks in reverse order: no message waits for the response to another.
-            for message in messages.into_iter().rev() {
-                message.ack().await.expect("the sender is waiting");
-            }
+            let acks = messages.into_iter().rev().map(|message| async move { message.ack().await });
+            futures_util::future::try_join_all(acks).await.expect("the senders are waiting");
         };
         let (responses, ()) = tokio::join!(sending, receiving);
         assert!(responses.into_iter().all(|response| response.is_ok()));
