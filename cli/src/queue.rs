@@ -41,7 +41,7 @@ enum Command {
         name: QueueName,
         /// Whether a dead letter halts its sequence, until it is redriven in its place or purged. `false` lets all
         /// sequences continue.
-        #[arg(long, required = true, action = clap::ArgAction::Set, num_args = 0..=1)]
+        #[arg(long, required = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
         #[arg(default_missing_value = "true", value_name = "BOOL")]
         halt_on_dead_letter: bool,
     },

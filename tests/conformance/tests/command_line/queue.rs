@@ -135,7 +135,7 @@ fn a_halted_sequence_is_shown_until_its_dead_letter_is_redriven_in_its_place() {
     run(async {
         let shell = shell_with_group().await;
         shell.exits(2, "coterie queue configure g q").await;
-        shell.exits(0, "coterie queue configure g q --halt-on-dead-letter | grep 'HALTED SEQUENCES'").await;
+        shell.exits(0, "coterie queue configure --halt-on-dead-letter g q | grep 'HALTED SEQUENCES'").await;
         shell.exits(0, "for step in pay ship; do coterie queue submit g q $step --sequence eu/ada; done").await;
         let script = "coterie map put m k v --fence $COTERIE_FENCE && exit 65";
         shell.exits(0, &format!("coterie queue consume g q --count 1 -- sh -c '{script}'")).await;
@@ -145,7 +145,7 @@ fn a_halted_sequence_is_shown_until_its_dead_letter_is_redriven_in_its_place() {
         shell.exits(0, "coterie queue dead g q | grep 'eu/ada (halted)' && coterie queue redrive g q --all").await;
         assert_eq!(shell.exits(0, "coterie queue consume g q --count 2").await, "pay\nship");
 
-        let queue = shell.json("coterie queue configure g q --halt-on-dead-letter false --json").await;
+        let queue = shell.json("coterie queue configure g q --halt-on-dead-letter=false --json").await;
         assert!(queue["halt_on_dead_letter"] == false && queue["halted_sequences"] == "0", "{queue}");
     });
 }
