@@ -759,6 +759,9 @@ pub struct SubscribeRequest {
     /// The caller's name.
     #[prost(string, tag = "1")]
     pub member: ::prost::alloc::string::String,
+    /// The newest one that the caller supports. 0: version 12.
+    #[prost(uint32, tag = "2")]
+    pub machine_version: u32,
 }
 /// What a client sidecar needs to know of its cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -81,8 +81,11 @@ async fn a_client_sidecar_is_sent_its_own_record_and_neither_names_nor_other_cli
         let view = client.context().cluster_view();
         until(|| view.view().unwrap().is_partial && view.leaders().len() == 4).await;
         let mut peer = client.context().peers().client(&"one".into()).unwrap();
-        let mut topologies =
-            peer.subscribe(peer::SubscribeRequest { member: "pod".into() }).await.unwrap().into_inner();
+        let mut topologies = peer
+            .subscribe(peer::SubscribeRequest { member: "pod".into(), ..Default::default() })
+            .await
+            .unwrap()
+            .into_inner();
         let first = topologies.message().await.unwrap().unwrap().view.unwrap();
 
         let _other = begin_client(coterie_env::real(), "other", &member.node, 5_000).await;

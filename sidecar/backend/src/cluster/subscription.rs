@@ -123,7 +123,10 @@ impl Subscription {
             return Err(Status::unimplemented("this sidecar's machine version is capped"));
         }
         let mut client = self.context.peers().client(member).map_err(|it| Status::unavailable(it.message))?;
-        let call = client.subscribe(peer::SubscribeRequest { member: self.context.name().0.clone() });
+        let call = client.subscribe(peer::SubscribeRequest {
+            member: self.context.name().0.clone(),
+            machine_version: self.context.versions().machine,
+        });
         Ok(self.context.peers().unless_silent(member, call).await?.into_inner())
     }
 

@@ -25,6 +25,9 @@ use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 use crate::routing::cluster_view::RegistryView;
 
+/// The last machine version whose subscribers do not name it.
+const UNNAMED_MACHINE_VERSION: u32 = 12;
+
 /// The current topology and its subscribers. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct TopologyPublisher(Arc<Mutex<State>>);
@@ -107,7 +110,7 @@ impl TopologyPublisher {
         &self,
         context: &ClusterContext,
         viewer: Viewer,
-        name: MemberName,
+        request: peer::SubscribeRequest,
     ) -> Result<impl Stream<Item = peer::Topology> + use<>, Status> {
         let checked = tenancy::view_for(context, &viewer)?;
         let mut state = self.lock();
@@ -116,16 +119,18 @@ impl TopologyPublisher {
         version::require("a subscription", version::CLIENT_FLEETS, view.machine_version)
             .map_err(|rejection| Status::unimplemented(rejection.message))?;
 
+        let name = MemberName(request.member);
+        let machine_version = Some(request.machine_version).filter(|it| *it > 0).unwrap_or(UNNAMED_MACHINE_VERSION);
         let mut changes = state.subscribers.entry(name.clone()).or_default().subscribe();
         changes.mark_changed();
-        let subscriber = Subscriber { publisher: self.clone(), viewer, name, changes: Some(changes) };
+        let subscriber = Subscriber { publisher: self.clone(), viewer, name, machine_version, changes: Some(changes) };
         Ok(futures_util::stream::unfold(subscriber, |mut subscriber| async {
             subscriber.changes.as_mut()?.changed().await.ok()?;
-            Some((subscriber.publisher.encode(&subscriber.viewer, &subscriber.name)?, subscriber))
+            Some((subscriber.publisher.encode(&subscriber)?, subscriber))
         }))
     }
 
-    fn encode(&self, viewer: &Viewer, name: &MemberName) -> Option<peer::Topology> {
+    fn encode(&self, Subscriber { viewer, name, machine_version, .. }: &Subscriber) -> Option<peer::Topology> {
         let state = self.lock();
         let (view, topology) = state.current.as_ref()?;
         let mut registry = directory::shown_to(viewer, &topology.registry);
@@ -145,6 +150,9 @@ impl TopologyPublisher {
         }
 
         let mut response = peer::DirectoryResponse { revision: view.revision.0, ..topology.view.clone() };
+        // A subscriber stops at a version that it lacks, so an older one that is accepted is told its own.
+        response.machine_version =
+            response.machine_version.min(*machine_version).max(version::required_of_client(response.machine_version));
         directory::set_registry(&mut response, None, &registry);
         Some(peer::Topology {
             view: Some(response),
@@ -191,6 +199,7 @@ struct Subscriber {
     publisher: TopologyPublisher,
     viewer: Viewer,
     name: MemberName,
+    machine_version: u32,
     changes: Option<watch::Receiver<()>>,
 }
 

@@ -521,8 +521,7 @@ impl Peer for PeerGate {
     async fn subscribe(&self, request: Request<peer::SubscribeRequest>) -> RpcResult<Self::SubscribeStream> {
         let (service, caller) = self.admit(&request, Action::ReadTopology)?;
         service.require_own_name(&caller, &request.get_ref().member)?;
-        let topologies =
-            service.topology.subscribe(&service.context, viewer(&caller), MemberName(request.into_inner().member))?;
+        let topologies = service.topology.subscribe(&service.context, viewer(&caller), request.into_inner())?;
         Ok(Response::new(topologies.take_until(service.context.stopping().cancelled_owned()).map(Ok).boxed()))
     }
 

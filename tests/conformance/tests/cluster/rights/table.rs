@@ -278,7 +278,7 @@ async fn call_rpc(by: &PeerCaller, action: Action, call: &str) -> Result<(), ton
         ("Link", _) => peer.link(stream::empty()).await.map(drop),
         ("Reach", _) => peer.reach(link_with(Body::Reached(peer::Reached { member }))).await.map(drop),
         ("Directory", _) => peer.directory(peer::DirectoryRequest::default()).await.map(drop),
-        ("Subscribe", _) => peer.subscribe(peer::SubscribeRequest { member }).await.map(drop),
+        ("Subscribe", _) => peer.subscribe(peer::SubscribeRequest { member, ..Default::default() }).await.map(drop),
         ("ListClients", _) => peer.list_clients(peer::ListClientsRequest::default()).await.map(drop),
         ("ListReplicas", _) => peer.list_replicas(peer::ListReplicasRequest::default()).await.map(drop),
         ("Watch", _) => {
