@@ -9,6 +9,7 @@
 use coterie_core::config::{Config, Overrides};
 use coterie_crds::{Cluster, PartitionGroup};
 use coterie_fuzz::Input;
+use coterie_operator_core::cluster::validate::IssuerEndpoint;
 use coterie_operator_core::cluster::{ObservedState, OperatorSettings, configuration, plan, validate};
 use coterie_operator_core::group::{Decision, decide};
 use coterie_operator_core::members::MembersView;
@@ -28,7 +29,7 @@ fn cluster(json: &[u8]) {
         sidecar_image: "coterie:test".to_owned(),
         is_sidecar_pinned: false,
         concurrent_upgrades_max: std::num::NonZeroUsize::MIN,
-        issuer: Default::default(),
+        issuer: IssuerEndpoint { address: "coterie-operator.coterie.svc:443".to_owned(), authority: "PEM".to_owned() },
         version: "0.1.0",
         namespace: None,
         has_webhooks: true,
@@ -54,7 +55,7 @@ fn cluster(json: &[u8]) {
 /// Returns whether the API server accepts this name for a Cluster or a namespace (RFC 1123).
 fn is_label(name: &str) -> bool {
     let is_inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    name.chars().all(is_inner) && !name.starts_with('-') && !name.ends_with('-')
+    !name.is_empty() && name.chars().all(is_inner) && !name.starts_with('-') && !name.ends_with('-')
 }
 
 fn partition_group(json: &[u8]) {
