@@ -384,7 +384,7 @@ fn messages_between_clients_keep_their_order_through_any_forwarding_member() {
                 assert!(Some(number) > last, "{number} came after {last:?}");
                 last = Some(number);
                 // The sender has given up on a message whose forwarding member was killed. It checks the other replies.
-                drop(message.ack().await);
+                tokio::spawn(async move { drop(message.ack().await) });
             }
         };
         let sending = async {
