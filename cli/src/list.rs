@@ -1,6 +1,6 @@
 //! `coterie groups`, `maps`, `locks` and `queues`. JSON fields are named as in the HTTP API.
 
-use coterie_client::{Client, GroupInfo, ListOptions, LockSummary, MapSummary, QueueSummary};
+use coterie_client::{Client, GroupInfo, ListOptions, LockSummary, MapSummary, QueueSummary, ShardFailure};
 use futures_util::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use crate::value::unix_ms;
 /// The column that appears once a queue halts at dead letters.
 pub(crate) const HALTED_SEQUENCES: &str = "HALTED SEQUENCES";
 /// The column that appears once a group has failing shards.
-const FAILING_SHARDS: &str = "FAILING SHARDS";
+pub(crate) const FAILING_SHARDS: &str = "FAILING SHARDS";
 /// How many groups have their shards read at once.
 const SHARD_READS_MAX: usize = 32;
 
@@ -39,27 +39,29 @@ pub async fn groups(client: &Client, args: Args, format: Format) -> anyhow::Resu
         return Ok(format.result("", &groups.iter().map(crate::group::json::group).collect())?);
     }
 
-    let reads = stream::iter(&groups).map(|group| failing_shards(client, group));
-    let failing: Vec<_> = reads.buffered(SHARD_READS_MAX).collect().await;
+    let failing = shard_failures(client, &groups).await;
 
     let mut table = table(&["NAME", "PARTITION GROUP", "MEMBERS", "LEADER", "TERM", FAILING_SHARDS]);
     for (group, failing) in groups.iter().zip(&failing) {
         let leader = group.leading().map_or("-".to_owned(), |leader| format!("{} on {}", leader.id, leader.sidecar));
         let (members, term) = (group.members.len().to_string(), group.term.to_string());
-        let count = failing.map_or("-".to_owned(), |count| count.to_string());
+        let count = failing.as_ref().map_or("-".to_owned(), |failures| failures.len().to_string());
         table.add_row([&group.name, &group.partition_group, &members, &leader, &term, &count]);
     }
 
-    if failing.iter().flatten().all(|count| *count == 0) {
+    if failing.iter().flatten().all(Vec::is_empty) {
         table.hide_column(FAILING_SHARDS);
     }
     Ok(format.result(table.trim_fmt(), &Value::Null)?)
 }
 
-/// Counts a group's failing shards. `None`: they cannot be read, as from an older cluster.
-async fn failing_shards(client: &Client, info: &GroupInfo) -> Option<usize> {
-    let group = client.group(&info.name).in_partition_group(&info.partition_group);
-    Some(group.shards().await.ok()?.failures.len())
+/// Reads the failing shards of each group. `None`: they cannot be read, as from an older cluster.
+pub(crate) async fn shard_failures(client: &Client, groups: &[GroupInfo]) -> Vec<Option<Vec<ShardFailure>>> {
+    let reads = stream::iter(groups).map(async |info| {
+        let group = client.group(&info.name).in_partition_group(&info.partition_group);
+        Some(group.shards().await.ok()?.failures)
+    });
+    reads.buffered(SHARD_READS_MAX).collect().await
 }
 
 /// Runs `coterie maps`.

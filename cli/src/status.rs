@@ -1,5 +1,7 @@
 //! `coterie status`, `members` and `partitions`: the cluster as one sidecar sees it.
 
+mod failing_work;
+
 use coterie_client::{Client, LookAlikeNames, QuotaUsage, SlowPart, Status, StatusPartition};
 use coterie_core::quota::format_bytes;
 use serde_json::{Value, json};
@@ -38,8 +40,12 @@ pub async fn run(client: &Client, section: Section, format: Format) -> anyhow::R
             json["quotas"] = usage.iter().map(quota_json).collect();
             json["slow_parts"] = slow.iter().map(slow_part_json).collect();
 
+            let failing = failing_work::read(client, &status).await;
+            json["failing_work"] = failing_work::to_json(failing.as_ref());
+
             let mut sections =
                 vec![headline, members(&status), partitions(&status), quotas(&usage), look_alikes(&names)];
+            sections.extend(failing_work::render(failing.as_ref()));
             sections.retain(|section| !section.is_empty());
             (sections.join("\n\n"), &json)
         }

@@ -15,7 +15,7 @@ pub(super) struct LedPartitions {
     /// At most [`METRICS_GROUPS_MAX`].
     pub(super) groups: Vec<(PartitionGroupName, GroupLeadership)>,
     pub(super) groups_omitted: usize,
-    /// At most [`METRICS_GROUPS_MAX`]. Groups with unowned shards come first, so that the limit hides no alert.
+    /// At most [`METRICS_GROUPS_MAX`]. Groups with unowned or failing shards come first, so that the limit hides no alert.
     pub(super) shards: Vec<(PartitionGroupName, ShardStatus)>,
     /// The log entries that each other replica lacks.
     pub(super) lags: Vec<(PartitionId, MemberName, u64)>,
@@ -42,7 +42,7 @@ impl LedPartitions {
         self.groups_omitted += machine.group_count().saturating_sub(room);
 
         self.shards.extend(machine.shard_statuses().map(|status| (partition_group.clone(), status)));
-        self.shards.sort_by_key(|(_, status)| status.unowned == 0);
+        self.shards.sort_by_key(|(_, status)| status.unowned == 0 && status.failing == 0);
         self.shards.truncate(METRICS_GROUPS_MAX);
     }
 

@@ -138,6 +138,8 @@ fn a_shard_whose_command_keeps_failing_moves_after_its_daemons_and_shows_its_err
         assert!(listed.starts_with("g: 1 shard, 1 failing") && listed.ends_with(error), "{listed}");
         let groups = shell.exits(0, "coterie groups").await;
         assert!(groups.contains("FAILING SHARDS") && groups.ends_with(" 1"), "{groups}");
+        let status = shell.exits(0, "coterie status").await;
+        assert!(status.contains("FAILING SHARDS") && status.ends_with(error), "{status}");
     });
 }
 

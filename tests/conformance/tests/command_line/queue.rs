@@ -141,6 +141,7 @@ fn a_halted_sequence_is_shown_until_its_dead_letter_is_redriven_in_its_place() {
         shell.exits(0, &format!("coterie queue consume g q --count 1 -- sh -c '{script}'")).await;
 
         assert_eq!(shell.json("coterie queues --json").await[0]["halted_sequences"], "1");
+        assert_eq!(shell.json("coterie status --json").await["failing_work"]["queues"][0]["queue"], "q");
         assert_eq!(shell.json("coterie queue dead g q --json").await[0]["halts_sequence"], true);
         shell.exits(0, "coterie queue dead g q | grep 'eu/ada (halted)' && coterie queue redrive g q --all").await;
         assert_eq!(shell.exits(0, "coterie queue consume g q --count 2").await, "pay\nship");
