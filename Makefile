@@ -146,9 +146,9 @@ test: needs-cargo needs-curl ## the quick check: unit tests, each conformance te
 	$(QUICK_TEST) --no-run --lib --bins $(QUICK_TESTS:%=--test %)
 	@$(MAKE) --no-print-directory --jobs 2 --output-sync unit-tests integration-tests
 
-# The unit tests compute while the others wait.
+# The unit tests compute while the others wait. On a busy machine, their threads would take most of the CPU from the others' sidecars.
 unit-tests:
-	$(QUICK_TEST) --lib --bins
+	nice env $(QUICK_TEST) --lib --bins
 
 integration-tests:
 	$(QUICK_TEST) $(QUICK_TESTS:%=--test %) -- --skip ::also_
