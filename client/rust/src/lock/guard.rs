@@ -163,7 +163,7 @@ struct LockRenewer {
 impl LockRenewer {
     /// Renews the lock until it is lost or released.
     async fn run(mut self) {
-        let mut renewal = LastConfirmation::new(true, Duration::ZERO);
+        let mut renewal = LastConfirmation::new(Duration::ZERO);
         let Some(reason) = self.until_lost(&mut renewal).await else { return };
         if matches!(*self.state.borrow(), State::Held { .. }) {
             let cause = if reason == LossReason::Expired {
@@ -208,7 +208,7 @@ impl LockRenewer {
                 false if self.grant.held_by == HeldBy::Stream => return Some(LossReason::Disconnected),
                 false => RENEW_INTERVAL_MIN,
             };
-            *renewal = LastConfirmation::new(is_answered, delay);
+            renewal.record(is_answered, delay);
             tokio::select! {
                 () = tokio::time::sleep(delay.min(left)) => {}
                 changed = self.generation.changed() => {

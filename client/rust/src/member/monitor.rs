@@ -49,7 +49,7 @@ impl MembershipMonitor {
         leadership: watch::Sender<Leadership>,
         session: watch::Sender<SessionState>,
     ) -> Self {
-        let confirmation = LastConfirmation::new(true, Duration::ZERO);
+        let confirmation = LastConfirmation::new(Duration::ZERO);
         Self { group, member, source, shared, leadership, session, next_query: Instant::now(), confirmation }
     }
 
@@ -157,7 +157,7 @@ impl MembershipMonitor {
 
     fn schedule_query(&mut self, is_answered: bool, interval: Duration) {
         self.next_query = Instant::now() + interval;
-        self.confirmation = LastConfirmation::new(is_answered, interval);
+        self.confirmation.record(is_answered, interval);
     }
 
     /// Applies a pushed state. A push can end leadership at once, but only a Self call can start or extend it.

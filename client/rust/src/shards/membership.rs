@@ -88,7 +88,7 @@ impl ShardMembership {
             messages,
             table,
             next_query: Instant::now(),
-            confirmation: LastConfirmation::new(true, Duration::ZERO),
+            confirmation: LastConfirmation::new(Duration::ZERO),
             waiting,
             starts_left: 0,
             started: 0,
@@ -169,7 +169,7 @@ impl ShardMembership {
         }
 
         self.next_query = self.next_query.min(Instant::now() + interval);
-        self.confirmation = LastConfirmation::new(response.is_some(), interval);
+        self.confirmation.record(response.is_some(), interval);
     }
 
     fn allow(&mut self, start: oneshot::Sender<()>) {

@@ -66,9 +66,9 @@ impl HeartbeatWatch {
     /// heartbeat timeout.
     pub(super) async fn until_lost(&mut self, task: &Task, disconnected: &CancellationToken) -> String {
         let mut unanswered = Duration::ZERO;
+        let mut last = LastConfirmation::new(INTERVAL);
         self.0.mark_unchanged();
         loop {
-            let last = LastConfirmation::new(unanswered.is_zero(), INTERVAL);
             if !matches!(disconnected.run_until_cancelled(self.0.changed()).await, Some(Ok(()))) {
                 return last.explain(loss::CONSUMER_ENDED);
             }
@@ -80,6 +80,7 @@ impl HeartbeatWatch {
             } else if unanswered > Duration::ZERO && unanswered >= task.heartbeat_timeout() {
                 return last.explain(loss::NO_RESPONSE);
             }
+            last.record(unanswered.is_zero(), INTERVAL);
         }
     }
 }
