@@ -56,8 +56,9 @@ const TENANTS_ONE_OF: u64 = 3;
 const TENANT_REGRESSION_SEEDS: [u64; 2] = [2, 63072];
 /// The flag that selects the slow scenario.
 const SLOW: &str = "--slow";
-/// The regression seeds for `--slow`. Their sessions take most of a timeout to open.
-const SLOW_REGRESSION_SEEDS: [u64; 2] = [61000098, 61000225];
+/// The regression seeds for `--slow`. The sessions of the first two take most of a timeout to open.
+/// The third forms a partition with a split vote.
+const SLOW_REGRESSION_SEEDS: [u64; 3] = [61000098, 61000225, 3983260773];
 /// The flag that selects the scenario of frozen applications. One fresh seed in so many also runs it.
 const FROZEN: &str = "--frozen";
 const FROZEN_ONE_OF: usize = 4;

@@ -112,7 +112,10 @@ impl Driver<'_> {
 
     fn form_slowly(&mut self) -> Result<()> {
         self.begin_condition(&HOSTS);
-        self.demand("formation", 0, self.bounds.formation_ms, serves_all_pods)?;
+        // Terms are sampled. Without the wait for that, the first leader's term could count as one that began later.
+        self.demand("formation", 0, self.bounds.formation_ms, |progress| {
+            serves_all_pods(progress) && progress.partitions.values().all(|partition| partition.leader().is_some())
+        })?;
         self.verdict.conclude().map(drop)
     }
 
