@@ -31,10 +31,9 @@ pub(super) async fn read(client: &Client, status: &Status) -> Option<FailingWork
 async fn failing_groups(client: &Client) -> Option<Vec<Value>> {
     let mut groups = client.list_groups(&ListOptions::default()).await.ok()?;
     groups.retain(|group| !group.members.is_empty());
-    let failures = list::shard_failures(client, &groups).await;
+    let failures: Vec<_> = list::shard_failures(client, &groups).await.into_iter().collect::<Option<_>>()?;
 
     let rows = groups.iter().zip(&failures).filter_map(|(group, failures)| {
-        let failures = failures.as_ref()?;
         let last = failures.iter().max_by_key(|failure| failure.failed)?;
         Some(json!({
             "group": group.name, "partition_group": group.partition_group,
