@@ -14,7 +14,11 @@ use coterie_core::limits::SHARDS_MAX;
 use crate::pods::{Deployment, PODS, Sidecars, TIMEOUT};
 
 const COUNTS: [u32; 3] = [400, 1_000, SHARDS_MAX];
+/// The limit of the median gap, without the wait for a round of starts.
 const MEDIAN_GAP_MAX: Duration = Duration::from_millis(50);
+/// The pacing that the manual states: a pod starts so many shards at once, and twice as many after each round.
+const STARTS_FIRST: u32 = 8;
+const START_ROUND: Duration = Duration::from_millis(50);
 const ROLLOUT_MOVES_MAX: f64 = 1.3;
 /// The cost of a move among the most shards, relative to the fewest. A linear cost would give ten.
 const COST_RATIO_MAX: f64 = 1.5;
@@ -49,7 +53,9 @@ async fn main() -> Result<()> {
 }
 
 async fn rollouts(sidecars: &Sidecars) -> Result<Vec<String>> {
-    println!("\n| rollout | shards | moves of a shard | gap p50 ms | p99 ms |\n|---|---|---|---|---|");
+    println!(
+        "\n| rollout | shards | moves of a shard | gap p50 ms | p99 ms | pacing in p50, ms |\n|---|---|---|---|---|---|"
+    );
     let mut misses = Vec::new();
     for (count, starts_first) in COUNTS.map(|count| (count, true)).into_iter().chain([(1_000, false)]) {
         let mut deployment = Deployment::balanced(sidecars, &format!("rollout-{count}"), count).await?;
@@ -70,7 +76,9 @@ async fn rollouts(sidecars: &Sidecars) -> Result<Vec<String>> {
         let gaps = deployment.take_gaps();
         let moves = gaps.len() as f64 / f64::from(count);
         let order = if starts_first { "a new pod starts first" } else { "an old pod stops first" };
-        println!("| {order} | {count} | {moves:.2} | {} |", gap_cells(gaps, count, &mut misses));
+        let paced = START_ROUND * (count / PODS as u32 / 2 / STARTS_FIRST + 1).ilog2();
+        let cells = gap_cells(gaps, paced, count, &mut misses);
+        println!("| {order} | {count} | {moves:.2} | {cells} | {} |", paced.as_millis());
         misses.extend((moves > ROLLOUT_MOVES_MAX).then(|| format!("a rollout moves a shard {moves:.2} times")));
         deployment.stop_all().await?;
     }
@@ -100,7 +108,7 @@ async fn single_moves(sidecars: &Sidecars) -> Result<Vec<String>> {
     for ((deployment, cpu), count) in deployments.into_iter().zip(COUNTS) {
         let gaps = deployment.take_gaps();
         let cost_ms = milliseconds(cpu) / gaps.len() as f64;
-        println!("| {count} | {cost_ms:.2} | {} |", gap_cells(gaps, count, &mut misses));
+        println!("| {count} | {cost_ms:.2} | {} |", gap_cells(gaps, Duration::ZERO, count, &mut misses));
         costs_ms.push(cost_ms);
         deployment.stop_all().await?;
     }
@@ -148,11 +156,13 @@ async fn crash(sidecars: &Sidecars) -> Result<Option<String>> {
     Ok((moved > elected + CRASH_LAG_MAX).then(|| "a crashed pod's shards move later than its leadership".to_owned()))
 }
 
-/// Formats the median and the 99th percentile, and checks the median.
-fn gap_cells(mut gaps: Vec<Duration>, count: u32, misses: &mut Vec<String>) -> String {
+/// Formats the median and the 99th percentile, and checks the median, which includes the wait `paced`.
+fn gap_cells(mut gaps: Vec<Duration>, paced: Duration, count: u32, misses: &mut Vec<String>) -> String {
     gaps.sort_unstable();
     let [median, p99] = [50, 99].map(|percent| gaps[gaps.len() * percent / 100]);
-    misses.extend((median >= MEDIAN_GAP_MAX).then(|| format!("the median gap with {count} shards is {median:.0?}")));
+    misses.extend(
+        (median >= paced + MEDIAN_GAP_MAX).then(|| format!("the median gap with {count} shards is {median:.0?}")),
+    );
     format!("{:.1} | {:.1}", milliseconds(median), milliseconds(p99))
 }
 
