@@ -207,8 +207,8 @@ impl Lock {
                         let _ = grant.release().await;
                         return Err(Error::unsupported("shares of a lock"));
                     }
-                    let until = sent_at.after(Duration::from_millis(granted.ttl_ms));
-                    match LockGuard::start(grant, until, operations.timeout()).await {
+                    let ttl = Duration::from_millis(granted.ttl_ms);
+                    match LockGuard::start(grant, sent_at, ttl, operations.timeout()).await {
                         Ok(guard) => return Ok(Some(guard)),
                         Err(error) => error,
                     }

@@ -73,10 +73,11 @@ enum State {
 }
 
 impl LockGuard {
-    /// Creates the guard for a grant that is valid `until` a deadline, and starts its renewals. After a long wait that
-    /// deadline has passed, because it counts from the request. The grant is then renewed first, within `timeout`.
-    pub(super) async fn start(grant: Grant, until: Deadline, timeout: Duration) -> Result<Self, Error> {
-        let (until, generation) = match until.remaining() > RENEW_INTERVAL_MIN {
+    /// Creates the guard for a grant, and starts its renewals. Its `ttl` counts from when the request was `sent`, so
+    /// little of it is left after a long wait. The grant is then renewed first, within `timeout`.
+    pub(super) async fn start(grant: Grant, sent: Deadline, ttl: Duration, timeout: Duration) -> Result<Self, Error> {
+        let until = sent.after(ttl);
+        let (until, generation) = match until.remaining() > RENEW_INTERVAL_MIN.max(ttl / 2) {
             true => (until, grant.generation),
             false => grant.renew(timeout).await?,
         };

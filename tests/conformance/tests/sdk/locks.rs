@@ -108,6 +108,26 @@ fn a_release_reports_whether_the_lock_was_still_held() {
 }
 
 #[test]
+fn a_lock_that_is_granted_late_in_its_lease_is_renewed_before_it_is_returned() {
+    const LEASE: Duration = Duration::from_secs(4);
+    run(async {
+        let lock = client(0).await.lock(unique_name("sdk-late")).with_lease(LEASE);
+        let first = lock.acquire().await.expect("acquire");
+
+        let asked = Instant::now();
+        let wait = async { lock.acquire().await.expect("acquire").valid_for() + asked.elapsed() };
+        let hold = async {
+            // plays work that takes most of a lease
+            tokio::time::sleep(LEASE * 3 / 4).await;
+            first.release().await.expect("release");
+        };
+        let (valid_until, ()) = tokio::join!(wait, hold);
+
+        assert!(valid_until > LEASE * 5 / 4, "the validity ends {valid_until:?} after the request");
+    });
+}
+
+#[test]
 fn a_lock_of_an_application_that_dies_is_released_at_once() {
     run(async {
         let endpoint = shared_sidecars().await[0].endpoint();
