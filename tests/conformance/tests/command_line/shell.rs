@@ -91,16 +91,22 @@ pub(crate) fn sh(line: &str) -> Command {
 pub(crate) struct Job {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
+    /// The command and what it has printed, for the message of a failure.
+    transcript: Vec<String>,
 }
 
 impl Job {
     pub(crate) fn spawn(mut command: Command) -> Self {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("start sh");
-        Self { lines: BufReader::new(child.stdout.take().expect("it is piped")).lines(), child }
+        let transcript = vec![format!("{:?}", command.as_std().get_args().last())];
+        Self { transcript, lines: BufReader::new(child.stdout.take().expect("it is piped")).lines(), child }
     }
 
     pub(crate) async fn line(&mut self) -> String {
-        tokio::time::timeout(TIMEOUT, self.lines.next_line()).await.expect("in time").expect("text").expect("a line")
+        let read = tokio::time::timeout(TIMEOUT, self.lines.next_line()).await;
+        let Ok(Ok(Some(line))) = read else { panic!("{read:?} instead of a line, after {:#?}", self.transcript) };
+        self.transcript.push(line.clone());
+        line
     }
 
     pub(crate) async fn json(&mut self) -> Value {
