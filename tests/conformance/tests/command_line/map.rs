@@ -42,6 +42,8 @@ fn the_exit_status_tells_a_missing_entry_and_a_failed_condition_from_an_error() 
             (4, "transact m --if-value key 5 --delete key"),
             (4, "transact m --put other 1 --add key 9 --max 3"),
             (2, "transact m --add key many"),
+            (2, "put m key 1 --ttl 1,000s"),
+            (2, "add m key 1,000"),
             (2, "transact m --put key 1 --max 3"),
             (2, "transact m --if-absent other"),
         ] {
