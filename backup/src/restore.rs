@@ -74,11 +74,6 @@ impl<'a> Restore<'a> {
         Timeline(self.dry_run.timeline_min)
     }
 
-    /// Returns the timeline of a failed attempt in this cluster, if this restore may take it over.
-    pub fn unfinished_timeline(&self) -> Option<Timeline> {
-        Some(Timeline(self.dry_run.unfinished_timeline)).filter(|timeline| *timeline >= self.timeline_min())
-    }
-
     /// Returns what a person should know about the cluster's configuration.
     pub fn warnings(&self) -> &[String] {
         &self.dry_run.warnings

@@ -16,6 +16,7 @@ mod bucket;
 mod names;
 mod print;
 mod store;
+mod timelines;
 mod variables;
 
 pub use args::{BackupArgs, InspectArgs, RestoreArgs};
@@ -25,6 +26,8 @@ use store::{Location, Store};
 const WARNING_CHARS_MAX: usize = 500;
 const LARGE_TERMS_WARNING: &str = "terms, tokens and task IDs exceed 2^53 after a restore: a store that compares them as \
                                    numbers of JavaScript or Lua accepts a former leader; compare them as 64-bit integers";
+const TRIAL_WARNING: &str = "a trial records no timeline, so its terms and tokens may repeat those of another restore; \
+                             keep its applications away from your fenced stores";
 
 /// Runs `coterie backup`.
 pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
@@ -47,7 +50,7 @@ pub async fn take(args: BackupArgs, format: Format) -> Result<()> {
     let contents = Box::pin(written).await.with_context(|| format!("back up to {path}"))?;
     let printed = print::contents(&path, &contents, passphrase.is_some(), format);
     let marker = store.path(&names::timeline(contents.timeline()));
-    let recorded = async { anyhow::Ok(record_timeline(&store, contents.timeline()).await) };
+    let recorded = async { anyhow::Ok(timelines::record(&store, contents.timeline(), &status.cluster_id).await) };
     if let Err(error) = until_signal(&mut shutdown, recorded).await? {
         log(format_args!("warning: create {marker}: {error:#}"));
     }
@@ -119,7 +122,7 @@ pub async fn inspect(InspectArgs { backup, encryption }: InspectArgs, format: Fo
 
 /// Runs `coterie restore`.
 pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
-    let RestoreArgs { backup, latest, timeline, drop_expired, encryption, access, .. } = args;
+    let RestoreArgs { backup, latest, timeline, trial, drop_expired, encryption, access, .. } = args;
     let Location { mut store, name } = Location::parse(&backup)?;
     let name = if latest {
         ensure!(name.is_none(), "--latest needs a directory, not a backup's name");
@@ -130,29 +133,34 @@ pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     };
     let backup = store.path(&name);
     let (members, passphrase) = (access.members()?, encryption.passphrase()?);
+    let mut warnings: Vec<String> = Vec::new();
+    let mut warn = |warning: String| {
+        log(format_args!("warning: {warning}"));
+        warnings.push(warning.chars().take(WARNING_CHARS_MAX).collect());
+    };
+
     let run = async {
         let mut restore = Box::pin(Restore::prepare(&members, store.open(&name).await?, passphrase.as_ref())).await?;
         if drop_expired {
             restore.drop_overdue_entries()?;
         }
         format.progress(format_args!("verified {backup}: {}", print::origin(restore.contents())));
-        restore.warnings().iter().for_each(|warning| log(format_args!("warning: {warning}")));
-        let timeline = match timeline {
-            Some(number) => Timeline(number),
-            None => claim_timeline(&mut store, &restore).await?,
-        };
-        anyhow::Ok((
-            timeline,
-            restore.warnings().to_vec(),
-            Box::pin(restore.run(store.open(&name).await?, timeline)).await?,
-        ))
+        restore.warnings().iter().cloned().for_each(&mut warn);
+
+        let (given, cluster_id) = (timeline.map(Timeline), members.status().await?.cluster_id);
+        let mut timeline = given.unwrap_or(restore.timeline_min());
+        validate::timeline(timeline, restore.timeline_min())?;
+        if trial {
+            warn(TRIAL_WARNING.to_owned());
+        } else if given.is_none() {
+            timeline = timelines::claim_next(&mut store, timeline, &cluster_id).await?;
+        } else if let Some(warning) = timelines::claim_given(&mut store, timeline, &cluster_id).await? {
+            warn(warning);
+        }
+        anyhow::Ok((timeline, Box::pin(restore.run(store.open(&name).await?, timeline)).await?))
     };
-    let (timeline, mut warnings, Restored { status, overdue_entries }) =
-        run.await.with_context(|| format!("restore {backup}"))?;
-    let mut warn = |warning: String| {
-        log(format_args!("warning: {warning}"));
-        warnings.push(warning);
-    };
+    let (timeline, Restored { status, overdue_entries }) = run.await.with_context(|| format!("restore {backup}"))?;
+
     warn(LARGE_TERMS_WARNING.to_owned());
     match (overdue_entries, drop_expired) {
         (0, _) => {}
@@ -175,33 +183,4 @@ pub async fn restore(args: RestoreArgs, format: Format) -> Result<()> {
     )?;
     let result = json!({"backup": backup, "cluster_id": status.cluster_id, "timeline": timeline.0, "expired_entries": overdue_entries.to_string()});
     Ok(format.result(format_args!("restored into cluster {}, timeline {timeline}", status.cluster_id), &result)?)
-}
-
-/// Marks a running cluster's timeline as used, in case its restore could not, or the file is lost.
-async fn record_timeline(store: &Store, timeline: Timeline) -> Result<()> {
-    if timeline > Timeline::default() && timeline >= names::next_timeline(store.list().await?.keys()) {
-        store.create_marker(&names::timeline(timeline)).await?;
-    }
-    Ok(())
-}
-
-/// Takes a timeline above those of all earlier restores from this directory, and records that.
-async fn claim_timeline(store: &mut Store, restore: &Restore<'_>) -> Result<Timeline> {
-    let advice = "without the right to list and write there, pass a --timeline above that of every earlier restore";
-    let files = store.list().await.with_context(|| format!("list the used timelines ({advice})"))?;
-    let timeline = names::next_timeline(files.keys()).max(restore.timeline_min());
-    if let Some(unfinished) = restore.unfinished_timeline().filter(|unfinished| unfinished.next() == timeline) {
-        return Ok(unfinished);
-    }
-    // No --timeline helps if the backup itself is of the last one.
-    validate::timeline(Timeline::MAX, restore.timeline_min())?;
-    ensure!(
-        timeline <= Timeline::MAX,
-        "all {} timelines are used; pass --timeline to reuse that of a trial",
-        Timeline::MAX
-    );
-    let name = names::timeline(timeline);
-    let created = store.write(async |store| store.create_marker(&name).await).await;
-    created.with_context(|| format!("create {} ({advice})", store.path(&name)))?;
-    Ok(timeline)
 }

@@ -1,6 +1,6 @@
 # One sidecar without the application, in which to try a backup of cluster.yaml:
 #
-#   kubectl coterie restore BACKUP --timeline 1 -f examples/manifests/cluster-trial.yaml
+#   kubectl coterie restore BACKUP --trial -f examples/manifests/cluster-trial.yaml
 apiVersion: coterie.dev/v1alpha1
 kind: Cluster
 metadata:

@@ -65,9 +65,14 @@ pub struct RestoreArgs {
     #[arg(long)]
     pub(super) latest: bool,
     /// The timeline of the restored cluster, up to 1023. It must be above that of every earlier restore of this data.
-    /// Default: the next one, which a file `timeline-NUMBER` beside the backup records.
+    /// A file `timeline-NUMBER` beside the backup records it, and a used one is refused. With this option, storage that
+    /// cannot be written causes only a warning. Default: the next one.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(Timeline::MAX.0)))]
     pub(super) timeline: Option<u32>,
+    /// Only tries the backup: the timeline is neither checked against earlier restores nor recorded, so terms and tokens
+    /// may repeat.
+    #[arg(long)]
+    pub(super) trial: bool,
     /// Leaves out the entries whose time to live has passed since the backup, by the wall clock. Without it, each lives on
     /// for the time that it had left.
     #[arg(long)]
@@ -175,6 +180,7 @@ impl RestoreArgs {
             backup: self.backup.clone(),
             latest: self.latest,
             timeline: self.timeline,
+            trial: self.trial,
             drop_expired: self.drop_expired,
         };
         let command = kubernetes::Command::Restore(source, self.kubernetes.clone());

@@ -78,6 +78,21 @@ pub(super) fn next_timeline<'a>(files: impl Iterator<Item = &'a String>) -> Time
     Timeline(used.max().unwrap_or_default()).next()
 }
 
+/// Returns the name of the file by which a cluster claims a timeline.
+pub(super) fn timeline_claim(timeline: Timeline, cluster_id: &str) -> String {
+    format!("{TIMELINE_PREFIX}{timeline}.{cluster_id}")
+}
+
+/// Returns the first timeline that a restore into this cluster may take. That is the last used one if only this cluster
+/// has claimed it, in an attempt that failed.
+pub(super) fn free_timeline<'a>(files: impl Iterator<Item = &'a String> + Clone, cluster_id: &str) -> Timeline {
+    let next = next_timeline(files.clone());
+    let last = Timeline(next.0.saturating_sub(1));
+    let prefix = timeline_claim(last, "");
+    let claimants = files.filter_map(|name| name.strip_prefix(&prefix));
+    if claimants.eq([cluster_id]) { last } else { next }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,6 +130,20 @@ mod tests {
         assert_eq!(latest(files[..3].iter()).unwrap(), files[1]);
         assert!(latest(files.iter()).unwrap_err().to_string().ends_with(&format!("{} or {}", files[3], files[1])));
         assert!(latest(files[2..3].iter()).is_err());
+    }
+
+    #[test]
+    fn a_used_timeline_is_free_only_for_its_sole_claimant_and_only_while_it_is_the_last() {
+        for (files, free) in [
+            ("timeline-5.own", 5),
+            ("timeline-4.other timeline-5 timeline-5.own", 5),
+            ("timeline-5", 6),
+            ("timeline-5.other timeline-5.own", 6),
+            ("timeline-5.own timeline-50", 51),
+        ] {
+            let files: Vec<_> = files.split(' ').map(str::to_owned).collect();
+            assert_eq!(free_timeline(files.iter(), "own"), Timeline(free), "{files:?}");
+        }
     }
 
     #[test]

@@ -153,19 +153,19 @@ impl Store {
         }
     }
 
-    /// Creates an empty file. Of two concurrent calls, at least one fails.
+    /// Creates an empty file, unless it exists.
     pub(super) async fn create_marker(&self, name: &str) -> Result<()> {
-        let Self::Bucket { objects, .. } = self else { return self.create(name).await?.publish().await };
-        // Some servers refuse a conditional put, and some ignore its condition. Each caller writes a claim before it
-        // lists, so the later one sees the other.
-        let claim = format!("{name}.{}", uuid::Uuid::now_v7().simple());
-        objects.put(&key(&claim)?, PutPayload::new()).await.map_err(flatten)?;
-        let files = self.list().await?;
-        ensure!(files.contains_key(&claim), "the storage does not list a file that it has just stored");
-        let is_rival = |file: &String| *file != claim && file.split('.').next() == Some(name);
-        ensure!(!files.keys().any(is_rival), "another restore has claimed it meanwhile; repeat the command");
-        // Earlier releases read only this name.
-        objects.put(&key(name)?, PutPayload::new()).await.map(drop).map_err(flatten)
+        match self {
+            Self::Directory(directory) => match File::create_new(directory.join(name)).await {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error.into()),
+                _ => Ok(File::open(directory.join(".")).await?.sync_all().await?),
+            },
+            Self::Bucket { objects, .. } => match objects.put(&key(name)?, PutPayload::new()).await {
+                // Credentials that may create a file need not be allowed to replace it.
+                Err(error) if objects.head(&key(name)?).await.is_err() => Err(flatten(error)),
+                _ => Ok(()),
+            },
+        }
     }
 
     /// Deletes what killed runs of the same cluster and series as `next` have left. A bucket has no partial files.

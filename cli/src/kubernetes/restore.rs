@@ -27,6 +27,7 @@ pub struct Source {
     pub(crate) backup: String,
     pub(crate) latest: bool,
     pub(crate) timeline: Option<u32>,
+    pub(crate) trial: bool,
     pub(crate) drop_expired: bool,
 }
 
@@ -51,6 +52,9 @@ impl Source {
         ensure!(self.latest || !is_directory, "{backup} is a directory; name a file in it, or give --latest");
         if let Some(timeline) = self.timeline {
             spec["timeline"] = timeline.into();
+        }
+        if self.trial {
+            spec["trial"] = true.into();
         }
         if self.drop_expired {
             spec["dropExpired"] = true.into();
@@ -134,9 +138,15 @@ mod tests {
     }
 
     #[test]
+    fn a_trial_is_declared_in_the_spec() {
+        let source = Source { backup: "first".into(), latest: false, timeline: None, trial: true, drop_expired: false };
+        assert_eq!(source.to_spec(&JobOptions::default()).unwrap(), json!({"name": "first", "trial": true}));
+    }
+
+    #[test]
     fn a_backup_is_given_by_name_by_file_or_as_the_latest_of_a_directory() {
         let spec = |backup: &str, latest| {
-            Source { backup: backup.to_owned(), latest, timeline: None, drop_expired: false }
+            Source { backup: backup.to_owned(), latest, timeline: None, trial: false, drop_expired: false }
                 .to_spec(&JobOptions::default())
                 .ok()
         };

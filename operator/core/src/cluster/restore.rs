@@ -178,7 +178,9 @@ fn next_job(
     command.extend(file.is_none().then(|| "--latest".to_owned()));
     command.extend(source.timeline.map(|timeline| format!("--timeline={timeline}")));
     command.extend((source.drop_expired == Some(true)).then(|| "--drop-expired".to_owned()));
-    let (is_read_only, timeout_seconds) = (source.timeline.is_some(), source.timeout_seconds);
+    let is_trial = source.trial == Some(true);
+    command.extend(is_trial.then(|| "--trial".to_owned()));
+    let (is_read_only, timeout_seconds) = (is_trial, source.timeout_seconds);
     let owner = ("Cluster", &cluster.owner());
     Ok(job::build(cluster, &JobRequest { owner, command, member, storage, file, is_read_only, timeout_seconds }))
 }

@@ -109,3 +109,17 @@ fn a_restore_waits_only_for_a_backup_of_another_cluster() {
         assert_eq!(condition(&status, "Restored"), ("False", reason));
     }
 }
+
+#[test]
+fn the_job_can_record_a_given_timeline_unless_it_is_a_trial() {
+    for is_trial in [false, true] {
+        let backup = json!({"storage": {"claimName": "backups"}, "timeline": 5, "trial": is_trial});
+        let cluster = validated(json!({"bootstrap": {"backup": backup}}));
+        let decision = decide(&cluster, &members("c1", Some(true)), &ClusterStatus::default(), time(0)).unwrap();
+        let Some(JobChange::Create(job)) = decision.job else { panic!("no Job") };
+
+        let pod = &job["spec"]["template"]["spec"];
+        assert_eq!(pod["volumes"][1]["persistentVolumeClaim"]["readOnly"], is_trial);
+        assert_eq!(pod["containers"][0]["args"].as_array().unwrap().contains(&json!("--trial")), is_trial);
+    }
+}

@@ -193,7 +193,8 @@ fn a_cluster_that_awaits_a_restore_serves_nothing_until_it_has_a_backup_of_forma
         terminal.prints(0, "curl -s $API/maps/m/entries/k", "waits for a backup").await;
         terminal.prints(0, "coterie status", "waits for a backup").await;
 
-        let restore = concat!("coterie restore --timeline 7 '", env!("CARGO_MANIFEST_DIR"), "/formats/1.backup'");
+        let restore =
+            concat!("coterie restore --trial --timeline 7 '", env!("CARGO_MANIFEST_DIR"), "/formats/1.backup'");
         terminal.prints(1, restore, "it is encrypted").await;
         let restore = format!("echo the passphrase of format 1 | {restore} --passphrase-file /dev/stdin");
         terminal.prints(0, &restore, "partitions 1, replicas 1").await;
@@ -293,5 +294,23 @@ fn a_restore_counts_expired_entries_drops_them_on_request_and_reports_the_true_e
             restored.prints(0, &get("short"), status).await;
             assert!(end(restored.exits(0, &get("long")).await) > former_end + 1_000, "the time stood still");
         }
+    });
+}
+
+#[test]
+fn a_given_timeline_is_recorded_and_only_a_trial_may_repeat_it() {
+    run(async {
+        let directory = tempfile::tempdir().expect("a directory");
+        let clusters = [start_one().await, start_one().await, start_one().await];
+        let [trial, first, second] = clusters.each_ref().map(|cluster| Terminal(cluster, directory.path()));
+        trial.prints(0, "coterie backup a.backup && coterie restore a.backup --trial", "timeline 1").await;
+        assert_eq!(trial.exits(0, "ls").await, "a.backup");
+
+        first.exits(0, "coterie restore a.backup --timeline 5 && test -e timeline-5").await;
+        first.prints(1, "coterie restore a.backup --timeline 5", "timeline: ").await;
+        for used in [5, 4] {
+            second.prints(1, &format!("coterie restore a.backup --timeline {used}"), "give at least 6").await;
+        }
+        second.prints(0, "coterie restore a.backup --timeline 5 --trial", "may repeat").await;
     });
 }

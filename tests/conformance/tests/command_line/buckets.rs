@@ -198,6 +198,43 @@ fn d4_a_restore_that_cannot_reserve_its_timeline_is_refused() {
 }
 
 #[test]
+fn a_failed_restore_is_repeated_with_its_timeline_but_only_into_the_same_cluster() {
+    run(async {
+        for flag in ["--timeline 1", ""] {
+            // The first attempt fails between its claim and its first change of the cluster.
+            let mut fault = Some(Fault::Status(403, "AccessDenied"));
+            let bucket = Bucket::start(move |_, objects| fault.take_if(|_| objects.contains_key("timeline-1")));
+            let cluster = LocalCluster::start(1).await.expect("start");
+            let terminal = Terminal(&cluster, cluster.home());
+            terminal.exits(0, &bucket.line("coterie backup s3://b/a.backup")).await;
+
+            let restore = bucket.line(&format!("coterie restore s3://b/a.backup {flag}"));
+            terminal.prints(1, &restore, "403").await;
+            prints(&bucket, 1, "coterie restore s3://b/a.backup --timeline 1", "give at least 2").await;
+            terminal.prints(0, &restore, ", timeline 1").await;
+        }
+    });
+}
+
+#[test]
+fn a_given_timeline_that_cannot_be_recorded_is_a_warning_unless_a_rival_has_it() {
+    run(async {
+        let restore = "coterie restore s3://b/a.backup --timeline 3 --summary-file summary";
+        let restore = format!("coterie backup s3://b/a.backup && {restore}");
+        for denied in ["put /b/timeline", "list-type"] {
+            let bucket = Bucket::start(move |head, _| head.contains(denied).then_some(Fault::Status(403, "Denied")));
+            prints(&bucket, 0, &format!("{restore} 2>/dev/null && cat summary"), "timeline 3 is not recorded").await;
+        }
+
+        let bucket = Bucket::start(|head, objects| {
+            objects.extend(head.starts_with("put /b/timeline-3.").then(|| ("timeline-3.rival".to_owned(), Vec::new())));
+            None
+        });
+        prints(&bucket, 1, &restore, "another restore has claimed it").await;
+    });
+}
+
+#[test]
 fn what_no_retry_can_mend_fails_at_once_and_a_signal_ends_the_retries() {
     run(async {
         let bucket = Bucket::start(|head, _| match head {
