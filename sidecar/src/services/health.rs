@@ -1,4 +1,4 @@
-//! The health port, 7302: `/startupz`, `/livez`, `/readyz` and `/metrics`.
+//! The health port, 7302: `/startupz`, `/livez`, `/readyz`, `/metrics` and `/metrics/quotas`.
 //!
 //! Started: the application API answers and the configuration is valid. Live: the event loop and the log's writer make
 //! progress. Ready: the replicas have caught up once, and the sidecar is not stopping. No probe depends on a quorum or
@@ -13,6 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use coterie_core::timeline::Timeline;
 use coterie_env::Listener;
+use coterie_sidecar_backend::api_backend::Lifecycle;
 
 use crate::applications::presence::Presences;
 use crate::applications::sessions::Sessions;
@@ -45,6 +46,7 @@ pub(crate) fn serve(sources: Sources, listeners: Vec<Box<dyn Listener>>, shutdow
 #[derive(Clone)]
 pub(crate) struct Sources {
     pub(crate) context: ClusterContext,
+    pub(crate) lifecycle: Arc<dyn Lifecycle>,
     pub(crate) probes: Probes,
     pub(crate) sessions: Sessions,
     pub(crate) presences: Presences,
@@ -58,6 +60,7 @@ fn routes(sources: Sources) -> Router {
         .route("/livez", get(|State(sources): State<Sources>| async move { answer(sources.probes.live()) }))
         .route("/readyz", get(|State(sources): State<Sources>| async move { answer(sources.probes.ready()) }))
         .route("/metrics", get(scrape))
+        .route("/metrics/quotas", get(scrape_quotas))
         .with_state(sources)
 }
 
@@ -102,6 +105,13 @@ async fn scrape(State(sources): State<Sources>) -> Response {
         volume: sources.context.capacity().volume(),
     };
     ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics::render(&scrape)).into_response()
+}
+
+/// Asks the leaders for the quotas that this sidecar may read. It has its own path, so that `/metrics` waits for no peer,
+/// and a scrape of all sidecars has one series for each quota.
+async fn scrape_quotas(State(sources): State<Sources>) -> Response {
+    let quotas = sources.lifecycle.status().await.quotas;
+    ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics::render_quotas(&quotas)).into_response()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use coterie_core::machine::ShardStatus;
 use coterie_core::machine::group_leadership::GroupLeadership;
 use coterie_core::{MemberName, PartitionGroupName, QueueId};
 use coterie_env::{CauseCounter, Causes, Latencies, LatencyHistogram};
-use coterie_proto::v1::{PartitionStatus, StatusResponse};
+use coterie_proto::v1::{PartitionStatus, QuotaUsage, StatusResponse};
 use coterie_replication::election_causes;
 use prometheus::TextEncoder;
 use prometheus::proto::{self, MetricType};
@@ -92,13 +92,20 @@ pub(super) fn render(scrape: &Scrape<'_>) -> String {
     text.single(&catalog::MEMORY_RESIDENT, Some(scrape.memory.resident_bytes));
     text.single(&catalog::MEMORY_DATA, Some(scrape.memory.state_bytes));
     text.single(&catalog::MEMORY_BUDGET, scrape.memory.budget_bytes());
-    text.quotas(status);
+    text.led_quotas(status);
     text.single(&catalog::VOLUME_FREE, scrape.volume.map(|volume| volume.free_bytes));
     text.single(&catalog::VOLUME_RESERVED, scrape.volume.map(|volume| volume.required_free_bytes()));
     text.groups(&scrape.led.groups);
     text.shards(&scrape.led.shards);
     text.single(&catalog::GROUPS_OMITTED, Some(count(scrape.led.groups_omitted)));
     text.queues(&scrape.led.queues);
+    text.0
+}
+
+/// Renders only these quotas.
+pub(super) fn render_quotas(quotas: &[QuotaUsage]) -> String {
+    let mut text = Text::default();
+    text.quotas(quotas.iter());
     text.0
 }
 
@@ -175,14 +182,17 @@ impl Text {
     }
 
     /// Writes the quotas of the partition groups whose first partition this member leads, so that each has one series.
-    fn quotas(&mut self, status: &StatusResponse) {
+    fn led_quotas(&mut self, status: &StatusResponse) {
         let is_led = |name: &str| {
             let group = status.partition_groups.iter().find(|group| group.name == name);
             group.and_then(|group| group.partitions.first()).is_some_and(|first| first.leader == status.member)
         };
-        let led = status.quotas.iter().filter(|quota| is_led(&quota.partition_group));
-        self.family(&catalog::QUOTA_USED, led.clone().map(|it| ([&it.partition_group, &it.resource], it.used)));
-        self.family(&catalog::QUOTA_LIMIT, led.map(|it| ([&it.partition_group, &it.resource], it.limit)));
+        self.quotas(status.quotas.iter().filter(|quota| is_led(&quota.partition_group)));
+    }
+
+    fn quotas<'a>(&mut self, quotas: impl Iterator<Item = &'a QuotaUsage> + Clone) {
+        self.family(&catalog::QUOTA_USED, quotas.clone().map(|it| ([&it.partition_group, &it.resource], it.used)));
+        self.family(&catalog::QUOTA_LIMIT, quotas.map(|it| ([&it.partition_group, &it.resource], it.limit)));
     }
 
     fn round_trips(&mut self, times: &BTreeMap<MemberName, Duration>) {
@@ -272,7 +282,7 @@ fn with_labels(mut sample: proto::Metric, names: &[&str], values: &[&str]) -> pr
 #[cfg(test)]
 mod tests {
     use coterie_core::{PartitionId, Term};
-    use coterie_proto::v1::{PartitionGroupStatus, QuotaUsage, SlowPart};
+    use coterie_proto::v1::{PartitionGroupStatus, SlowPart};
 
     use super::*;
 
