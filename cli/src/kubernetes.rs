@@ -3,7 +3,7 @@
 //! | job | modules |
 //! |---|---|
 //! | commands | `status`, `check`, `report`, `leader`, `logs`, `hibernate`, `backup`, `restore` |
-//! | fetch | `kubectl`, `forward` (to the ports of a pod), `fetch` |
+//! | fetch | `kubectl`, `forward` (to the ports of a pod), `fetch`, `access` (which sidecars to ask) |
 //! | judge, without I/O | `object`, `observed`, `quorum`, and the children of `check`, `logs` and `report` |
 
 use crate::output::Format;
@@ -19,6 +19,7 @@ pub mod logs;
 pub mod report;
 pub mod restore;
 
+mod access;
 mod fetch;
 #[cfg(test)]
 mod fixtures;

@@ -24,6 +24,11 @@ const OPERATOR_SELECTOR: &str = "--selector=app.kubernetes.io/name=coterie,app.k
 /// How many pods of one StatefulSet are read. It may have 1,000, but only the first 32 can store data.
 const ORDINALS_MAX: u32 = 32;
 
+/// The namespace lacks the Cluster. Holds the message.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct NoCluster(String);
+
 /// Reads the Cluster of this name, or the only one of the namespace.
 pub(super) async fn cluster(kubectl: &Kubectl, name: Option<&str>) -> Result<Value> {
     let place = kubectl.options.namespace.as_ref();
@@ -33,7 +38,7 @@ pub(super) async fn cluster(kubectl: &Kubectl, name: Option<&str>) -> Result<Val
         message if message.contains("doesn't have a resource type") => {
             anyhow!("Coterie is not installed in this Kubernetes; start with `kubectl coterie check --before install`")
         }
-        message if message.contains("(NotFound)") => anyhow!("{place} has no such Cluster; {fix}"),
+        message if message.contains("(NotFound)") => NoCluster(format!("{place} has no such Cluster; {fix}")).into(),
         _ => error,
     };
     if let Some(name) = name {
@@ -43,7 +48,7 @@ pub(super) async fn cluster(kubectl: &Kubectl, name: Option<&str>) -> Result<Val
     let mut all = kubectl.list(CLUSTERS, &[]).await.map_err(explain)?;
     let names: Vec<_> = all.iter().map(object::name).collect();
     ensure!(names.len() <= 1, "{place} has several Clusters; name one of {}", names.join(", "));
-    all.pop().with_context(|| format!("{place} has no Cluster; {fix}"))
+    all.pop().ok_or_else(|| NoCluster(format!("{place} has no Cluster; {fix}")).into())
 }
 
 /// Lists the objects of a resource whose `spec.clusterRef` names the Cluster.

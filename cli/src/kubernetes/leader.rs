@@ -4,19 +4,16 @@ use anyhow::{Context as _, Result, bail};
 use coterie_client::{Client, Consistency, Error, GroupInfo, ListOptions};
 use serde_json::{Value, json};
 
-use super::Target;
-use super::fetch::{self, Sidecars};
+use super::access::{self, ClusterAccess};
 use super::kubectl::{Kubectl, Options};
-use super::object::{self, SIDECAR};
+use super::{Target, fetch};
 use crate::output::Format;
 use crate::table::table;
 
-/// How many members are tried. Even five voters that have a quorum lack at most two.
-const ATTEMPTS_MAX: usize = 3;
-
 /// Shows which pod leads each group of a Cluster on Kubernetes.
 ///
-/// These are the groups of your application. `status` shows the leaders of partitions.
+/// These are the groups of your application. `status` shows the leaders of partitions. In a namespace without a Cluster
+/// that you may read, it asks the client sidecar of a pod there.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(flatten)]
@@ -31,8 +28,7 @@ pub struct Args {
 
 pub(super) async fn run(args: Args, outer: &Options, format: Format) -> Result<()> {
     let kubectl = Kubectl::connect(&args.target.options, outer).await?;
-    let cluster = fetch::cluster(&kubectl, args.target.cluster.as_deref()).await?;
-    let groups = ask_members(&kubectl, &cluster, &args).await?;
+    let groups = ask_sidecars(&kubectl, &args).await?;
     if let (Some(name), [group]) = (&args.group, groups.as_slice()) {
         let leader = group.leading().with_context(|| format!("the group {name} has no leader"))?;
         return Ok(format.result(&leader.sidecar, &to_json(group))?);
@@ -53,32 +49,16 @@ fn to_json(group: &GroupInfo) -> Value {
     })
 }
 
-/// Returns the response of the first member that can give one.
-async fn ask_members(kubectl: &Kubectl, cluster: &Value, args: &Args) -> Result<Vec<GroupInfo>> {
-    let mut pods = fetch::member_pods(kubectl, cluster).await?;
-    pods.retain(|pod| object::is_running(pod, SIDECAR));
-    pods.sort_by_key(|pod| !object::is_true(pod, "Ready"));
-    let sidecars = Sidecars::new(kubectl, &pods).await;
-    let mut cause = "no sidecar runs".to_owned();
-    for pod in pods.iter().take(ATTEMPTS_MAX) {
-        let attempt = async {
-            let forward = sidecars.forward(pod).await?;
-            anyhow::Ok(read(&sidecars.client(pod, &forward)?, args).await?)
-        };
-        match attempt.await {
-            Err(error) if !error.downcast_ref().is_some_and(is_about_request) => {
-                cause = format!("{}: {error:#}", object::name(pod));
-            }
-            result => return result,
-        }
+async fn ask_sidecars(kubectl: &Kubectl, args: &Args) -> Result<Vec<GroupInfo>> {
+    let (pods, kind) = match access::find(kubectl, args.target.cluster.as_deref()).await? {
+        ClusterAccess::Cluster(cluster) => (fetch::member_pods(kubectl, &cluster).await?, "member"),
+        ClusterAccess::ClientPods(pods) => (pods, "client sidecar"),
+    };
+    match Box::pin(access::ask(kubectl, pods, async |client| read(client, args).await)).await {
+        Ok(response) => Ok(response.items),
+        Err(error) if access::is_about_request(&error) => Err(error),
+        Err(cause) => bail!("no {kind} can name a leader ({cause}); see `kubectl coterie status`"),
     }
-    bail!("no member can name a leader ({cause}); see `kubectl coterie status`")
-}
-
-/// Returns whether every member would respond with this error.
-fn is_about_request(error: &Error) -> bool {
-    ["group_unknown", "partition_group_unknown", "partition_group_ambiguous", "invalid_argument"]
-        .contains(&error.code())
 }
 
 async fn read(client: &Client, args: &Args) -> Result<Vec<GroupInfo>, Error> {

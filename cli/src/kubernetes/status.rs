@@ -1,15 +1,17 @@
-//! `kubectl coterie status`: a Cluster as Kubernetes and all its members see it.
+//! `kubectl coterie status`: a Cluster as Kubernetes and all its members see it, or as a team's client sidecar does.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::access::{self, ClusterAccess};
 use super::kubectl::{Kubectl, Options};
 use super::object::{self, SIDECAR, items, text};
 use super::observed::ObservedCluster;
 use super::{Target, backup, fetch, quorum};
 use crate::escape;
 use crate::output::Format;
+use crate::status::Section;
 use crate::table::{or_dash, table};
 
 /// How many of the newest Backups are shown.
@@ -17,7 +19,14 @@ const BACKUPS_MAX: usize = 5;
 
 pub(super) async fn run(target: Target, outer: &Options, format: Format) -> anyhow::Result<()> {
     let kubectl = Kubectl::connect(&target.options, outer).await?;
-    let cluster = fetch::cluster(&kubectl, target.cluster.as_deref()).await?;
+    let cluster = match access::find(&kubectl, target.cluster.as_deref()).await? {
+        ClusterAccess::Cluster(cluster) => cluster,
+        ClusterAccess::ClientPods(pods) => {
+            let response = Box::pin(access::ask(&kubectl, pods, async |client| client.quotas().await)).await?;
+            return Box::pin(crate::status::run(&response.client, Section::All, format)).await;
+        }
+    };
+
     let summary = summarize(&fetch::observe(&kubectl, cluster).await?);
     Ok(format.result(render(&summary), &summary)?)
 }
