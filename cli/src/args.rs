@@ -58,7 +58,8 @@ pub enum Command {
     ///
     /// With CLUSTER, --namespace, --context or --kubeconfig, it shows a Cluster on Kubernetes: its quorum, pods,
     /// partitions and conditions. Otherwise it asks one sidecar. If none is named and none listens on the default port,
-    /// `kubectl coterie status` turns to Kubernetes.
+    /// `kubectl coterie status` turns to Kubernetes. In a namespace without a Cluster that you may read, it asks the
+    /// client sidecar of a pod there.
     #[command(after_long_help = "Example:\n  $ coterie status")]
     Status(kubernetes::Target),
     /// Lists the cluster's members.
@@ -120,7 +121,8 @@ JSON output:
   A stored value is base64 in `value`, and also plain in `text` if it is UTF-8.
 
 Durations:
-  A number of seconds, or a value with units: 30, 500ms, 1h30m, 1d.
+  A number of seconds, or a value with units: 30, 500ms, 1h30m, 1d. A point starts a fraction.
+  No number has a thousands separator, so 1,000s is refused.
 
 Environment:
   COTERIE_SOCKET, COTERIE_ENDPOINT  the sidecar, unless --endpoint is given
@@ -135,6 +137,7 @@ Exit status:
   2   invalid arguments
   3   `map`, `queue`: the entry, task or schedule does not exist
   4   `map`: a condition does not hold, or a sum is out of range. Nothing was changed.
+      `map import`: entries exist with other values. The rest was imported.
   5   `queue`: the awaited task has failed
   75  the lock is held, or --timeout has passed
   `lead` and `lock run` pass on the status of their command. Signal N ends `demo` and the commands

@@ -13,6 +13,8 @@ use crate::output::Format;
 use crate::{exit, list, parse, value};
 
 mod entries;
+mod export;
+mod import;
 mod transact;
 
 /// Reads, writes and watches the entries of a map.
@@ -40,6 +42,10 @@ enum Command {
     #[command(visible_alias = "ls", after_long_help = "Example:\n  $ coterie map list stock --prefix order/")]
     List(entries::List),
     Watch(entries::Watch),
+    #[command(after_long_help = "Example:\n  $ coterie map export stock --prefix order/")]
+    Export(export::Args),
+    #[command(after_long_help = import::HELP)]
+    Import(import::Args),
     #[command(visible_alias = "del", after_long_help = "Example:\n  $ coterie map delete settings mode")]
     Delete(Delete),
     /// Deletes a map with all its entries.
@@ -183,6 +189,8 @@ pub async fn run(client: &Client, Args { partition_group, command }: Args, forma
         Command::Delete(args) => delete(open_entry(&args.entry), args, format).await,
         Command::Transact(args) => transact::run(args.fence.apply(open(&args.map)), args, format).await,
         Command::Watch(args) => entries::watch(open(&args.map), args, format).await,
+        Command::Export(args) => Box::pin(export::run(open(&args.map), args)).await,
+        Command::Import(args) => Box::pin(import::run(args.fence.apply(open(&args.map)), args, format)).await,
         Command::List(args) => match &args.map {
             Some(name) => entries::list(open(name), args, format).await,
             None => list::maps(client, list::Args { partition_group, prefix: args.prefix }, format).await,

@@ -1,0 +1,87 @@
+//! `coterie map export`.
+
+use coterie_client::{Consistency, Entry, Map};
+use coterie_core::limits::PAGE_ENTRIES_MAX;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::{consistency, entry_json};
+use crate::output::{Format, log};
+use crate::value;
+
+/// Enough to hide the round trips. Each response may have a value of 1 MiB.
+const READS_IN_FLIGHT: usize = 64;
+
+/// Prints a map as JSON Lines for `import`: one entry on each line, in key order.
+///
+/// An entry keeps the time at which it expires. Ephemeral entries are left out, and an export carries no fences. The
+/// export of a running cluster is no snapshot: it may have only some of the changes that are made meanwhile.
+#[derive(clap::Args, Debug)]
+pub(super) struct Args {
+    /// The map's name.
+    pub(super) map: String,
+    /// Exports only keys that start with this prefix.
+    #[arg(long, default_value = "")]
+    prefix: String,
+    /// Reads from the nearest replica. This works without a quorum.
+    #[arg(long)]
+    stale: bool,
+}
+
+/// Prints entries, and counts them.
+#[derive(Default)]
+struct EntryPrinter {
+    exported: u64,
+    ephemeral: u64,
+}
+
+impl EntryPrinter {
+    /// `expires_ms` is `None` for an entry without a time to live.
+    fn print(&mut self, entry: &Entry, expires_ms: Option<String>, is_ephemeral: bool) -> anyhow::Result<()> {
+        if is_ephemeral {
+            self.ephemeral += 1;
+            return Ok(());
+        }
+
+        let mut line = entry_json(entry);
+        if let Some(expires_ms) = expires_ms {
+            line["expires_ms"] = expires_ms.into();
+        }
+        Format::Json.watch_event("", &line)?;
+        self.exported += 1;
+        Ok(())
+    }
+}
+
+pub(super) async fn run(map: Map, args: Args) -> anyhow::Result<()> {
+    let mut printer = EntryPrinter::default();
+    let result = from_cluster(&map, &args.prefix, consistency(args.stale), &mut printer).await;
+
+    let EntryPrinter { exported, ephemeral } = printer;
+    result.map_err(|error| if exported > 0 { error.context("the export is incomplete") } else { error })?;
+    log(format_args!("exported {exported}, left out {ephemeral} ephemeral"));
+    if exported + ephemeral == 0 {
+        log("warning: no entry was found; check the map's name, --prefix and --partition-group");
+    }
+    log("an export carries no fences, and that of a running cluster is no snapshot");
+    Ok(())
+}
+
+async fn from_cluster(
+    map: &Map,
+    prefix: &str,
+    consistency: Consistency,
+    printer: &mut EntryPrinter,
+) -> anyhow::Result<()> {
+    let mut pages = map.list(prefix).page_size(PAGE_ENTRIES_MAX).consistency(consistency);
+    while let Some(page) = pages.next().await {
+        // A listing has no expiries. The value is taken from the second read too, so that both are of one write.
+        let read = |Entry { key, .. }| async move { map.read_with_expiry(&key, consistency).await };
+        let mut reads = stream::iter(page?.entries).map(read).buffered(READS_IN_FLIGHT);
+        while let Some((found, expiry)) = reads.try_next().await? {
+            if let Some(entry) = found.entry {
+                printer.print(&entry, expiry.at.is_some().then(|| value::unix_ms(expiry.at)), expiry.ephemeral)?;
+            }
+        }
+    }
+    Ok(())
+}
