@@ -18,6 +18,8 @@ mod copies;
 mod demo;
 #[path = "command_line/dev.rs"]
 mod dev;
+#[path = "command_line/export.rs"]
+mod export;
 #[path = "command_line/faults.rs"]
 mod faults;
 #[path = "command_line/group.rs"]
@@ -40,6 +42,8 @@ mod portable;
 mod queue;
 #[path = "command_line/shell.rs"]
 mod shell;
+#[path = "command_line/team.rs"]
+mod team;
 #[path = "command_line/terminal.rs"]
 mod terminal;
 

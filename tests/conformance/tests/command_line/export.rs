@@ -1,0 +1,97 @@
+//! `coterie map export` and `import`.
+
+use coterie_conformance::run;
+use serde_json::Value;
+
+use crate::shell::Shell;
+
+fn expires_ms(entry: &Value) -> u64 {
+    entry["expires_ms"].as_str().expect("a string").parse().expect("a number")
+}
+
+#[test]
+fn a_copy_has_every_value_and_expiry_but_no_ephemeral_entry_and_no_fence() {
+    run(async {
+        let shell = Shell::new(1).await;
+        // Control characters give the longest line.
+        shell.exits(0, "head -c 1048576 /dev/zero >zeros; head -c 999 /dev/urandom >random; : >empty").await;
+        shell.exits(0, "for key in zeros random empty; do coterie map put m $key <$key || exit; done").await;
+        shell.exits(0, "coterie map put m hour v --ttl 1h --fence group/g/9").await;
+        shell.exits(0, "coterie map put m pod v --ephemeral --ttl 1h").await;
+
+        let notes = shell.exits(0, "coterie map export m 2>&1 >m.jsonl").await;
+        for words in ["exported 4, left out 1 ephemeral", "no fences", "no snapshot"] {
+            assert!(notes.contains(words), "{notes}");
+        }
+        let summary = shell.exits(0, "coterie map import copy m.jsonl 2>&1").await;
+        assert_eq!(summary, "imported 4, unchanged 0, expired 0, conflicting 0");
+
+        shell.exits(0, "for key in zeros random empty; do coterie map get copy $key | cmp - $key || exit; done").await;
+        assert_eq!(shell.exits(0, "coterie map list copy --keys").await, "empty\nhour\nrandom\nzeros");
+        let end = expires_ms(&shell.json("coterie map get m hour --json").await);
+        assert_eq!(expires_ms(&shell.json("coterie map export m --prefix h --stale").await), end);
+        assert!(expires_ms(&shell.json("coterie map get copy hour --json").await).abs_diff(end) < 60_000);
+        assert_eq!(expires_ms(&shell.json("coterie map get copy empty --json").await), 0);
+
+        let fenced = "coterie map export m --prefix h | coterie map import --overwrite --fence group/g/8";
+        shell.exits(0, &format!("{fenced} copy")).await;
+        assert!(shell.exits(1, &format!("{fenced} m 2>&1")).await.contains("stale_term"));
+        assert!(shell.exits(0, "coterie map export other 2>&1").await.contains("no entry was found"));
+        assert!(shell.exits(0, "coterie map import copy empty 2>&1").await.contains("empty has no entry"));
+        shell.exits(1, "coterie map export m >/dev/full").await;
+    });
+}
+
+#[test]
+fn an_import_names_a_bad_line_can_be_repeated_and_overwrites_only_with_the_flag() {
+    run(async {
+        let shell = Shell::new(1).await;
+        shell
+            .exits(0, r#"seq 1100 | sed 's/.*/{"key": "&", "text": "v"}/' >good; sed '200s/text/txet/' good >bad"#)
+            .await;
+        let failure = shell.exits(1, "coterie map import m bad 2>&1").await;
+        assert!(failure.contains("imported 199,") && failure.contains("bad: line 200: txet"), "{failure}");
+
+        shell.exits(0, "coterie map put m 7 newer").await;
+        let repeated = shell.exits(4, "coterie map import m good 2>&1").await;
+        for words in ["line 7: `7` exists", "imported 901, unchanged 198, expired 0, conflicting 1", "--overwrite"] {
+            assert!(repeated.contains(words), "{repeated}");
+        }
+        assert_eq!(shell.exits(0, "coterie map get m 7").await, "newer");
+
+        shell.exits(0, "head good | coterie map import m - --overwrite && coterie map export m >before").await;
+        assert_eq!(shell.json("coterie map import m good --json").await["unchanged"], "1100");
+        assert_eq!(shell.exits(0, "coterie map export m | cmp - before && wc -l <before").await, "1100");
+    });
+}
+
+#[test]
+fn an_import_applies_the_lines_of_a_key_in_order_and_revives_no_expired_entry() {
+    run(async {
+        let shell = Shell::new(1).await;
+        shell.exits(0, r#"seq 20 | sed 's/.*/{"key": "k", "text": "&"}/' >lines"#).await;
+        shell.exits(0, r#"echo '{"key": "k", "text": "old", "expires_ms": 1000000000000}' >>lines"#).await;
+        for (status, flag, value) in [(4, "", "1"), (0, "--overwrite", "20")] {
+            assert!(shell.exits(status, &format!("coterie map import m lines {flag}")).await.contains("expired 1"));
+            assert_eq!(shell.exits(0, "coterie map get m k").await, value);
+        }
+
+        let word = shell.exits(0, r#"echo '{"key": "colour", "value": "blue"}' | coterie map import m 2>&1"#).await;
+        assert!(word.contains("warning: line 1: `value` is read as base64"), "{word}");
+    });
+}
+
+#[test]
+fn a_map_that_exceeds_the_commands_memory_is_exported_and_an_endless_line_is_refused() {
+    const LIMIT: &str = "ulimit -d 32768";
+    run(async {
+        let shell = Shell::new(1).await;
+        for key in 0..160 {
+            shell.client.map("m").put(&key.to_string(), vec![0xff_u8; 256 * 1024]).await.expect("put");
+        }
+        assert_eq!(shell.exits(0, &format!("{LIMIT}; coterie map export m | wc -l")).await, "160");
+
+        let endless = shell.exits(1, &format!("{LIMIT}; coterie map import m /dev/zero 2>&1")).await;
+        assert!(endless.contains("line 1: it has more than 8 MiB"), "{endless}");
+    });
+}

@@ -1,0 +1,111 @@
+//! What a team sees with rights only in its own namespace. The sidecars are real, and a script stands for kubectl.
+
+use coterie_cli::local::LocalCluster;
+use coterie_client::Client;
+use coterie_conformance::tenants::{default_rule, start_client, start_tenant_cluster, tenancy};
+use coterie_conformance::{eventually, run};
+use coterie_core::tenancy::{Access, Tenancy};
+use serde_json::{Value, json};
+
+use crate::terminal::Terminal;
+
+const KUBECTL: &str = r#"#!/bin/sh
+case "$*" in
+  coterie*) shift; exec coterie "$@" ;;
+  'get --raw=/version'*) echo '{}' ;;
+  'get clusters.coterie.dev'*) cat clusters 2>/dev/null && exit; echo 'Error from server (Forbidden): clusters' >&2; exit 1 ;;
+  'get pods --selector=coterie.dev/role=client'*--namespace=staging) cat pods ;;
+  port-forward*--namespace=staging) test -e "$3.ports" && exec tail -f "$3.ports" ;;
+  *) echo "Error from server (Forbidden): $*" >&2; exit 1 ;;
+esac
+"#;
+
+fn with_quota(namespace: &str, names: u32) -> Tenancy {
+    let mut tenancy = tenancy([default_rule(namespace, Access::Use)]);
+    tenancy.quota.names = Some(names);
+    tenancy
+}
+
+/// Returns a cluster of two tenants, and the index of a client sidecar of `staging`.
+async fn start() -> (LocalCluster, usize) {
+    let tenants = [("staging", with_quota("staging", 1_000)), ("production", with_quota("production", 9_000))];
+    let cluster = start_tenant_cluster(&tenants).await;
+    let web = start_client(&cluster, "web", "staging", "web").await;
+
+    let client = Client::connect(&cluster.endpoint(web)).expect("an endpoint");
+    eventually("the sidecar knows its quota", || async {
+        client.quotas().await.map_err(|error| error.to_string())?.pop().ok_or("none".to_owned())
+    })
+    .await;
+    (cluster, web)
+}
+
+fn pod(name: &str, cluster: &str) -> Value {
+    let labels = json!({
+        "coterie.dev/role": "client", "coterie.dev/cluster": cluster, "coterie.dev/inject": format!("{cluster}.platform"),
+    });
+    json!({
+        "metadata": {"name": name, "namespace": "staging", "labels": labels}, "spec": {"serviceAccountName": name},
+        "status": {"initContainerStatuses": [{"name": "coterie", "state": {"running": {}}}]},
+    })
+}
+
+#[test]
+fn the_plugin_shows_a_team_its_status_and_leaders_through_a_pod_that_has_rights() {
+    run(async {
+        let (cluster, web) = start().await;
+        let denied = start_client(&cluster, "denied", "nobody", "denied").await;
+        let client = Client::connect(&cluster.endpoint(web)).expect("an endpoint");
+        let _leader = client.group("workers").join(Default::default()).await.expect("join");
+        let leader = client.status().await.expect("the status").member;
+
+        let terminal = Terminal(&cluster, cluster.home());
+        let write = |name: &str, text: String| std::fs::write(cluster.home().join(name), text).expect("write");
+        for (name, index) in [("web", web), ("denied", denied)] {
+            let line = cluster.endpoint(index).replace("http://", "Forwarding from ") + " -> 7300\n";
+            write(&format!("{name}.ports"), line.repeat(2));
+        }
+        let pods = ["unreachable", "denied", "web"].map(|name| pod(name, "shared"));
+        write("pods", json!({"items": pods}).to_string());
+        write("script", KUBECTL.to_owned());
+        terminal.exits(0, "install script kubectl && coterie group secret --create --partition-group production").await;
+        let kubectl = async |status, line: &str| terminal.exits(status, &format!("PATH=$PWD:$PATH; {line}")).await;
+
+        let status = kubectl(0, "kubectl coterie status -n staging").await;
+        let words = status.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.contains("staging names 1 1000") && !words.contains("production names"), "{status}");
+        let groups = kubectl(0, "kubectl coterie leader -n staging").await;
+        assert!(groups.contains("workers") && !groups.contains("secret"), "{groups}");
+        let named = "kubectl coterie leader shared -n staging --group workers --partition-group staging";
+        assert_eq!(kubectl(0, named).await, leader);
+        let foreign = kubectl(1, "kubectl coterie leader -n staging --group secret --partition-group production").await;
+        assert!(foreign.contains("forbidden"), "{foreign}");
+        assert!(kubectl(1, "kubectl coterie status other -n staging").await.contains("no pod with its client sidecar"));
+
+        write("pods", json!({"items": [pod("denied", "other"), pod("web", "shared")]}).to_string());
+        assert_eq!(kubectl(0, "kubectl coterie leader shared -n staging --group workers").await, leader);
+        // The team may list Clusters, and its namespace has none.
+        write("clusters", json!({"items": []}).to_string());
+        let several = kubectl(1, "kubectl coterie status -n staging").await;
+        assert!(several.contains("(other in platform, shared in platform); name one"), "{several}");
+    });
+}
+
+#[test]
+fn a_client_sidecar_serves_the_quota_of_its_own_team_as_metrics() {
+    run(async {
+        let (cluster, web) = start().await;
+        let client = Client::connect(&cluster.endpoint(web)).expect("an endpoint");
+        client.map("m").put("k", "v").await.expect("put");
+
+        let terminal = Terminal(&cluster, cluster.home());
+        let scrape = format!("curl -fs 127.0.0.1:{}/metrics/quotas | sed '/^#/d'", cluster.member(web).health_port);
+        let expected = "coterie_quota_used{partition_group=\"staging\",resource=\"names\"} 1\n\
+                        coterie_quota_limit{partition_group=\"staging\",resource=\"names\"} 1000";
+        eventually("the scrape has the usage", || async {
+            let samples = terminal.exits(0, &scrape).await;
+            if samples == expected { Ok(()) } else { Err(samples) }
+        })
+        .await;
+    });
+}
