@@ -420,9 +420,15 @@ pub struct Security {
     #[schemars(range(min = 2, max = 129_600))]
     pub certificate_minutes: i32,
     /// Whether a NetworkPolicy restricts the peer port (7301) to this Cluster's pods, its client sidecars and the
-    /// operator. The pods' other ports stay open.
+    /// operator. It opens the pods' other ports to every source, also in a namespace that denies by default. Prefer
+    /// `strictNetworkPolicy`.
     #[serde(default)]
     pub network_policy: bool,
+    /// Whether a NetworkPolicy admits only Coterie's traffic to the members: this Cluster's pods, its client sidecars of
+    /// all allowed namespaces and the operator, on port 7301. The application's ports and the metrics then need policies
+    /// of your own. If true, `networkPolicy` has no effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub strict_network_policy: Option<bool>,
     /// The name of a Secret whose key `token` callers must present to the sidecar in their pod. Without it the sidecar
     /// serves every request on the pod's loopback address, including those that an application is tricked into sending.
     /// The template's containers get the token as `COTERIE_TOKEN`; containers injected later do not. Pods read it at
@@ -476,7 +482,12 @@ mod defaults {
 
     impl Default for Security {
         fn default() -> Self {
-            Self { certificate_minutes: certificate_minutes(), network_policy: false, api_token_secret: None }
+            Self {
+                certificate_minutes: certificate_minutes(),
+                network_policy: false,
+                strict_network_policy: None,
+                api_token_secret: None,
+            }
         }
     }
 

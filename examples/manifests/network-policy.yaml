@@ -1,5 +1,5 @@
 # The egress that pods with a sidecar need in a namespace that denies traffic by default. The Cluster's
-# spec.security.networkPolicy allows the ingress to the members.
+# spec.security.strictNetworkPolicy allows the ingress to the members.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -13,8 +13,9 @@ spec:
     - ports: # DNS
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
-    - to: # members
-        - podSelector:
+    - to: # members, which a tenant's pods find in another namespace
+        - namespaceSelector: {}
+          podSelector:
             matchExpressions:
               - {key: coterie.dev/cluster, operator: Exists}
       ports:

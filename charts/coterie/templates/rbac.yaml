@@ -69,7 +69,7 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
-  # Restricts the peer port, if spec.security.networkPolicy is true.
+  # Restricts the peer port, if spec.security asks for a NetworkPolicy.
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, create, patch, delete]

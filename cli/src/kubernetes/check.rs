@@ -13,6 +13,7 @@ use crate::output::Format;
 
 mod cluster;
 pub(super) mod finding;
+mod network_policy;
 mod platform;
 #[cfg(test)]
 mod tests;
@@ -66,7 +67,9 @@ pub(super) async fn run(Args { target, before, strict }: Args, outer: &Options, 
         Some(Change::Upgrade) => before_upgrade(&kubectl, &operators, name).await?,
         None => {
             let observed = fetch::observe(&kubectl, fetch::cluster(&kubectl, name).await?).await?;
-            running(&kubectl.server_version, &operators, &observed)
+            let mut checklist = running(&kubectl.server_version, &operators, &observed);
+            add_network_policy(&mut checklist, &kubectl, &observed).await;
+            checklist
         }
     };
     format.result(&checklist, &checklist.to_json(strict))?;
@@ -79,6 +82,15 @@ pub(super) fn running(server_version: &str, operators: &Fetched<Vec<Value>>, obs
     let mut checklist = Checklist::new(vec![platform::version(server_version), operator]);
     checklist.add(&observed.cluster, cluster::running(observed));
     checklist
+}
+
+/// Reads the policies only where they matter, so that other Clusters need no permission for them.
+async fn add_network_policy(checklist: &mut Checklist, kubectl: &Kubectl, observed: &ObservedCluster) {
+    if network_policy::opens_ports(&observed.cluster) && !observed.members.is_empty() {
+        let kubectl = kubectl.in_namespace(object::namespace(&observed.cluster));
+        let policies = fetched(kubectl.list("networkpolicies.networking.k8s.io", &[]).await);
+        checklist.add(&observed.cluster, vec![network_policy::judge(observed, &policies)]);
+    }
 }
 
 async fn before_install(kubectl: &Kubectl, operators: &Fetched<Vec<Value>>) -> Checklist {
@@ -108,6 +120,7 @@ async fn before_upgrade(kubectl: &Kubectl, operators: &Fetched<Vec<Value>>, name
     for cluster in clusters.into_iter().flatten() {
         let observed = fetch::observe(kubectl, cluster).await?;
         checklist.add(&observed.cluster, cluster::before_upgrade(&observed, coterie_core::version::MACHINE_VERSION));
+        add_network_policy(&mut checklist, kubectl, &observed).await;
     }
     Ok(checklist)
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::finding::Outcome::{self, Failed, Skipped, Warning};
 use super::finding::{Checklist, Finding};
-use super::{cluster, platform};
+use super::{cluster, network_policy, platform};
 use crate::kubernetes::fixtures::{self, forbid, metrics, set_condition};
 
 fn problems(findings: &[Finding]) -> Vec<(&str, Outcome)> {
@@ -126,4 +126,25 @@ fn failing_client_sidecars_fail_and_waiting_pods_and_drains_warn() {
         set_condition(&mut observed.cluster, kind, "True", reason);
         assert_eq!(problems(&cluster::running(&observed)), [expected]);
     }
+}
+
+#[test]
+fn an_open_network_policy_warns_if_another_one_restricts_the_members() {
+    let mut observed = fixtures::cluster(&[0]);
+    observed.members[0].pod["metadata"]["labels"] = json!({"app": "shop"});
+    let app = |operator| json!({"matchExpressions": [{"key": "app", "operator": operator, "values": ["shop"]}]});
+    for (name, kind, selector, expected) in [
+        ("deny", "Ingress", json!({}), Warning),
+        ("deny", "Ingress", app("In"), Warning),
+        ("deny", "Ingress", app("NotIn"), Outcome::Ok),
+        ("deny", "Ingress", json!({"matchLabels": {"app": "bank"}}), Outcome::Ok),
+        ("deny", "Egress", json!({}), Outcome::Ok),
+        ("orders", "Ingress", json!({}), Outcome::Ok),
+    ] {
+        let policy = json!({"metadata": {"name": name}, "spec": {"podSelector": selector, "policyTypes": [kind]}});
+        assert_eq!(network_policy::judge(&observed, &Ok(vec![policy.clone()])).outcome, expected, "{policy}");
+    }
+
+    let cluster = |is_strict| json!({"spec": {"security": {"networkPolicy": true, "strictNetworkPolicy": is_strict}}});
+    assert!(network_policy::opens_ports(&cluster(false)) && !network_policy::opens_ports(&cluster(true)));
 }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::observed::{ObservedState, StatefulSet};
 use super::rollout::LeadershipTransfer;
-use super::validate::{DefaultGroup, ValidatedCluster};
+use super::validate::{DefaultGroup, NetworkPolicyForm, ValidatedCluster};
 use super::volumes::{self, Resize};
 use super::{budget, configuration, default_group, maintenance, pod, rollout, user_ids};
 use crate::members::{GroupSpec, SYSTEM};
@@ -99,7 +99,7 @@ pub fn plan(cluster: &ValidatedCluster, observed: &ObservedState) -> DesiredStat
             names::client_configuration(&cluster.name),
             configuration::client(cluster).to_yaml(),
         ),
-        network_policy: cluster.network_policy.then(|| network_policy(cluster)),
+        network_policy: cluster.network_policy.map(|form| network_policy(cluster, form)),
         default_group: default_group::change(cluster, observed).filter(|_| !cluster.hibernated),
         set: pod_set(cluster, observed),
     }
@@ -216,8 +216,8 @@ fn service(cluster: &ValidatedCluster) -> Service {
     }
 }
 
-/// Builds the NetworkPolicy. A policy selects whole pods, so it must also allow every port except 7301.
-fn network_policy(cluster: &ValidatedCluster) -> NetworkPolicy {
+/// Builds the NetworkPolicy. A policy selects whole pods, so it closes every port that no policy admits.
+fn network_policy(cluster: &ValidatedCluster, form: NetworkPolicyForm) -> NetworkPolicy {
     let ports = |from: u16, to: u16| NetworkPolicyPort {
         port: Some(IntOrString::Int(from.into())),
         end_port: (to != from).then_some(to.into()),
@@ -245,15 +245,16 @@ fn network_policy(cluster: &ValidatedCluster) -> NetworkPolicy {
         from.push(peer(Some(LabelSelector { match_expressions: named, match_labels: None }), &own));
     }
     let rule = |from, ports| NetworkPolicyIngressRule { from, ports: Some(ports) };
+    let mut ingress = vec![rule(Some(from), vec![ports(names::PEER_PORT, names::PEER_PORT)])];
+    if form == NetworkPolicyForm::OtherPortsOpen {
+        ingress.push(rule(None, vec![below, above, all_of("UDP"), all_of("SCTP")]));
+    }
     NetworkPolicy {
         metadata: metadata(&cluster.owner(), cluster.name.clone()),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(labelled(names::selector(&cluster.name))),
             policy_types: Some(vec!["Ingress".to_owned()]),
-            ingress: Some(vec![
-                rule(Some(from), vec![ports(names::PEER_PORT, names::PEER_PORT)]),
-                rule(None, vec![below, above, all_of("UDP"), all_of("SCTP")]),
-            ]),
+            ingress: Some(ingress),
             egress: None,
         }),
     }

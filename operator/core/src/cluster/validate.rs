@@ -107,8 +107,8 @@ pub struct ValidatedCluster {
     pub assigned_ids: Option<AssignedIds>,
     /// The members' timing profile.
     pub timing: config::Timing,
-    /// Whether there is a NetworkPolicy.
-    pub network_policy: bool,
+    /// The form of the NetworkPolicy, if there is one.
+    pub network_policy: Option<NetworkPolicyForm>,
     /// The Secret with the token of the local API.
     pub api_token_secret: Option<String>,
     /// The certificate lifetime and the namespaces that may have clients.
@@ -133,6 +133,15 @@ pub struct ValidatedCluster {
     pub windows: MaintenanceWindows,
     /// The partition group that these pods are dedicated to, or `None` for the Cluster's own pods.
     pub dedicated: Option<DedicatedGroup>,
+}
+
+/// What the members' NetworkPolicy admits besides Coterie's traffic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NetworkPolicyForm {
+    /// Nothing.
+    Strict,
+    /// Every source, to all ports but the peer port.
+    OtherPortsOpen,
 }
 
 /// A partition group to record as the default.
@@ -329,7 +338,7 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
     } = &cluster.spec;
     let data_members = cluster.spec.data_members();
     let founders = cluster.status.as_ref().and_then(|status| status.founding_voters);
-    let Security { network_policy, certificate_minutes, api_token_secret } = security;
+    let Security { network_policy, strict_network_policy, certificate_minutes, api_token_secret } = security;
     let Clients { namespaces, resources: client_resources, image_pull_secrets, session_timeout_seconds } = clients;
     let name = cluster.metadata.name.clone().unwrap_or_default();
     if name.is_empty() || name.len() > 48 || name.contains('.') {
@@ -392,7 +401,10 @@ fn read(cluster: &Cluster, settings: &OperatorSettings) -> (ValidatedCluster, Ve
         client_session_timeout_ms: session_timeout_seconds.map(|seconds| 1_000 * u64::from(seconds.unsigned_abs())),
         assigned_ids: cluster.status.as_ref().and_then(|status| status.assigned_ids),
         timing,
-        network_policy: *network_policy,
+        network_policy: match strict_network_policy {
+            Some(true) => Some(NetworkPolicyForm::Strict),
+            Some(false) | None => network_policy.then_some(NetworkPolicyForm::OtherPortsOpen),
+        },
         api_token_secret: api_token_secret.clone(),
         issue_policy: IssuePolicy {
             certificate_seconds: i64::from(*certificate_minutes) * 60,

@@ -316,6 +316,17 @@ fn the_network_policy_is_optional_and_restricts_only_the_peer_port() {
 }
 
 #[test]
+fn the_strict_network_policy_admits_tenants_to_the_peer_port_and_opens_nothing_else() {
+    for network_policy in [false, true] {
+        let security = json!({"networkPolicy": network_policy, "strictNetworkPolicy": true});
+        let cluster = validated(json!({"security": security, "clients": {"namespaces": ["web"]}}));
+        let rules = json!(plan(&cluster, &nothing()).network_policy.unwrap().spec.unwrap().ingress);
+        assert_eq!((&rules[0]["ports"], rules.get(1)), (&json!([{"port": 7301}]), None));
+        assert_eq!(rules[0]["from"][2]["namespaceSelector"]["matchExpressions"][0]["values"], json!(["web"]));
+    }
+}
+
+#[test]
 fn every_object_is_owned_by_its_cluster() {
     let desired = plan(&validated(json!({"security": {"networkPolicy": true}})), &nothing());
     let set: k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta =

@@ -13,6 +13,7 @@ use crate::kube::{ExpectedCondition, condition};
 use crate::manifests::{CLUSTER, sidecars_alone};
 use crate::page::Page;
 use crate::poll::{self, seconds};
+use crate::process;
 
 /// Long enough for Kubernetes to consider the nodes lost.
 const OUTAGE: Duration = seconds(30);
@@ -97,8 +98,14 @@ pub(super) fn default_deny(context: &Context<'_>) -> Result<()> {
     })?;
     context.step(&format!("the condition says: {message}"));
 
+    let check =
+        process::output(&mut context.environment.shell(context.kube.namespace(), "kubectl coterie check"), None)?;
+    ensure!(String::from_utf8_lossy(&check.stdout).contains("WARN  network-policy"), "{check:?}");
+
     Page::read("docs/operations/security.md")?.run(context, "NetworkPolicies")?;
     context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
+    let rules = context.kube.get("networkpolicy", CLUSTER)?["spec"]["ingress"].take();
+    ensure!(rules[0]["ports"][0]["port"] == 7301 && rules.get(1).is_none(), "the policy admits {rules}");
     context.step("with the policies of the documentation it is ready");
     Ok(())
 }
