@@ -8,20 +8,22 @@ use anyhow::Context as _;
 use coterie_operator_core::certificate::{OPERATOR_LIFETIME_SECONDS, Validity};
 use coterie_operator_core::cluster::validate::IssuerEndpoint;
 use coterie_operator_core::names;
+use futures_util::{StreamExt as _, stream};
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ObjectMeta, PostParams};
+use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::authority::{Authority, CertificateAndKey, secret_text};
 use crate::kube_api::is_status;
 
-/// How often the Secret and the webhook's CA bundle are checked.
+/// How often the Secret and the webhook's CA bundle are checked without a known change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The backoff after a failed check.
 const BACKOFF: Duration = Duration::from_secs(1);
@@ -109,6 +111,16 @@ impl OperatorIdentity {
     /// Restores the Secret if it is lost, because sidecars trust this CA, and keeps the webhook's CA bundle up to date.
     /// Returns when the Secret holds another CA; the process must then restart to load it.
     pub(crate) async fn maintain(&self, client: &Client, namespace: &str, webhook: Option<&str>) {
+        // A configuration that is replaced from the chart has no CA bundle, and no client pod is admitted until it has.
+        let mut changes = match webhook {
+            Some(name) => {
+                let named = watcher::Config::default().fields(&format!("metadata.name={name}"));
+                let configurations = Api::<MutatingWebhookConfiguration>::all(client.clone());
+                watcher(configurations, named).default_backoff().applied_objects().boxed()
+            }
+            None => stream::pending().boxed(),
+        };
+
         loop {
             let check = async {
                 if !self.restore_secret(client, namespace).await? {
@@ -127,7 +139,9 @@ impl OperatorIdentity {
                     BACKOFF
                 }
             };
-            sleep(delay).await;
+            if let Ok(Some(Err(error))) = timeout(delay, changes.next()).await {
+                tracing::warn!(%error, "watching the webhook configuration failed, will retry");
+            }
         }
     }
 

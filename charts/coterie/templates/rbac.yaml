@@ -175,11 +175,11 @@ rules:
     resources: [tokenreviews]
     verbs: [create]
   {{- if .Values.injection.enabled }}
-  # Writes the webhook's CA bundle.
+  # Writes the webhook's CA bundle. list and watch: to restore it at once.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations]
     resourceNames: [{{ include "coterie.fullname" . }}.{{ .Release.Namespace }}]
-    verbs: [get, update]
+    verbs: [get, list, watch, update]
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
