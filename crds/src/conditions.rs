@@ -132,6 +132,7 @@ const WARNINGS: &[Reason] = &[
     UnknownLogLevel,
     QuotasExceedCapacity,
     QuotaMissing,
+    QosClassLowered,
 ];
 
 /// Why a PartitionGroup has no partitions to report on.
@@ -173,7 +174,7 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     Cluster Degraded: true [CLUSTER_FAILURES, APPLY_FAILURES, PARTITION_FAILURES] false [&[AsWanted]];
     Cluster ScaleDownBlocked: true [&[FewerThanVoters, TooFewMembers]] false [&[NotAsked]];
     Cluster ReconciliationPaused: true [&[Paused]] false [&[NotPaused]];
-    Cluster CertificatesExpiring: true [&[AuthorityExpires, NotRenewed]] false [&[Renewed]];
+    Cluster CertificatesExpiring: true [&[AuthorityExpires, NotRenewed, ClientsNotRenewed]] false [&[Renewed]];
     Cluster Warning: true [WARNINGS] false [&[NothingToSay]];
     Cluster PodsNotInjected: true [&[PodsNotInjected]] false [&[AllInjected]];
     Cluster ClientsNotReady: true [&[ClientSidecarsFail, ClientsUnschedulable]] false [&[ClientsStart]];

@@ -133,12 +133,16 @@ reasons! {
         "Replace it in the Secret `CLUSTER-ca`. No pod restarts.";
     NotRenewed => "Members have less than a fifth of their certificate's lifetime left.",
         "Read their logs, and check that they can reach the operator's Service.";
+    ClientsNotRenewed => "Client sidecars have the certificate authority or the address of an earlier installation of the operator, so they cannot renew their certificates.",
+        "Recreate the pods that the message names, unless the operator updates them within minutes.";
 
     // Warnings.
     SidecarOutOfMemory => "The kernel killed a sidecar for exceeding its memory limit.",
         "Raise `spec.sidecar.resources.limits.memory`.";
     SidecarCpuLimited => "Something other than `spec.sidecar.resources` limits the sidecar's CPU, and a throttled sidecar misses heartbeats.",
         "Remove that limit, or set `spec.sidecar.resources.limits.cpu` to 1 or more.";
+    QosClassLowered => "Pods would have the QoS class Guaranteed without their sidecar, and are Burstable with it.",
+        "Give the sidecar [equal requests and limits](../operations/workloads.md#keep-a-pod-guaranteed) of CPU and memory.";
     ClocksApart => "A member's clock differs from the operator's by more than 10 s.", "Synchronize the nodes' clocks.";
     VersionSkew => "Sidecars are more than one minor version from the operator.",
         "[Upgrade](../operations/upgrade.md) the older of the two.";

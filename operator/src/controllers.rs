@@ -95,7 +95,8 @@ async fn clusters(
     let upgrades = cluster::UpgradeQueue::new(store.clone());
     let client_pods = ClientPods::default();
     // A task of its own, so that parsing a long list delays no renewal of the Lease.
-    tokio::spawn(client_pods.clone().watch(api(client, namespace)));
+    tokio::spawn(client_pods.clone().watch(api(client, namespace), identity.issuer()));
+    tokio::spawn(client_pods.clone().maintain_authority(client.clone(), identity.issuer().authority));
     let dependencies =
         cluster::Dependencies { client: client.clone(), identity, settings, leaders, upgrades, client_pods };
     let ready = async {

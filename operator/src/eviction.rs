@@ -54,7 +54,8 @@ pub(crate) async fn exempt_if_safe(
     is_dry_run: bool,
 ) -> Result<(), Error> {
     let mut observed = ObservedState { pods: observe::pods(client, owner).await?, ..ObservedState::default() };
-    observed.view = members_client.poll(&observed).await;
+    let view = members_client.poll(&observed).await;
+    observed.set_view(view);
     let Some(pod) = observed.pods.get(name).filter(|pod| !pod.is_ready) else { return Ok(()) };
 
     match eviction::judge(&observed, name) {

@@ -73,7 +73,8 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, create, patch, delete]
-  # list: the pods' addresses and state. get: to identify a pod that requests a certificate. patch: labels for leaders and evictions.
+  # list: the pods' addresses and state. get: to identify a pod that requests a certificate. patch: labels for leaders and evictions,
+  # and a new operator CA for client pods.
   # delete: a member that a Recovery discards, or a pod whose unbound claim is recreated.
   # watch: the pods with a client sidecar. create: only dry runs, which show whether the platform assigns user IDs.
   - apiGroups: [""]

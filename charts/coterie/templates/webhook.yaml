@@ -12,6 +12,7 @@ webhooks:
     sideEffects: None
     # A pod would not work without its sidecar, so it is rejected and its controller retries.
     failurePolicy: Fail
+    # A service mesh's webhook may rewrite the sidecar's probes afterwards.
     reinvocationPolicy: IfNeeded
     timeoutSeconds: 10
     clientConfig:
@@ -55,6 +56,39 @@ webhooks:
     matchConditions:
       - name: has-an-ordinal
         expression: request.name.matches('-[0-9]{1,3}$')
+    {{- with .Values.watchNamespace }}
+    namespaceSelector:
+      matchLabels:
+        kubernetes.io/metadata.name: {{ . }}
+    {{- end }}
+  # Gives a copy of a pod with a sidecar, as from `kubectl debug --copy-to`, the sidecar's labels and annotations again.
+  - name: copy.coterie.dev
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    # No label narrows this webhook to Coterie's pods, so a failure must stop nothing.
+    failurePolicy: Ignore
+    timeoutSeconds: 5
+    clientConfig:
+      service:
+        name: {{ include "coterie.fullname" . }}
+        namespace: {{ .Release.Namespace }}
+        path: /inject
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods]
+        scope: Namespaced
+    objectSelector:
+      matchExpressions:
+        - {key: coterie.dev/inject, operator: DoesNotExist}
+        - {key: coterie.dev/cluster, operator: DoesNotExist}
+    matchConditions:
+      - name: has-a-sidecar
+        expression: >-
+          has(object.spec.volumes) && object.spec.volumes.exists(it, it.name == 'coterie-configuration') &&
+          (object.spec.containers.exists(it, it.name == 'coterie') ||
+          has(object.spec.initContainers) && object.spec.initContainers.exists(it, it.name == 'coterie'))
     {{- with .Values.watchNamespace }}
     namespaceSelector:
       matchLabels:

@@ -57,6 +57,10 @@ pub const CONFIGURATION_ANNOTATION: &str = "coterie.dev/configuration-hash";
 pub const CONFIGURATION_TEXT_ANNOTATION: &str = "coterie.dev/configuration";
 /// The annotation with the operator's CA certificate, on the same pods.
 pub const OPERATOR_AUTHORITY_ANNOTATION: &str = "coterie.dev/operator-authority";
+/// The sidecar's variable with the value of [`INJECT_LABEL`]. Only the operator reads it, in a copy without labels.
+pub const INJECTED_FOR_VARIABLE: &str = "COTERIE_INJECTED_FOR";
+/// The annotation of a client pod with the address at which its sidecar requests certificates.
+pub const ISSUER_ANNOTATION: &str = "coterie.dev/issuer";
 /// The label of the objects that publish a group's leader. Its value is their name.
 pub const LEADER_LABEL: &str = "coterie.dev/leader";
 /// The annotation with the group's term, on the Lease that publishes its leader.

@@ -166,7 +166,8 @@ pub(crate) async fn running(client: &Client, identity: &OperatorIdentity, owner:
         observed.authority = certificates.authority.as_ref().map(|authority| authority.validity);
     }
     if let Some(members_client) = members_client {
-        observed.view = members_client.poll(observed).await;
+        let view = members_client.poll(observed).await;
+        observed.set_view(view);
     }
     Ok(observation)
 }

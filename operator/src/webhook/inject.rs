@@ -1,8 +1,8 @@
 //! Injects client sidecars ([`coterie_operator_core::cluster::inject`]). The chart registers this webhook only for pods
-//! with the label `coterie.dev/inject`.
+//! with the label `coterie.dev/inject`, and for copies of pods with a sidecar.
 
 use coterie_crds::Cluster;
-use coterie_operator_core::cluster::{OperatorSettings, inject, validate};
+use coterie_operator_core::cluster::{OperatorSettings, inject, mesh, validate};
 use coterie_operator_core::names;
 use k8s_openapi::api::core::v1::{ConfigMap, LimitRange};
 use kube::Client;
@@ -20,7 +20,7 @@ pub(crate) async fn patch(client: &Client, settings: &OperatorSettings, request:
     let own = request["namespace"].as_str().unwrap_or_default();
     let Some((name, namespace)) = inject::requested_cluster(own, pod) else { return Ok(Vec::new()) };
     if inject::is_injected(pod) {
-        return Ok(Vec::new());
+        return Ok(mesh::patch(pod));
     }
 
     let found = client.api::<DeserializeGuard<Cluster>>(namespace).get_opt(name).await;

@@ -17,6 +17,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use coterie_operator_core::cluster::OperatorSettings;
 use coterie_operator_core::cluster::eviction::refusal;
+use coterie_operator_core::cluster::inject::warnings;
 use k8s_openapi::ByteString;
 use kube::Client;
 use serde_json::{Value, json};
@@ -50,10 +51,13 @@ async fn admit_pod(State(state): State<Arc<Dependencies>>, body: Bytes) -> Resul
     let Json(review) = Json::<Value>::from_bytes(&body)?;
     let request = &review["request"];
     let response = match inject::patch(&state.client, &state.settings, request).await {
-        Ok(patch) if patch.is_empty() => json!({"allowed": true}),
         Ok(patch) => {
-            let patch = ByteString(Value::Array(patch).to_string().into_bytes());
-            json!({"allowed": true, "patchType": "JSONPatch", "patch": patch})
+            let mut response = json!({"allowed": true, "warnings": warnings(&request["object"], &patch)});
+            if !patch.is_empty() {
+                response["patchType"] = "JSONPatch".into();
+                response["patch"] = json!(ByteString(Value::Array(patch).to_string().into_bytes()));
+            }
+            response
         }
         Err(cause) => json!({"allowed": false, "status": {"code": 403, "message": cause}}),
     };

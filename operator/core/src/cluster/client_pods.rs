@@ -7,7 +7,10 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::client_issuer::StaleIssuer;
 use super::observed::{self, ObservedState};
+use super::qos;
+use super::validate::IssuerEndpoint;
 use crate::condition::{self, ConditionUpdate};
 use crate::ownership::Owner;
 use crate::{issue, names};
@@ -28,11 +31,13 @@ pub struct ClientSummary {
     image: Option<String>,
     /// Why the sidecar is not ready, and from which Unix second on that is reported.
     problem: Option<(PodProblem, i64)>,
+    stale_issuer: Option<StaleIssuer>,
+    is_qos_lowered: bool,
 }
 
 impl ClientSummary {
     /// Summarizes a pod, unless it has finished, is being deleted or requests no sidecar.
-    pub fn of(pod: &Pod) -> Option<Self> {
+    pub fn of(pod: &Pod, issuer: &IssuerEndpoint) -> Option<Self> {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         if pod.metadata.deletion_timestamp.is_some() || matches!(phase, Some("Succeeded" | "Failed")) {
             return None;
@@ -44,12 +49,19 @@ impl ClientSummary {
             cluster: pod.metadata.labels.as_ref()?.get(names::INJECT_LABEL)?.clone(),
             image: init.find(|container| container.name == names::CONTAINER).and_then(|it| it.image.clone()),
             problem: problem(pod),
+            stale_issuer: StaleIssuer::of(pod, issuer),
+            is_qos_lowered: pod.spec.as_ref().is_some_and(qos::is_lowered_in),
         })
+    }
+
+    /// Returns the pod's namespace and name, if it needs this operator's CA in its annotation.
+    pub fn needs_authority(&self) -> Option<(String, String)> {
+        (self.stale_issuer == Some(StaleIssuer::Authority)).then(|| (self.namespace.clone(), self.name.clone()))
     }
 
     /// Adds the pod to the state of a Cluster that allows these other namespaces, if it is a client of that Cluster.
     pub fn add_to(&self, observed: &mut ObservedState, owner: &Owner, namespaces: &[String], now: Timestamp) {
-        let Self { name, namespace, cluster, image, problem } = self;
+        let Self { name, namespace, cluster, image, problem, stale_issuer, is_qos_lowered } = self;
         let requested = cluster.split_once('.').unwrap_or((cluster, namespace));
         if requested != (owner.name.as_str(), owner.namespace.as_str())
             || !issue::is_allowed(owner, namespaces, namespace)
@@ -62,6 +74,8 @@ impl ClientSummary {
         if let Some((problem, _)) = problem.as_ref().filter(|(_, from)| *from <= now.as_second()) {
             observed.stalled_clients.insert(name.clone(), problem.clone());
         }
+        observed.stranded_clients.extend(stale_issuer.map(|stale| (name.clone(), stale)));
+        observed.burstable_clients.extend(is_qos_lowered.then(|| name.clone()));
         observed.clients.insert(name, image.clone());
     }
 }

@@ -19,3 +19,8 @@ pub(super) fn array<'a>(map: &'a mut Map<String, Value>, key: &str) -> &'a mut V
     }
     value.as_array_mut().expect("the value was just set to an array")
 }
+
+/// Returns the item of this name in a list, such as a container or a volume.
+pub(super) fn named<'a>(list: &'a Value, name: &str) -> Option<&'a Value> {
+    list.as_array()?.iter().find(|item| item["name"] == name)
+}

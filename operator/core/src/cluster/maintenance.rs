@@ -16,6 +16,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
+use super::mesh::SidecarProbes;
 use super::observed::{ObservedState, Pod};
 use super::validate::{Container, ValidatedCluster};
 use super::{configuration, rollout};
@@ -31,7 +32,7 @@ pub fn hold_rollout(cluster: &ValidatedCluster, observed: &mut ObservedState, no
             && !pod.is_sidecar_ready
             && pod.problem.as_ref().is_some_and(|problem| problem.reason == Reason::ContainerFailed)
     };
-    if observed.pods.values().any(has_failed) {
+    if observed.pods.values().any(|pod| has_failed(pod) || pod.probes == SidecarProbes::Blocked) {
         return;
     }
     if cluster.windows.closed_until(now).is_some() && set.spec_record == Some(settled(&spec_hash(cluster, observed))) {

@@ -2,6 +2,7 @@
 //! [`plan`](plan::plan) (with [`pod`] and [`rollout`]), [`status`](status::status) and [`events`](events::events).
 
 mod budget;
+pub mod client_issuer;
 pub mod client_pods;
 mod client_resources;
 pub mod configuration;
@@ -17,12 +18,14 @@ pub mod job_state;
 mod json;
 pub mod leaders;
 pub mod maintenance;
+pub mod mesh;
 pub mod observed;
 pub mod placement;
 pub mod plan;
 pub mod pod;
 mod probes;
 pub mod progress;
+mod qos;
 mod quotas;
 pub mod restore;
 pub mod rollout;

@@ -10,7 +10,9 @@ use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::client_issuer::StaleIssuer;
 use super::job_state::JobState;
+use super::mesh::SidecarProbes;
 use crate::certificate::Validity;
 use crate::members::MembersView;
 use crate::names;
@@ -55,6 +57,10 @@ pub struct ObservedState {
     pub clients: BTreeMap<String, String>,
     /// The pods whose client sidecar does not become ready.
     pub stalled_clients: BTreeMap<String, PodProblem>,
+    /// The pods whose client sidecar cannot renew its certificate at this operator.
+    pub stranded_clients: BTreeMap<String, StaleIssuer>,
+    /// The pods that would be Guaranteed without their client sidecar.
+    pub burstable_clients: Vec<String>,
     /// Whether the client pods have not been read yet, as just after the operator's start.
     pub are_clients_unknown: bool,
     /// The IDs that a pod had to leave to the platform to pass a dry run.
@@ -80,6 +86,22 @@ impl ObservedState {
     /// Returns the pods of all members.
     pub fn members(&self) -> impl Iterator<Item = (&String, &Pod)> {
         self.pods.iter().chain(&self.others)
+    }
+
+    /// Adds the members' reports. A sidecar whose probes are blocked is ready if it serves. Otherwise a rollout would take
+    /// all members of an available Cluster for down, and replace none.
+    pub fn set_view(&mut self, view: MembersView) {
+        for (name, pod) in self.pods.iter_mut().filter(|(_, pod)| pod.probes == SidecarProbes::Blocked) {
+            let is_running = matches!(view.report(name), Some(Ok(report)) if report.state == "running");
+            pod.is_sidecar_ready = is_running && view.is_available() && !view.lagging().contains(name);
+        }
+        self.view = view;
+    }
+
+    /// Returns whether the template needs exec probes. The pods count too, because a resize recreates the StatefulSet.
+    pub(super) fn needs_exec_probes(&self) -> bool {
+        let of_template = self.stateful_set.as_ref().map(|set| set.probes);
+        self.pods.values().map(|pod| pod.probes).chain(of_template).any(|probes| probes != SidecarProbes::Http)
     }
 
     /// Returns whether pods run without their StatefulSet, as in the middle of a resize.
@@ -136,6 +158,8 @@ pub struct StatefulSet {
     pub spec_record: Option<String>,
     /// When a user last ran `kubectl rollout restart` on it.
     pub restarted_at: Option<String>,
+    /// How its template probes the sidecar.
+    pub probes: SidecarProbes,
 }
 
 impl StatefulSet {
@@ -164,6 +188,8 @@ pub struct Pod {
     pub revision: String,
     /// The image of the sidecar's container.
     pub sidecar_image: String,
+    /// How the sidecar is probed.
+    pub probes: SidecarProbes,
     /// Why the pod is not ready, according to Kubernetes.
     pub problem: Option<PodProblem>,
     /// When it was created, or when its grace period ends if it is being deleted.
@@ -239,6 +265,7 @@ impl From<&apps::StatefulSet> for StatefulSet {
                 .filter(|_| replicas == 0)
                 .and_then(|it| it.parse().ok()),
             spec_record: annotation(names::SPEC_ANNOTATION).cloned(),
+            probes: spec.and_then(|spec| spec.template.spec.as_ref()).map(SidecarProbes::of).unwrap_or_default(),
             restarted_at: pod_annotations.and_then(|all| all.get("kubectl.kubernetes.io/restartedAt")).cloned(),
         }
     }
@@ -282,6 +309,7 @@ impl From<&core::Pod> for Pod {
             is_terminating: deleted.is_some(),
             revision: label("controller-revision-hash").unwrap_or_default(),
             sidecar_image: object.spec.as_ref().and_then(sidecar_image).unwrap_or_default(),
+            probes: object.spec.as_ref().map(SidecarProbes::of).unwrap_or_default(),
             // Containers often exit with an error when they are stopped.
             problem: if is_ready || deleted.is_some() { None } else { problem(object) },
             since: deleted.or(object.metadata.creation_timestamp.as_ref()).map(|time| time.0),

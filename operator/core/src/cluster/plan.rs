@@ -16,7 +16,7 @@ use super::observed::{ObservedState, StatefulSet};
 use super::rollout::LeadershipTransfer;
 use super::validate::{DefaultGroup, NetworkPolicyForm, ValidatedCluster};
 use super::volumes::{self, Resize};
-use super::{budget, configuration, default_group, maintenance, pod, rollout, user_ids};
+use super::{budget, configuration, default_group, maintenance, mesh, pod, rollout, user_ids};
 use crate::members::{GroupSpec, SYSTEM};
 use crate::names;
 use crate::ownership::metadata;
@@ -287,6 +287,10 @@ fn stateful_set(cluster: &ValidatedCluster, observed: &ObservedState) -> Value {
         metadata.annotations.get_or_insert_default().insert(names::SPEC_ANNOTATION.to_owned(), record);
     }
     user_ids::record(cluster.assigned_ids, &mut metadata);
+    let mut template = pod::template(cluster);
+    if observed.needs_exec_probes() {
+        mesh::use_exec_probes(&mut template["spec"]);
+    }
     json!({
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
@@ -302,7 +306,7 @@ fn stateful_set(cluster: &ValidatedCluster, observed: &ObservedState) -> Value {
             "revisionHistoryLimit": 3,
             // A removed pod may have been a member, so scaling alone never deletes a volume.
             "persistentVolumeClaimRetentionPolicy": {"whenDeleted": when_deleted, "whenScaled": "Retain"},
-            "template": pod::template(cluster),
+            "template": template,
             "volumeClaimTemplates": claims,
         },
     })

@@ -48,7 +48,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         findings.degraded(),
         blocked,
         paused(cluster.paused),
-        expiry::condition(observed, cluster.issue_policy.certificate_seconds, now),
+        expiry::condition(observed, previous, cluster.issue_policy.certificate_seconds, now),
         warnings::condition(cluster, observed),
         eviction::condition(cluster, observed),
         upgraded,
@@ -110,6 +110,7 @@ pub fn invalid(
         ConditionUpdate::new(ConditionType::Degraded, true, Reason::InvalidSpec, message),
     ];
     updates.extend(client_pods::conditions(observed, previous));
+    updates.extend(expiry::of_clients(observed, previous));
     if !previous.members.is_empty() {
         updates.push(available(observed, previous));
     }

@@ -3,9 +3,11 @@
 use coterie_crds::ClusterStatus;
 use coterie_operator_core::cluster::ObservedState;
 use coterie_operator_core::cluster::client_pods::ClientSummary;
+use coterie_operator_core::cluster::validate::IssuerEndpoint;
 use serde_json::{Value, json};
 
-use crate::fixtures::{condition, message, observed, status_after, time, validated};
+use crate::fixtures::{condition, message, observed, settings, status_after, time, validated};
+use crate::inject::admitted;
 
 /// Returns the Cluster's status at this second, beside `count` client pods with this status.
 fn status_with(count: usize, of_pod: &Value, second: i64) -> ClusterStatus {
@@ -16,7 +18,7 @@ fn status_with(count: usize, of_pod: &Value, second: i64) -> ClusterStatus {
             "spec": {"initContainers": [{"name": "coterie", "image": "old"}]},
             "status": of_pod,
         });
-        let summary = ClientSummary::of(&serde_json::from_value(pod).unwrap()).unwrap();
+        let summary = ClientSummary::of(&serde_json::from_value(pod).unwrap(), &settings().issuer).unwrap();
         summary.add_to(&mut observed, &owner, &["web".to_owned()], time(second));
     }
     status_after(&ClusterStatus::default(), json!({}), &observed, second)
@@ -72,4 +74,55 @@ fn the_status_of_a_failing_fleet_is_small_and_outlasts_a_restart_of_the_operator
 
     let after = status_after(&before, json!({}), &ObservedState { are_clients_unknown: true, ..observed() }, 0);
     assert_eq!((after.conditions, after.outdated_clients), (before.conditions, before.outdated_clients));
+}
+
+fn client(namespace: &str, resources: Value) -> Value {
+    let metadata = json!({"name": "report", "namespace": namespace, "labels": {"coterie.dev/inject": "orders.shop"}});
+    admitted(namespace, json!({"metadata": metadata, "spec": {"containers": [{"name": "a", "resources": resources}]}}))
+        .unwrap()
+}
+
+fn status_beside(pod: &Value, issuer: &IssuerEndpoint) -> ClusterStatus {
+    let mut observed = observed();
+    let summary = ClientSummary::of(&serde_json::from_value(pod.clone()).unwrap(), issuer).unwrap();
+    summary.add_to(&mut observed, &validated(json!({})).owner(), &["web".to_owned()], time(0));
+    status_after(&ClusterStatus::default(), json!({}), &observed, 0)
+}
+
+#[test]
+fn clients_that_cannot_renew_at_a_reinstalled_operator_are_named() {
+    const KIND: &str = "CertificatesExpiring";
+    let same = settings().issuer;
+    let new_ca = IssuerEndpoint { authority: "another".to_owned(), ..same.clone() };
+    let moved = IssuerEndpoint { address: "coterie.elsewhere.svc:443".to_owned(), ..new_ca.clone() };
+    let [own, tenant, mut released] = ["shop", "web", "web"].map(|namespace| client(namespace, json!({})));
+    released["metadata"]["annotations"].as_object_mut().unwrap().remove("coterie.dev/issuer").unwrap();
+
+    for (pod, issuer, expected) in [
+        (&tenant, &same, "are renewed"),
+        (&released, &same, "are renewed"),
+        (&own, &new_ca, "are renewed"),
+        (&tenant, &new_ca, "(web/report): the operator updates"),
+        (&own, &moved, "(report): recreate"),
+        (&released, &moved, "(web/report): recreate"),
+    ] {
+        let status = status_beside(pod, issuer);
+        assert!(message(&status, KIND).contains(expected), "{}", message(&status, KIND));
+    }
+
+    let stranded = status_beside(&tenant, &moved);
+    for (are_clients_unknown, expected) in [(true, ("True", "ClientsNotRenewed")), (false, ("False", "Renewed"))] {
+        let next = status_after(&stranded, json!({}), &ObservedState { are_clients_unknown, ..observed() }, 0);
+        assert_eq!(condition(&next, KIND), expected);
+    }
+}
+
+#[test]
+fn the_cluster_warns_of_clients_and_members_that_its_sidecar_makes_burstable() {
+    let resources = json!({"limits": {"cpu": "1", "memory": "1Gi"}});
+    let status = status_beside(&client("web", resources.clone()), &settings().issuer);
+    assert!(message(&status, "Warning").contains("Burstable (web/report)"));
+
+    let spec = json!({"template": {"spec": {"containers": [{"name": "a", "resources": resources}]}}});
+    assert_eq!(crate::warnings::warning(spec, &observed()), "QosClassLowered");
 }

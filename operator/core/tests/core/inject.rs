@@ -19,14 +19,22 @@ fn injected(spec: Value) -> Result<Value, String> {
 
 /// Injects a sidecar of the Cluster `orders` in the namespace `shop`, which allows the namespace `web`.
 fn injected_in(namespace: &str, spec: Value) -> Result<Value, String> {
-    let mut pod = pod(spec);
-    for change in inject::patch(&validated(json!({"clients": {"namespaces": ["web"]}})), namespace, &pod, &[])? {
+    admitted(namespace, pod(spec))
+}
+
+pub fn admitted(namespace: &str, pod: Value) -> Result<Value, String> {
+    let patch = inject::patch(&validated(json!({"clients": {"namespaces": ["web"]}})), namespace, &pod, &[])?;
+    Ok(patched(pod, patch))
+}
+
+pub fn patched(mut pod: Value, patch: Vec<Value>) -> Value {
+    for change in patch {
         let path: Vec<&str> = change["path"].as_str().unwrap().split('/').skip(1).collect();
         let (last, parents) = path.split_last().unwrap();
         let at = parents.iter().fold(&mut pod, |at, key| &mut at[*key]);
         at[*last] = change["value"].clone();
     }
-    Ok(pod)
+    pod
 }
 
 #[test]
@@ -184,4 +192,43 @@ fn the_session_timeout_of_clients_leaves_the_members_as_they_are() {
     let cluster = validated(json!({"clients": {"sessionTimeoutSeconds": 30}}));
     assert_eq!(configuration::client(&cluster).local_member("pod").build().unwrap().session_timeout_ms, 30_000);
     assert_eq!(configuration::file(&cluster), configuration::file(&validated(json!({}))));
+}
+
+#[test]
+fn a_copy_gets_the_sidecars_labels_and_annotations_again() {
+    for (namespace, label) in [("shop", "orders"), ("web", "orders.shop")] {
+        let pod =
+            json!({"metadata": {"labels": {"coterie.dev/inject": label}}, "spec": {"containers": [{"name": "a"}]}});
+        let original = admitted(namespace, pod).unwrap();
+
+        let copy = json!({"metadata": {}, "spec": original["spec"]});
+        assert_eq!(inject::requested_cluster(namespace, &copy), Some(("orders", "shop")));
+        assert!(inject::warnings(&copy, &[]).is_empty());
+        assert!(admitted("other", copy.clone()).is_err());
+        assert_eq!(admitted(namespace, copy).unwrap(), original);
+
+        let labelled = json!({"metadata": {"labels": original["metadata"]["labels"]}, "spec": original["spec"]});
+        let file = |pod: &Value| pod["metadata"]["annotations"]["coterie.dev/configuration"].clone();
+        assert_eq!(file(&admitted(namespace, labelled).unwrap()), file(&original));
+    }
+}
+
+#[test]
+fn a_copy_of_a_member_is_told_that_its_sidecar_cannot_start() {
+    let set = plan(&validated(json!({})), &nothing()).set.stateful_set;
+    assert!(inject::warnings(&json!({"spec": set["spec"]["template"]["spec"]}), &[])[0].contains("without --copy-to"));
+}
+
+#[test]
+fn admission_warns_only_if_the_sidecar_makes_a_guaranteed_pod_burstable() {
+    let equal = json!({"requests": {"cpu": "1000m", "memory": "1Gi"}, "limits": {"cpu": 1, "memory": "1024Mi"}});
+    let none = Value::Null;
+    for (of_application, of_pod, of_sidecar, expected) in
+        [(&equal, &none, &none, 1), (&equal, &none, &equal, 0), (&equal, &equal, &none, 0), (&none, &none, &none, 0)]
+    {
+        let pod = pod(json!({"containers": [{"name": "a", "resources": of_application}], "resources": of_pod}));
+        let patch =
+            inject::patch(&validated(json!({"clients": {"resources": of_sidecar}})), "shop", &pod, &[]).unwrap();
+        assert_eq!(inject::warnings(&pod, &patch).len(), expected, "{pod} {of_sidecar}");
+    }
 }

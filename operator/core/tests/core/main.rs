@@ -11,6 +11,7 @@ mod group;
 mod hibernation;
 mod inject;
 mod maintenance;
+mod mesh;
 mod migration;
 mod plan;
 mod progress;

@@ -118,7 +118,7 @@ fn a_client_pod_is_forgotten_even_if_the_watch_misses_its_deletion() {
     let owner = Owner { name: "orders".to_owned(), namespace: "shop".to_owned(), uid: "u-1".to_owned() };
     let pods = ClientPods::default();
     let after = |events: Vec<Event<Pod>>| {
-        events.into_iter().for_each(|event| pods.apply(event));
+        events.into_iter().for_each(|event| pods.apply(event, &Default::default()));
         let mut observed = ObservedState::default();
         pods.add_to(&mut observed, &owner, &[]);
         (!observed.are_clients_unknown).then(|| observed.uninjected_pods.join(" "))
@@ -150,4 +150,24 @@ async fn a_burst_of_clients_shares_readings_of_the_ca_and_the_surplus_is_told_to
     assert!((1..CLIENTS).contains(&served) && server.requests(AUTHORITY) < served / 10, "{served}");
     assert!(results.iter().filter_map(|it| it.as_ref().err()).all(|it| it.code() == tonic::Code::Unavailable));
     issuer.issue(tonic::Request::new(request)).await.expect("a retry is served");
+}
+
+#[tokio::test]
+async fn clients_of_an_earlier_operator_get_the_new_ca_although_one_refuses_it() {
+    let (server, pods) = (Server::default(), ClientPods::default());
+    let issuer = dependencies(&server).settings.issuer.clone();
+    let path = |name: &str| format!("/api/v1/namespaces/shop/pods/{name}");
+    for (name, authority) in [("broken", "earlier"), ("current", issuer.authority.as_str()), ("stale", "earlier")] {
+        let mut pod = client_pod(name);
+        pod["metadata"]["annotations"] = json!({"coterie.dev/operator-authority": authority});
+        pod["spec"]["volumes"] = json!([{"name": "coterie-configuration", "downwardAPI": {}}]);
+        server.put(&path(name), pod.clone());
+        pods.apply(Event::Apply(serde_json::from_value(pod).expect("a pod")), &issuer);
+    }
+
+    server.break_path(Some(&path("broken")));
+    pods.update_authority(&server.client(), &issuer.authority).await.expect_err("one pod refuses");
+    let updated = server.get(&path("stale")).expect("the pod exists");
+    assert_eq!(updated["metadata"]["annotations"]["coterie.dev/operator-authority"], issuer.authority);
+    assert_eq!(server.requests(&path("current")), 0);
 }

@@ -1,0 +1,34 @@
+//! Finds client sidecars that know only an earlier installation of the operator, and so cannot renew their certificates.
+
+use k8s_openapi::api::core::v1::Pod;
+
+use super::validate::IssuerEndpoint;
+use crate::names;
+
+/// What a client pod has of an earlier operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StaleIssuer {
+    /// Its CA, in an annotation. The sidecar reads that for each request, so the operator updates it in place.
+    Authority,
+    /// Its address. The sidecar reads that only when it starts.
+    Address,
+}
+
+impl StaleIssuer {
+    pub(super) fn of(pod: &Pod, issuer: &IssuerEndpoint) -> Option<Self> {
+        let annotation = |name: &str| pod.metadata.annotations.as_ref()?.get(name);
+
+        // The pods of earlier releases have the address only in their configuration file.
+        let recorded = annotation(names::ISSUER_ANNOTATION).or(annotation(names::CONFIGURATION_TEXT_ANNOTATION));
+        let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"-.:".contains(c);
+        if recorded.is_some_and(|text| text.split(is_separator).all(|word| word != issuer.address)) {
+            return Some(Self::Address);
+        }
+
+        let volumes = pod.spec.as_ref()?.volumes.as_ref()?;
+        let mounts_annotations =
+            volumes.iter().any(|it| it.name == names::CONFIGURATION_VOLUME && it.downward_api.is_some());
+        let is_current = annotation(names::OPERATOR_AUTHORITY_ANNOTATION) == Some(&issuer.authority);
+        (mounts_annotations && !is_current).then_some(Self::Authority)
+    }
+}
