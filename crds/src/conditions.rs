@@ -132,6 +132,8 @@ const WARNINGS: &[Reason] = &[
     UnknownLogLevel,
     QuotasExceedCapacity,
     QuotaMissing,
+    LeaderPartitionGroupWrong,
+    OpenToAllTenants,
     QosClassLowered,
 ];
 
@@ -195,7 +197,9 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     PartitionGroup DataAtRisk: true [&[OneCopyLeft, NoCopyLeft]] false [&[EnoughCopies, OnDisks]] unknown [&[Unknown]];
     PartitionGroup NameConflict: true [&[NameConflict]] false [&[NoConflict]];
     PartitionGroup DeletionBlocked: true [&[HoldsData, ClusterNotReady]] false [&[NotAsked]];
-    PartitionGroup Warning: true [&[QuotaFillingUp, NamespaceNotAdmitted, DefaultHeld]] false [&[NothingToSay]];
+    PartitionGroup Warning:
+        true [&[QuotaFillingUp, NamespaceNotAdmitted, DefaultHeld, MembersUseOtherDefault, OpenToAllTenants]]
+        false [&[NothingToSay]];
 
     Backup Complete: true [&[BackupCompleted]] false [&[BackupPending, BackupRunning, BackupFailed, BackupCopied, Hibernated]];
     Backup Ready: true [] false [&[InvalidSpec]] unknown [&[ReconcileFailed]];

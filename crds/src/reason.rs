@@ -189,6 +189,12 @@ reasons! {
         "[Stop all its pods](../operations/tenants.md#move-a-running-namespace) with a client sidecar once.";
     NamespaceNotAdmitted => "A client rule names a namespace whose pods get no sidecar.",
         "Correct the rule, or add the namespace to the Cluster's `spec.clients.namespaces`.";
+    MembersUseOtherDefault => "The group is the default of the Cluster's own namespace, but only for client sidecars. Applications in member pods use another group, so a name can have a leader in each.",
+        "Give that namespace the Cluster's default partition group, or move the client pods to another namespace.";
+    OpenToAllTenants => "A partition group has no client rules although others have, so every tenant can read and delete its data.",
+        "Set `spec.clients` in its PartitionGroup. A [profile's group](../operations/tenants.md#close-the-group-of-a-profile) can have one too.";
+    LeaderPartitionGroupWrong => "An entry of `spec.leaders` names a partition group that does not exist, or names none although tenants have different defaults.",
+        "Set its `partitionGroup` to the one that the application uses.";
     QuotaFillingUp => "The group uses 80% of a [quota](../operations/quotas.md), or more.",
         "Delete data or stop pods, or raise `spec.quota`.";
     QuotasExceedCapacity => "The quotas together allow more memory or names than the Cluster has.",

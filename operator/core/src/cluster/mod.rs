@@ -31,6 +31,7 @@ pub mod restore;
 pub mod rollout;
 pub mod status;
 pub mod status_input;
+pub(crate) mod tenant_warnings;
 pub mod upgrade;
 pub mod upgrade_order;
 mod user_ids;

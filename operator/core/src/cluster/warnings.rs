@@ -5,7 +5,7 @@ use coterie_crds::reason::Reason;
 
 use super::observed::ObservedState;
 use super::validate::ValidatedCluster;
-use super::{budget, default_group, placement, probes, qos, quotas, volumes};
+use super::{budget, default_group, placement, probes, qos, quotas, tenant_warnings, volumes};
 use crate::condition::{ConditionUpdate, Warning};
 
 /// The clock skew above which the operator warns. No guarantee depends on synchronized clocks, but certificates are
@@ -30,7 +30,11 @@ pub(super) fn condition(cluster: &ValidatedCluster, observed: &ObservedState) ->
         volumes::warning(cluster, observed),
         unknown_log_level(cluster),
     ];
-    let lists = [quotas::warnings(cluster, &observed.view), qos::warnings(cluster, observed)];
+    let lists = [
+        quotas::warnings(cluster, &observed.view),
+        tenant_warnings::warnings(cluster, &observed.view),
+        qos::warnings(cluster, observed),
+    ];
     ConditionUpdate::warning(found.into_iter().flatten().chain(lists.into_iter().flatten()))
 }
 

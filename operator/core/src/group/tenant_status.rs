@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::rules;
+use crate::cluster::tenant_warnings;
 use crate::condition::{self, ConditionUpdate, Warning};
 use crate::issue;
 use crate::members::{Group, HeldDefault, MembersView};
@@ -56,7 +57,7 @@ pub(super) fn held_defaults(view: &MembersView, matches: impl Fn(&HeldDefault) -
     (!each.is_empty()).then(|| format!("{cause} ({}): {fix}", condition::list_some(&each, ", ")))
 }
 
-/// Adds the condition Warning to the status of a group with rules or a quota.
+/// Adds the condition Warning to the status of a group with rules or a quota, or of one that is open beside tenants.
 pub fn add_warning(
     status: &mut PartitionGroupStatus,
     group: &PartitionGroup,
@@ -64,15 +65,18 @@ pub fn add_warning(
     view: &MembersView,
     now: Timestamp,
 ) {
-    if !rules::are_declared(group) {
+    let name = group.group_name();
+    let open = tenant_warnings::open_groups(view, |open| open == name);
+    if !rules::are_declared(group) && open.is_none() {
         return;
     }
 
-    let name = group.group_name();
     let found = [
         status.usage.as_ref().and_then(|usage| filling_up(name, usage, view)),
         not_admitted(group, cluster),
         held_defaults(view, |held| held.partition_group == name).map(|message| (Reason::DefaultHeld, message)),
+        members_use_other_default(group, cluster, view),
+        open,
     ];
     let update = ConditionUpdate::warning(found.into_iter().flatten());
     let previous = group.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
@@ -94,6 +98,19 @@ fn filling_up(name: &str, usage: &Usage, view: &MembersView) -> Option<Warning> 
 
     let message = || format!("the group uses {}: free some, or raise the quota", high.join(" and "));
     (!high.is_empty()).then(|| (Reason::QuotaFillingUp, message()))
+}
+
+/// Warns if the clients of the Cluster's namespace default to this group, and the members' application does not.
+fn members_use_other_default(group: &PartitionGroup, cluster: &Cluster, view: &MembersView) -> Option<Warning> {
+    let namespace = cluster.metadata.namespace.as_ref()?;
+    let index = group.spec.clients.as_ref()?.iter().position(|rule| rule.is_default && rule.namespace == *namespace)?;
+    let has_application = cluster.spec.template.as_ref()?.0["spec"]["containers"][0].is_object();
+    let of_members = view.default_group().filter(|name| has_application && *name != group.group_name())?;
+
+    let message = format!(
+        "spec.clients[{index}].default applies only to the client sidecars of `{namespace}`, and the application in the Cluster's pods uses `{of_members}`, so each elects its own leaders: make `{of_members}` this namespace's default, or move the client pods to another namespace"
+    );
+    Some((Reason::MembersUseOtherDefault, message))
 }
 
 fn not_admitted(group: &PartitionGroup, cluster: &Cluster) -> Option<Warning> {

@@ -255,8 +255,50 @@ fn a_cluster_warns_of_quotas_that_do_not_protect_its_tenants() {
         (json!({"memory": "1Mi", "names": 100_000}), "QuotasExceedCapacity"),
         (json!({"names": 10}), "QuotaMissing"),
     ] {
-        let view = view(&report(&[web(), group("raft", json!({"quota": quota}))]));
+        let view = view(&report(&[web(), group("raft", json!({"clients": [], "quota": quota}))]));
         let status = status_after(&ClusterStatus::default(), json!({}), &ObservedState { view, ..observed() }, 0);
         assert_eq!(fixtures::condition(&status, "Warning").1, reason, "{quota}");
+    }
+}
+
+fn cluster_status(spec: Value, report: &MemberReport) -> ClusterStatus {
+    status_after(&ClusterStatus::default(), spec, &ObservedState { view: view(report), ..observed() }, 0)
+}
+
+#[test]
+fn a_default_that_the_members_application_does_not_share_is_a_warning() {
+    let application = json!({"template": {"spec": {"containers": [{"name": "a"}]}}});
+    let own = group("own", json!({"clients": [{"namespace": "shop", "default": true}]}));
+    for (spec, of_members, reason, part) in [
+        (&application, "raft", Reason::MembersUseOtherDefault, "uses `raft`"),
+        (&application, "own", Reason::NothingToSay, "no warnings"),
+        (&json!({"template": {"spec": {}}}), "raft", Reason::NothingToSay, "no warnings"),
+    ] {
+        let running = MemberReport { default_group: Some(of_members.to_owned()), ..report(&[]) };
+        let mut status = PartitionGroupStatus::default();
+        tenant_status::add_warning(&mut status, &own, &cluster(spec.clone()), &view(&running), time(0));
+        assert_reports(&status, "Warning", reason, part);
+    }
+}
+
+#[test]
+fn an_open_group_beside_a_tenant_warns_and_so_does_its_cluster() {
+    let open = || group("open", json!({}));
+    let running = report(&[web(), open(), group("raft", json!({}))]);
+    assert_reports(&status_at(&open(), &running, 0), "Warning", Reason::OpenToAllTenants, "(open)");
+    assert_reports(&status_at(&web(), &running, 0), "Warning", Reason::NothingToSay, "no warnings");
+    assert!(fixtures::message(&cluster_status(json!({}), &running), "Warning").contains("all rights (open, raft)"));
+}
+
+#[test]
+fn a_published_leader_needs_a_partition_group_that_exists_and_is_not_in_doubt() {
+    for (named, default, is_wrong) in
+        [(Some("web"), "raft", false), (Some("wbe"), "raft", true), (None, "raft", true), (None, "web", false)]
+    {
+        let running = MemberReport { default_group: Some(default.to_owned()), ..report(&[web()]) };
+        let leader = json!({"service": "boss", "group": "workers", "partitionGroup": named, "ports": [{"port": 80}]});
+        let status = cluster_status(json!({"leaders": [leader]}), &running);
+        let message = fixtures::message(&status, "Warning");
+        assert_eq!(message.contains("spec.leaders[0].partitionGroup"), is_wrong, "{named:?} {default}: {message}");
     }
 }
