@@ -15,11 +15,12 @@ use coterie_operator_core::condition;
 use coterie_operator_core::group::status::{self, Rollout};
 use coterie_operator_core::group::{Decision, decide, decide_unreadable, tenant_status};
 use coterie_operator_core::members::AdminOutcome;
+use coterie_operator_core::ownership::Owner;
 use jiff::Timestamp;
 use kube::core::{DeserializeGuard, DynamicObject};
 use kube::runtime::controller::Action;
 use kube::runtime::reflector::Store;
-use kube::{Client, ResourceExt as _};
+use kube::{Client, Resource as _, ResourceExt as _};
 use serde_json::Value;
 
 use crate::admin::MembersClient;
@@ -82,13 +83,20 @@ pub(crate) async fn reconcile(
         apply::set_finalizer(client, &group.metadata, true).await?;
         return Ok(Action::await_change());
     }
+    let has_rules = match &cluster {
+        ReferencedCluster::Unreadable(_) => decide::has_rules_without_cluster(group, &siblings),
+        ReferencedCluster::Missing | ReferencedCluster::Found(..) => decision.has_rules(),
+    };
     let obstacle = match &members_client {
-        Some(members_client) if decision.has_rules() && apply::has_finalizer(&group.metadata) => {
+        Some(members_client) if has_rules && apply::has_finalizer(&group.metadata) => {
             apply::record_rules(group, &mut observed, members_client).await
         }
         _ => None,
     };
-    let decision = decision.or_wait_for_rules(obstacle);
+    let mut decision = decision.or_wait_for_rules(obstacle);
+    if matches!(cluster, ReferencedCluster::Found(_, None)) {
+        decision = decision.with_invalid_cluster(group);
+    }
     let pods = match (&cluster, &group.spec.dedicated) {
         (ReferencedCluster::Found(_, Some(cluster)), Some(options)) => {
             Some(cluster.dedicated_to(group.group_name(), options))
@@ -160,7 +168,7 @@ enum ReferencedCluster {
     Found(Box<Cluster>, Option<Box<ValidatedCluster>>),
 }
 
-/// Reads the Cluster and polls its members. The members of an invalid Cluster are not polled.
+/// Reads the Cluster and polls its members. They serve while its spec is invalid, so they must get withdrawals then too.
 async fn observe_cluster(
     client: &Client,
     identity: &OperatorIdentity,
@@ -169,15 +177,20 @@ async fn observe_cluster(
 ) -> Result<(ReferencedCluster, ObservedState, Option<MembersClient>), Error> {
     let (namespace, name) = (group.namespace().unwrap_or_default(), &group.spec.cluster_ref.name);
     let found = client.api::<DeserializeGuard<Cluster>>(&namespace).get_opt(name).await.map_err(Error::Cluster)?;
-    let unpolled = |cluster| Ok((cluster, ObservedState::default(), None));
-    let cluster = match found {
-        None => return unpolled(ReferencedCluster::Missing),
-        Some(DeserializeGuard(Err(invalid))) => return unpolled(ReferencedCluster::Unreadable(invalid.error)),
-        Some(DeserializeGuard(Ok(cluster))) => Box::new(cluster),
+    let Some(found) = found else { return Ok((ReferencedCluster::Missing, ObservedState::default(), None)) };
+    let owner = Owner::from(found.meta());
+
+    let cluster = match found.0.map(Box::new) {
+        Err(invalid) => ReferencedCluster::Unreadable(invalid.error),
+        Ok(cluster) => match validate(&cluster, settings) {
+            Ok(validated) if cluster.metadata.deletion_timestamp.is_none() => {
+                let validated = Box::pin(observe::hold_image(client, &cluster, validated)).await?;
+                ReferencedCluster::Found(cluster, Some(Box::new(validated)))
+            }
+            Ok(_) | Err(_) => ReferencedCluster::Found(cluster, None),
+        },
     };
-    let Ok(validated) = validate(&cluster, settings) else { return unpolled(ReferencedCluster::Found(cluster, None)) };
-    let validated = observe::hold_image(client, &cluster, validated).await?;
-    let Observation { observed, members_client, .. } = observe::running(client, identity, &validated.owner()).await?;
-    let validated = cluster.metadata.deletion_timestamp.is_none().then(|| Box::new(validated));
-    Ok((ReferencedCluster::Found(cluster, validated), observed, members_client))
+
+    let Observation { observed, members_client, .. } = Box::pin(observe::running(client, identity, &owner)).await?;
+    Ok((cluster, observed, members_client))
 }

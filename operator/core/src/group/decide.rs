@@ -67,6 +67,22 @@ impl Decision {
         match (self, obstacle) {
             (Self::Apply(_) | Self::Settled(_), Some(obstacle)) => Self::WaitForRules(obstacle),
             (Self::Invalid(cause), Some(obstacle)) => Self::Invalid(format!("{cause}; {}", obstacle.message)),
+            (Self::ClusterNotReady(cause), Some(obstacle)) => {
+                Self::ClusterNotReady(format!("{cause}; {}", obstacle.message))
+            }
+            (decision, _) => decision,
+        }
+    }
+
+    /// Holds back what needs a valid spec of the Cluster: placing partitions, and maintaining dedicated pods.
+    pub fn with_invalid_cluster(self, group: &PartitionGroup) -> Self {
+        let cause = format!(
+            "the spec of the Cluster `{}` is invalid, so only spec.clients and spec.quota are applied: correct the Cluster",
+            group.spec.cluster_ref.name
+        );
+        match (self, group.spec.dedicated.is_some()) {
+            (Self::Apply(_), _) | (Self::Settled(_), true) => Self::ClusterNotReady(cause),
+            (Self::Delete { .. }, true) => Self::DeleteLater(cause),
             (decision, _) => decision,
         }
     }
@@ -129,6 +145,11 @@ pub fn decide_unreadable(group: &PartitionGroup, cause: &str) -> Decision {
     } else {
         Decision::ClusterNotReady(cause)
     }
+}
+
+/// Like [`Decision::has_rules`], for a `group` whose Cluster this version cannot parse.
+pub fn has_rules_without_cluster(group: &PartitionGroup, siblings: &[PartitionGroup]) -> bool {
+    rules::are_declared(group) && conflict(group, siblings, None).is_none()
 }
 
 fn hibernated(cluster_name: &str) -> String {

@@ -302,3 +302,15 @@ fn a_published_leader_needs_a_partition_group_that_exists_and_is_not_in_doubt() 
         assert_eq!(message.contains("spec.leaders[0].partitionGroup"), is_wrong, "{named:?} {default}: {message}");
     }
 }
+
+#[test]
+fn an_invalid_cluster_holds_back_new_groups_and_dedicated_pods_but_no_rules() {
+    let dedicated = || group("own", json!({"dedicated": {}}));
+    let running = report(&[web(), dedicated()]);
+    let decided = |group: PartitionGroup| decision(&group, &running).with_invalid_cluster(&group);
+
+    assert!(matches!(decided(group("web", json!({"clients": []}))), Decision::Settled(_)));
+    assert!(matches!(decided(group("new", json!({}))), Decision::ClusterNotReady(_)));
+    assert!(matches!(decided(deleted(dedicated())), Decision::DeleteLater(_)));
+    assert!(decide::has_rules_without_cluster(&web(), &[]) && !decide::has_rules_without_cluster(&dedicated(), &[]));
+}

@@ -268,7 +268,11 @@ fn quotas(context: &Context<'_>, production: &Caller<'_>, staging: &Caller<'_>) 
 
 fn withdrawal(context: &Context<'_>, staging: &Caller<'_>) -> Result<()> {
     let rules = context.kube.get(PARTITION_GROUPS, "staging")?["spec"]["clients"].take();
-    context.step("staging's rule is removed, and then the whole field");
+    context.step("staging's rule is removed while the Cluster's spec is invalid, and then the whole field");
+    let set_windows =
+        |windows: Value| context.kube.patch(CLUSTERS, "shared", &json!({"spec": {"maintenanceWindows": windows}}));
+    set_windows(json!([{"schedule": "0 2 * * SAT", "durationMinutes": 60, "timeZone": "Europe/Munich"}]))?;
+    context.kube.wait_condition((CLUSTERS, "shared"), "Ready", "False", READY_TIMEOUT)?;
     patch_group(context, "staging", json!({"clients": []}))?;
     let is_denied = || {
         let response = staging.api.request("GET", ENTRY, None)?;
@@ -277,6 +281,7 @@ fn withdrawal(context: &Context<'_>, staging: &Caller<'_>) -> Result<()> {
     };
     poll::until("staging to be denied", READY_TIMEOUT, is_denied)?;
     wait_group_ready(context, "staging")?;
+    set_windows(Value::Null)?;
     context.kube.wait_condition((CLUSTERS, "shared"), "Ready", "True", READY_TIMEOUT)?;
 
     patch_group(context, "staging", json!({"clients": null}))?;
