@@ -55,7 +55,8 @@ pub enum Access {
 #[derive(Clone, Debug, Default, PartialEq, KubeSchema, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Quota {
-    /// The memory of one copy of the group's data, for example `32Mi`.
+    /// The memory of one copy of the group's data, for example `32Mi`. A number without a unit means bytes, and less
+    /// than `64Ki` is refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "memory")]
     pub memory: Option<Value>,
@@ -75,7 +76,7 @@ fn memory(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
         "x-kubernetes-int-or-string": true,
         "x-kubernetes-validations": [{
             "rule": format!("isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('{least}')) >= 0"),
-            "message": format!("spec.quota.memory must be a quantity of at least {}Ki: write it like 32Mi or 1Gi", least / 1024),
+            "message": format!("spec.quota.memory must be a quantity of at least {}Ki, and a number without a unit means bytes: write it like 32Mi or 1Gi", least / 1024),
         }],
     })
 }

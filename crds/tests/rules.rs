@@ -69,7 +69,7 @@ fn rejected_cases() -> Vec<(&'static str, Option<Value>, Value, &'static str)> {
         (GROUP, None, client(json!({"namespace": "shop", "serviceAccounts": []})), "serviceAccounts is empty"),
         (GROUP, None, memory(json!("32MB")), "write it like 32Mi"),
         (GROUP, None, memory(json!("32m")), "write it like 32Mi"),
-        (GROUP, None, memory(json!(32)), "write it like 32Mi"),
+        (GROUP, None, memory(json!(32)), "means bytes: write it like 32Mi"),
         (BACKUP, None, storage(json!({})), "must name one location"),
         (BACKUP, None, storage(json!({"claimName": "a", "url": "s3://b"})), "must name one location"),
         (BACKUP, None, storage(json!({"url": "s3://b", "path": "a"})), "path is for a volume claim"),

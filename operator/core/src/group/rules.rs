@@ -86,7 +86,9 @@ fn validate(group: &PartitionGroup) -> Result<Tenancy, Vec<String>> {
     let memory_bytes = memory.and_then(|amount| {
         let bytes = quantity::bytes(&amount).filter(|bytes| *bytes >= MEMORY_QUOTA_BYTES_MIN);
         if bytes.is_none() {
-            problems.push(format!("spec.quota.memory is {amount}: write it like 32Mi or 1Gi"));
+            problems.push(format!(
+                "spec.quota.memory is {amount}: write it like 32Mi or 1Gi; a number without a unit means bytes"
+            ));
         }
         bytes
     });
