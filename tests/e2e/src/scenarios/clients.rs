@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 
 use super::entry::{Needs, Scenario, scenario};
 use crate::api::Api;
-use crate::context::Context;
+use crate::context::{Context, LABEL};
 use crate::fixture::{self, BACKUPS, CLUSTERS, READY_TIMEOUT, patch_spec, wait_ready, wait_reason};
+use crate::kube::Kubectl;
 use crate::manifests::{self, CLUSTER};
 use crate::page::Page;
 use crate::poll::{self, seconds};
@@ -48,6 +49,24 @@ pub(super) const OPERATOR_MEMORY: Scenario = scenario(
     Needs::Operator,
     operator_memory,
     "the operator counts 2,000 client pods within its default memory limit",
+);
+
+pub(super) const CLIENTS_AFTER_REINSTALL: Scenario = scenario(
+    "clients_after_reinstall",
+    false,
+    120,
+    Needs::Operator,
+    clients_after_reinstall,
+    "a webhook that loses its CA admits pods again at once, and a client of another namespace renews at a new operator",
+);
+
+pub(super) const CHANGED_CLIENT_PODS: Scenario = scenario(
+    "changed_client_pods",
+    false,
+    50,
+    Needs::Operator,
+    changed_client_pods,
+    "a debug copy and a pod with probes as Istio rewrites them start; a pod that loses the class Guaranteed is warned",
 );
 
 fn create_cluster(context: &Context<'_>) -> Result<()> {
@@ -214,4 +233,88 @@ fn operator_memory(context: &Context<'_>) -> Result<()> {
     })?;
     ensure!(restarts()? == before, "the operator was restarted");
     Ok(())
+}
+
+/// Returns the pod as the API server would create it, and the warnings.
+fn dry_run(kube: &Kubectl, pod: &Value) -> Result<(Value, String)> {
+    let mut create = kube.command(&["create", "--dry-run=server", "--output=json", "-f", "-"]);
+    let output = process::output(&mut create, Some(&pod.to_string()))?;
+    let warnings = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{warnings}");
+    Ok((serde_json::from_slice(&output.stdout)?, warnings))
+}
+
+fn changed_client_pods(context: &Context<'_>) -> Result<()> {
+    let kube = &context.kube;
+    create_cluster(context)?;
+    start(context, &client_pod(context, "web"))?;
+    kube.run(&["debug", "web", "--copy-to=copy", "--profile=restricted", "--container=app", "--", "/worker"])?;
+    kube.wait_condition(("pod", "copy"), "Ready", "True", READY_TIMEOUT)?;
+    put(context, "copy")?;
+
+    let (mut meshed, _) = dry_run(kube, &client_pod(context, "meshed"))?;
+    meshed["spec"]["containers"][0]["name"] = "istio-proxy".into();
+    for (probe, path) in [("startupProbe", "startupz"), ("livenessProbe", "livez"), ("readinessProbe", "readyz")] {
+        let through_proxy = json!({"path": format!("/app-health/coterie/{path}"), "port": 15020});
+        meshed["spec"]["initContainers"][0][probe]["httpGet"] = through_proxy;
+    }
+    meshed["metadata"] = json!({"name": "meshed", "labels": meshed["metadata"]["labels"]});
+    start(context, &meshed)?;
+
+    let mut guaranteed = client_pod(context, "guaranteed");
+    let amounts = json!({"cpu": "1", "memory": "128Mi"});
+    guaranteed["spec"]["containers"][0]["resources"] = json!({"limits": amounts});
+    let (_, warnings) = dry_run(kube, &guaranteed)?;
+    ensure!(warnings.contains("spec.clients.resources"), "the warnings are `{warnings}`");
+    patch_spec(context, json!({"clients": {"resources": {"requests": amounts, "limits": amounts}}}))?;
+    let (pod, warnings) = dry_run(kube, &guaranteed)?;
+    ensure!(pod["status"]["qosClass"] == "Guaranteed" && !warnings.contains("Burstable"), "{warnings} {pod}");
+    Ok(())
+}
+
+fn clients_after_reinstall(context: &Context<'_>) -> Result<()> {
+    let team = context.kube.namespaced("e2e-reinstall-team");
+    let metadata = json!({"name": team.namespace(), "labels": {LABEL: "clients_after_reinstall"}});
+    team.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}).to_string())?;
+
+    let result = reinstall_beside(context, &team);
+    let deleted = team.run(&["delete", "namespace", team.namespace()]);
+    result.and(deleted.map(drop))
+}
+
+fn reinstall_beside(context: &Context<'_>, team: &Kubectl) -> Result<()> {
+    const WEBHOOKS: &str = "mutatingwebhookconfiguration/coterie-operator.coterie-system";
+    create_cluster(context)?;
+    patch_spec(context, json!({"clients": {"namespaces": ["*"]}, "security": {"certificateMinutes": 2}}))?;
+    let mut pod = client_pod(context, "web");
+    pod["metadata"]["labels"]["coterie.dev/inject"] = format!("{CLUSTER}.{}", context.kube.namespace()).into();
+
+    // The periodic checks of two operators cannot explain three repairs in this time.
+    for _ in 0..3 {
+        let removal = json!([{"op": "remove", "path": "/webhooks/0/clientConfig/caBundle"}]).to_string();
+        team.run(&["patch", WEBHOOKS, "--type=json", "-p", &removal])?;
+        team.run(&["wait", WEBHOOKS, "--for=jsonpath={.webhooks[0].clientConfig.caBundle}", "--timeout=8s"])?;
+    }
+    poll::until("the webhook to admit the client", seconds(30), || team.apply(&pod.to_string()))?;
+    team.wait_condition(("pod", "web"), "Ready", "True", READY_TIMEOUT)?;
+
+    let expiry = || {
+        let metrics = team.run(&[
+            "get",
+            "--raw",
+            &format!("/api/v1/namespaces/{}/pods/web:7302/proxy/metrics", team.namespace()),
+        ])?;
+        let line = metrics.lines().find(|line| line.starts_with("coterie_certificate_expiry_timestamp_seconds"));
+        line.map(str::to_owned).context("the sidecar reports no certificate")
+    };
+    context.installation.uninstall()?;
+    team.run(&["delete", "namespace", context.installation.namespace()])?;
+    let before = expiry();
+    context.installation.install(&[])?;
+
+    let before = before?;
+    poll::until("the client to renew its certificate", 2 * READY_TIMEOUT, || {
+        ensure!(expiry()? != before, "it still has {before}");
+        Ok(())
+    })
 }

@@ -526,6 +526,8 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     clients::CLIENTS_AFTER_RESTORE,
     clients::FORCED_RELEASE,
     clients::OPERATOR_MEMORY,
+    clients::CLIENTS_AFTER_REINSTALL,
+    clients::CHANGED_CLIENT_PODS,
     shards::SHARDS_ROLLOUT,
     tenants::TENANTS,
     tenants::TENANTS_ADDED_LATER,
