@@ -286,11 +286,13 @@ spec:
                     nullable: true
                     type: integer
                   memory:
-                    description: The memory of one copy of the group's data, for example `32Mi`.
+                    description: |-
+                      The memory of one copy of the group's data, for example `32Mi`. A number without a unit means bytes, and less
+                      than `64Ki` is refused.
                     nullable: true
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: "spec.quota.memory must be a quantity of at least 64Ki: write it like 32Mi or 1Gi"
+                    - message: "spec.quota.memory must be a quantity of at least 64Ki, and a number without a unit means bytes: write it like 32Mi or 1Gi"
                       rule: >-
                         isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('65536'))
                         >= 0

@@ -154,8 +154,8 @@ spec:
                           rule: has(self.url) || !has(self.credentialsSecret)
                       timeline:
                         description: |-
-                          The Cluster's timeline, from 1 to 1023 and above that of every earlier restore. With it, the storage is only read.
-                          Defaults to the next timeline, which a file beside the backup records.
+                          The Cluster's timeline, from 1 to 1023 and above that of every earlier restore. A file beside the backup records
+                          it, and a used one is refused. With this field, read-only storage causes only a warning. Defaults to the next timeline.
                         format: int32
                         maximum: 1023.0
                         minimum: 1.0
@@ -168,6 +168,12 @@ spec:
                         minimum: 1.0
                         nullable: true
                         type: integer
+                      trial:
+                        description: |-
+                          Whether the Cluster only tries the backup. The storage is only read, and the timeline is neither checked against
+                          earlier restores nor recorded, so terms and tokens may repeat.
+                        nullable: true
+                        type: boolean
                     type: object
                     x-kubernetes-validations:
                     - message: "spec.bootstrap.backup must name one backup: set either name, or storage with an optional file"
@@ -480,7 +486,15 @@ spec:
                     default: false
                     description: |-
                       Whether a NetworkPolicy restricts the peer port (7301) to this Cluster's pods, its client sidecars and the
-                      operator. The pods' other ports stay open.
+                      operator. It opens the pods' other ports to every source, also in a namespace that denies by default. Prefer
+                      `strictNetworkPolicy`.
+                    type: boolean
+                  strictNetworkPolicy:
+                    description: |-
+                      Whether a NetworkPolicy admits only Coterie's traffic to the members: this Cluster's pods, its client sidecars of
+                      all allowed namespaces and the operator, on port 7301. The application's ports and the metrics then need policies
+                      of your own. If true, `networkPolicy` has no effect.
+                    nullable: true
                     type: boolean
                 type: object
               sidecar:
