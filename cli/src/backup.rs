@@ -13,13 +13,16 @@ use crate::signals::{SHUTDOWN, Signals};
 
 mod args;
 mod bucket;
+mod maps;
 mod names;
 mod print;
 mod store;
 mod timelines;
 mod variables;
 
+pub(crate) use args::Encryption;
 pub use args::{BackupArgs, InspectArgs, RestoreArgs};
+pub(crate) use maps::read_map;
 use store::{Location, Store};
 
 /// Kubernetes cuts a termination message at 4,096 bytes, and a character takes up to six in JSON.

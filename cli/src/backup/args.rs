@@ -97,7 +97,7 @@ fn parse_count(text: &str) -> Result<NonZeroUsize, &'static str> {
 }
 
 #[derive(clap::Args, Debug)]
-pub(super) struct Encryption {
+pub(crate) struct Encryption {
     /// A file with the passphrase of an encrypted backup: one line of at least 16 characters.
     #[arg(long, env = "COTERIE_BACKUP_PASSPHRASE_FILE", value_name = "FILE")]
     passphrase_file: Option<PathBuf>,

@@ -1,12 +1,13 @@
 //! `coterie map export`.
 
-use coterie_client::{Consistency, Entry, Map};
+use anyhow::Context as _;
+use coterie_client::{Consistency, Entry, Map, Revision};
 use coterie_core::limits::PAGE_ENTRIES_MAX;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::{consistency, entry_json};
 use crate::output::{Format, log};
-use crate::value;
+use crate::{backup, value};
 
 /// Enough to hide the round trips. Each response may have a value of 1 MiB.
 const READS_IN_FLIGHT: usize = 64;
@@ -25,6 +26,12 @@ pub(super) struct Args {
     /// Reads from the nearest replica. This works without a quorum.
     #[arg(long)]
     stale: bool,
+    /// Reads the map out of this backup, a path or a URL, without a cluster. If several partition groups have a map of
+    /// that name, give --partition-group.
+    #[arg(long, conflicts_with = "stale")]
+    backup: Option<String>,
+    #[command(flatten)]
+    encryption: backup::Encryption,
 }
 
 /// Prints entries, and counts them.
@@ -52,9 +59,12 @@ impl EntryPrinter {
     }
 }
 
-pub(super) async fn run(map: Map, args: Args) -> anyhow::Result<()> {
+pub(super) async fn run(map: Map, partition_group: Option<&str>, args: Args) -> anyhow::Result<()> {
     let mut printer = EntryPrinter::default();
-    let result = from_cluster(&map, &args.prefix, consistency(args.stale), &mut printer).await;
+    let result = match &args.backup {
+        Some(path) => from_backup(path, partition_group, &args, &mut printer).await,
+        None => from_cluster(&map, &args.prefix, consistency(args.stale), &mut printer).await,
+    };
 
     let EntryPrinter { exported, ephemeral } = printer;
     result.map_err(|error| if exported > 0 { error.context("the export is incomplete") } else { error })?;
@@ -62,7 +72,8 @@ pub(super) async fn run(map: Map, args: Args) -> anyhow::Result<()> {
     if exported + ephemeral == 0 {
         log("warning: no entry was found; check the map's name, --prefix and --partition-group");
     }
-    log("an export carries no fences, and that of a running cluster is no snapshot");
+    let caveat = if args.backup.is_none() { ", and that of a running cluster is no snapshot" } else { "" };
+    log(format_args!("an export carries no fences{caveat}"));
     Ok(())
 }
 
@@ -84,4 +95,24 @@ async fn from_cluster(
         }
     }
     Ok(())
+}
+
+async fn from_backup(
+    path: &str,
+    partition_group: Option<&str>,
+    args: &Args,
+    printer: &mut EntryPrinter,
+) -> anyhow::Result<()> {
+    let read = backup::read_map(path, &args.encryption, partition_group, &args.map, |(key, entry, lifetime)| {
+        if !key.starts_with(&args.prefix) {
+            return Ok(());
+        }
+        let entry = Entry { key: key.to_string(), value: entry.value, revision: Revision(entry.revision.0) };
+        printer.print(
+            &entry,
+            (lifetime.ttl_ms > 0).then(|| lifetime.expires_ms.to_string()),
+            lifetime.session.is_some(),
+        )
+    });
+    read.await.with_context(|| format!("export from {path}"))
 }

@@ -1,9 +1,11 @@
 //! `coterie map export` and `import`.
 
 use coterie_conformance::run;
+use coterie_conformance::tenants::{start_tenant_cluster, tenancy};
 use serde_json::Value;
 
 use crate::shell::Shell;
+use crate::terminal::Terminal;
 
 fn expires_ms(entry: &Value) -> u64 {
     entry["expires_ms"].as_str().expect("a string").parse().expect("a number")
@@ -90,8 +92,36 @@ fn a_map_that_exceeds_the_commands_memory_is_exported_and_an_endless_line_is_ref
             shell.client.map("m").put(&key.to_string(), vec![0xff_u8; 256 * 1024]).await.expect("put");
         }
         assert_eq!(shell.exits(0, &format!("{LIMIT}; coterie map export m | wc -l")).await, "160");
+        shell.exits(0, "coterie backup a.backup").await;
+        assert_eq!(shell.exits(0, &format!("{LIMIT}; coterie map export m --backup a.backup | wc -l")).await, "160");
 
         let endless = shell.exits(1, &format!("{LIMIT}; coterie map import m /dev/zero 2>&1")).await;
         assert!(endless.contains("line 1: it has more than 8 MiB"), "{endless}");
+    });
+}
+
+#[test]
+fn a_backup_gives_one_tenants_map_as_it_was_and_a_cut_one_gives_nothing() {
+    run(async {
+        let cluster = start_tenant_cluster(&[("shop", tenancy([]))]).await;
+        let terminal = Terminal(&cluster, cluster.home());
+        let shop = "coterie map --partition-group shop";
+        for entry in ["l before v", "m kept v", "m hour v --ttl 1h", "m pod v --ephemeral", "n after v"] {
+            terminal.exits(0, &format!("{shop} put {entry}")).await;
+        }
+        terminal.exits(0, "coterie map put m foreign v && coterie backup a.backup").await;
+        terminal.prints(0, &format!("{shop} export m >live && {shop} drop m"), "exported 2").await;
+
+        let export = format!("{shop} export m --backup a.backup");
+        terminal.prints(0, &format!("{export} | cmp - live"), "left out 1 ephemeral").await;
+        terminal.prints(0, &format!("{export} --prefix k | {shop} import m"), "imported 1").await;
+        terminal.prints(1, "coterie map export m --backup a.backup", "data, shop each have").await;
+        terminal.exits(3, "coterie map export n --backup a.backup --partition-group data").await;
+        let cut = terminal.exits(1, &format!("truncate -s -1 a.backup; {export}")).await;
+        assert!(cut.contains("it is cut off") && !cut.contains("kept"), "{cut}");
+
+        let released = concat!(env!("CARGO_MANIFEST_DIR"), "/formats/1.backup");
+        let export = format!("coterie map export settings --backup '{released}' --passphrase-file /dev/stdin");
+        terminal.prints(0, &format!("echo the passphrase of format 1 | {export}"), r#""text":"blue""#).await;
     });
 }

@@ -49,9 +49,11 @@ use crate::ids::{GroupName, LockName, MapName, QueueId, SessionId};
 use crate::registry::ClusterRegistry;
 
 mod format;
+mod map_scanner;
 mod restore;
 
 use format::{Head, Part, SNAPSHOT_VERSION};
+pub use map_scanner::{MapScanner, ScannedEntry};
 pub use restore::Restorer;
 
 /// The size of a chunk, unless a single part is larger. Large enough to be fast, and small enough not to delay other

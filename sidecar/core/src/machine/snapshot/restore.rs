@@ -65,30 +65,7 @@ impl Restorer {
     /// `Empty`; `Version` and `MachineVersion`, for the first chunk; `Decode` if the chunk is truncated, is out of
     /// order, or contradicts earlier ones.
     pub fn push_chunk(&mut self, chunk: &[u8]) -> Result<(), Error> {
-        let mut rest = chunk;
-        if self.parts == 0 {
-            let (version, parts) = chunk.split_first().ok_or(Error::Empty { what: WHAT })?;
-            rest = parts;
-            if *version != SNAPSHOT_VERSION {
-                return Err(Error::Version { what: WHAT, version: *version, known: SNAPSHOT_VERSION });
-            }
-        }
-        if chunk.is_empty() || (rest.is_empty() && self.parts == 0) {
-            return Err(Error::Empty { what: WHAT });
-        }
-        while !rest.is_empty() {
-            let (part, left) =
-                postcard::take_from_bytes(rest).map_err(|source| Error::Decode { what: WHAT, source })?;
-            if let Part::Head(Head { version, .. }) = &part
-                && *version > self.supported_version
-            {
-                return Err(UnknownMachineVersion { version: *version, supported: self.supported_version }.into());
-            }
-            self.part(part).ok_or_else(inconsistent)?;
-            self.parts += 1;
-            rest = left;
-        }
-        Ok(())
+        decode_chunk(chunk, self.parts == 0, self.supported_version, |part| self.part(part).map(|()| self.parts += 1))
     }
 
     /// Returns the restored machine.
@@ -275,6 +252,37 @@ impl Restorer {
         }
         Some(())
     }
+}
+
+/// Passes each part of a chunk to `visit`, which returns `None` for one that is not valid there.
+pub(super) fn decode_chunk(
+    chunk: &[u8],
+    is_first: bool,
+    supported_version: u32,
+    mut visit: impl FnMut(Part<'_>) -> Option<()>,
+) -> Result<(), Error> {
+    let mut rest = chunk;
+    if is_first {
+        let (version, parts) = chunk.split_first().ok_or(Error::Empty { what: WHAT })?;
+        rest = parts;
+        if *version != SNAPSHOT_VERSION {
+            return Err(Error::Version { what: WHAT, version: *version, known: SNAPSHOT_VERSION });
+        }
+    }
+    if chunk.is_empty() || (rest.is_empty() && is_first) {
+        return Err(Error::Empty { what: WHAT });
+    }
+    while !rest.is_empty() {
+        let (part, left) = postcard::take_from_bytes(rest).map_err(|source| Error::Decode { what: WHAT, source })?;
+        if let Part::Head(Head { version, .. }) = &part
+            && *version > supported_version
+        {
+            return Err(UnknownMachineVersion { version: *version, supported: supported_version }.into());
+        }
+        visit(part).ok_or_else(inconsistent)?;
+        rest = left;
+    }
+    Ok(())
 }
 
 fn restore_lock_request(
