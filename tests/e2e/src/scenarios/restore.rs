@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 use tonic::transport::Endpoint;
 
+use super::entry::{Needs, Scenario, scenario};
 use crate::api::Api;
 use crate::context::Context;
 use crate::fixture::{self, BACKUPS, CLUSTERS, Fixture, PARTITION_GROUPS, READY_TIMEOUT};
@@ -17,11 +18,20 @@ use crate::page::Page;
 use crate::poll;
 use crate::tunnel::Tunnel;
 
+pub(super) const RESTORED_ELSEWHERE: Scenario = scenario(
+    "restored_elsewhere",
+    false,
+    180,
+    Needs::Nodes,
+    restored_elsewhere,
+    "a backup to S3 under load outlives all volumes; another namespace refuses it damaged, and restores it whole",
+);
+
 /// A Raft group on a dedicated pod.
 const DEDICATED: &str = "ledger";
 const ENTRY: &str = "/v1/maps/kept/entries/key?partition-group=ledger";
 
-pub(super) fn restored_elsewhere(context: &Context<'_>) -> Result<()> {
+fn restored_elsewhere(context: &Context<'_>) -> Result<()> {
     let server = Context::new(context.installation, "object_storage", None)?;
     let former = Context::new(context.installation, "backed_up", None)?;
     let result = ObjectStorage::start(&server).and_then(|storage| back_up_and_restore(&former, context, &storage));
