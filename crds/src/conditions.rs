@@ -45,7 +45,7 @@ named_enum! {
         CertificatesExpiring => "Certificates expire soon and are not being renewed.",
         Warning => "Something should be changed. This does not affect Ready. The message lists every warning with its fix.",
         PodsNotInjected => "Pods of other workloads request a client sidecar and have none.",
-        ClientsNotReady => "Pods of other workloads have a client sidecar that does not become ready. This does not affect Ready.",
+        ClientsNotReady => "Pods of other workloads have a client sidecar that does not become ready, or cannot renew its certificate. This does not affect Ready.",
         EvictionsBlocked => "The operator's PodDisruptionBudget keeps pods from being evicted, so a drain of their nodes waits.",
         Upgraded => "No upgrade to the operator's sidecar image is pending or in progress.",
         Hibernated => "The Cluster is hibernated, and all its pods are gone.",
@@ -179,7 +179,7 @@ pub const CONDITIONS: &[ConditionReasons] = conditions! {
     Cluster CertificatesExpiring: true [&[AuthorityExpires, NotRenewed, ClientsNotRenewed]] false [&[Renewed]];
     Cluster Warning: true [WARNINGS] false [&[NothingToSay]];
     Cluster PodsNotInjected: true [&[PodsNotInjected]] false [&[AllInjected]];
-    Cluster ClientsNotReady: true [&[ClientSidecarsFail, ClientsUnschedulable]] false [&[ClientsStart]];
+    Cluster ClientsNotReady: true [&[ClientSidecarsFail, ClientsUnschedulable, ClientsNotRenewed]] false [&[ClientsStart]];
     Cluster EvictionsBlocked: true [&[EvictionUnsafe]] false [&[EvictionsAllowed]];
     Cluster Upgraded: true [&[UpToDate, ImagePinned]] false [&[UpgradePending, Upgrading]];
     Cluster Hibernated: true [&[Hibernated]] false [&[NotHibernated, Hibernating, Resuming]];

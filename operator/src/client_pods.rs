@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coterie_operator_core::cluster::ObservedState;
 use coterie_operator_core::cluster::client_pods::ClientSummary;
-use coterie_operator_core::cluster::validate::IssuerEndpoint;
+use coterie_operator_core::issue::IssuerEndpoint;
 use coterie_operator_core::names;
 use coterie_operator_core::ownership::Owner;
 use futures_util::StreamExt as _;

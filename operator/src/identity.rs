@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use coterie_operator_core::certificate::{OPERATOR_LIFETIME_SECONDS, Validity};
-use coterie_operator_core::cluster::validate::IssuerEndpoint;
+use coterie_operator_core::certificate::{BACKDATE_SECONDS, OPERATOR_LIFETIME_SECONDS, Validity};
+use coterie_operator_core::issue::IssuerEndpoint;
 use coterie_operator_core::names;
 use futures_util::{StreamExt as _, stream};
 use jiff::Timestamp;
@@ -25,7 +25,7 @@ use crate::kube_api::is_status;
 
 /// How often the Secret and the webhook's CA bundle are checked without a known change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// The backoff after a failed check.
+/// The shortest pause between two checks. A GitOps tool may undo each repair at once.
 const BACKOFF: Duration = Duration::from_secs(1);
 /// The port of the operator's Service.
 const PORT: u16 = 443;
@@ -40,6 +40,8 @@ pub(crate) struct OperatorIdentity {
     authority: Authority,
     secret: Secret,
     host: String,
+    /// See [`IssuerEndpoint::since`].
+    since: i64,
     server_key: Mutex<Option<(Arc<CertifiedKey>, i64)>>,
 }
 
@@ -93,13 +95,22 @@ impl OperatorIdentity {
         let authority = authority
             .map_err(anyhow::Error::msg)
             .context("the operator's CA is unusable; delete its Secret to generate a new one")?;
+
+        // An old CA may be copied to a new installation, and an old Secret may get a new CA.
+        let stored = secret.metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
+        let since = stored.max(authority.validity.not_before + BACKDATE_SECONDS);
+
         secret.metadata = ObjectMeta { name: secret.metadata.name, ..ObjectMeta::default() };
-        Ok(Self { authority, secret, host: format!("{service}.{namespace}.svc"), server_key: Mutex::default() })
+        Ok(Self { authority, secret, host: format!("{service}.{namespace}.svc"), since, server_key: Mutex::default() })
     }
 
     /// Returns the address and CA with which sidecars reach the operator.
     pub(crate) fn issuer(&self) -> IssuerEndpoint {
-        IssuerEndpoint { address: format!("{}:{PORT}", self.host), authority: self.authority.certificates().concat() }
+        IssuerEndpoint {
+            address: format!("{}:{PORT}", self.host),
+            authority: self.authority.certificates().concat(),
+            since: self.since,
+        }
     }
 
     /// Issues a certificate for this operator, for both server and client use.
@@ -136,9 +147,11 @@ impl OperatorIdentity {
                 Ok(false) => return,
                 Err(error) => {
                     tracing::warn!(error = format!("{error:#}"), "maintaining the operator identity failed");
-                    BACKOFF
+                    Duration::ZERO
                 }
             };
+
+            sleep(BACKOFF).await;
             if let Ok(Some(Err(error))) = timeout(delay, changes.next()).await {
                 tracing::warn!(%error, "watching the webhook configuration failed, will retry");
             }

@@ -53,6 +53,24 @@ impl Requester {
     }
 }
 
+/// The endpoint at which sidecars request certificates from this operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IssuerEndpoint {
+    /// `SERVICE.NAMESPACE.svc:PORT`.
+    pub address: String,
+    /// The operator's CA certificate, as PEM.
+    pub authority: String,
+    /// The Unix second since which the operator has this address and this CA.
+    pub since: i64,
+}
+
+impl IssuerEndpoint {
+    /// Returns the operator's namespace.
+    pub(crate) fn namespace(&self) -> &str {
+        self.address.split('.').nth(1).unwrap_or_default()
+    }
+}
+
 /// A Cluster's rules for certificates. They apply even if the rest of the spec is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuePolicy {

@@ -84,7 +84,7 @@ pub(crate) async fn reconcile(
         Err(error) => {
             let mut observed = maintain_certificates(client, identity, &owner).await?;
             client_pods.add_to(&mut observed, &owner, &cluster.spec.clients.namespaces);
-            let next = status::invalid(&error, generation, &observed, &previous, Timestamp::now());
+            let next = status::invalid(&error, cluster, &settings.issuer, &observed, &previous, Timestamp::now());
             write_status(client, cluster, &previous, next, &observed).await?;
             return Ok(Action::requeue(REQUEUE_LONG));
         }

@@ -9,9 +9,9 @@
 use coterie_core::config::{Config, Overrides};
 use coterie_crds::{Cluster, PartitionGroup};
 use coterie_fuzz::Input;
-use coterie_operator_core::cluster::validate::IssuerEndpoint;
 use coterie_operator_core::cluster::{ObservedState, OperatorSettings, configuration, plan, validate};
 use coterie_operator_core::group::{Decision, decide};
+use coterie_operator_core::issue::IssuerEndpoint;
 use coterie_operator_core::members::MembersView;
 use serde_json::{Value, json};
 
@@ -29,7 +29,11 @@ fn cluster(json: &[u8]) {
         sidecar_image: "coterie:test".to_owned(),
         is_sidecar_pinned: false,
         concurrent_upgrades_max: std::num::NonZeroUsize::MIN,
-        issuer: IssuerEndpoint { address: "coterie-operator.coterie.svc:443".to_owned(), authority: "PEM".to_owned() },
+        issuer: IssuerEndpoint {
+            address: "coterie-operator.coterie.svc:443".to_owned(),
+            authority: "PEM".to_owned(),
+            since: 0,
+        },
         version: "0.1.0",
         namespace: None,
         has_webhooks: true,

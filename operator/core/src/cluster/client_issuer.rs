@@ -1,9 +1,11 @@
 //! Finds client sidecars that know only an earlier installation of the operator, and so cannot renew their certificates.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::Pod;
 
-use super::validate::IssuerEndpoint;
-use crate::names;
+use crate::issue::IssuerEndpoint;
+use crate::{condition, names};
 
 /// What a client pod has of an earlier operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,4 +33,19 @@ impl StaleIssuer {
         let is_current = annotation(names::OPERATOR_AUTHORITY_ANNOTATION) == Some(&issuer.authority);
         (mounts_annotations && !is_current).then_some(Self::Authority)
     }
+}
+
+/// Names the pods that cannot renew, with the cause and the fix.
+pub(super) fn describe(stranded: &BTreeMap<String, StaleIssuer>) -> Option<String> {
+    let texts = [
+        (StaleIssuer::Address, "call the address", "recreate these pods"),
+        (StaleIssuer::Authority, "trust only the CA", "the operator updates these pods; if this lasts, recreate them"),
+    ];
+    texts.into_iter().find_map(|(stale, cause, fix)| {
+        let pods: Vec<String> = stranded.iter().filter(|(_, it)| **it == stale).map(|(pod, _)| pod.clone()).collect();
+        let listed = (!pods.is_empty()).then(|| condition::list_some(&pods, ", "))?;
+        Some(format!(
+            "client sidecars {cause} of an earlier operator, and cannot renew their certificates ({listed}): {fix}"
+        ))
+    })
 }

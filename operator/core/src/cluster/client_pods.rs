@@ -7,11 +7,11 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::client_issuer::StaleIssuer;
+use super::client_issuer::{self, StaleIssuer};
 use super::observed::{self, ObservedState};
 use super::qos;
-use super::validate::IssuerEndpoint;
 use crate::condition::{self, ConditionUpdate};
+use crate::issue::IssuerEndpoint;
 use crate::ownership::Owner;
 use crate::{issue, names};
 
@@ -166,6 +166,9 @@ fn not_ready(observed: &ObservedState) -> ConditionUpdate {
             let message = format!("client sidecars are not ready ({})", condition::list_some(&each, "; "));
             return ConditionUpdate::new(ConditionType::ClientsNotReady, true, reason, message);
         }
+    }
+    if let Some(message) = client_issuer::describe(&observed.stranded_clients) {
+        return ConditionUpdate::new(ConditionType::ClientsNotReady, true, Reason::ClientsNotRenewed, message);
     }
     let message = "no client sidecar keeps its pod from starting";
     ConditionUpdate::new(ConditionType::ClientsNotReady, false, Reason::ClientsStart, message)

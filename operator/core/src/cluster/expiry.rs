@@ -6,9 +6,13 @@ use coterie_crds::reason::Reason;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::client_issuer::StaleIssuer;
+use super::client_issuer;
 use super::observed::ObservedState;
 use crate::condition::{self, ConditionUpdate};
+use crate::issue::IssuerEndpoint;
+
+/// How long stranded clients raise the alert even if their certificates expire sooner: a day, so that a person sees it.
+const CLIENT_ALERT_SECONDS_MIN: i64 = 24 * 3600;
 
 /// Returns when the CA's certificate expires.
 pub fn ca_expiry(observed: &ObservedState) -> Option<Time> {
@@ -26,6 +30,7 @@ pub fn first_member_expiry(observed: &ObservedState, certificate_seconds: i64) -
 pub fn condition(
     observed: &ObservedState,
     previous: &ClusterStatus,
+    issuer: &IssuerEndpoint,
     certificate_seconds: i64,
     now: Timestamp,
 ) -> ConditionUpdate {
@@ -43,42 +48,33 @@ pub fn condition(
     // During a CA rotation, a short-lived certificate can run down to a quarter of its lifetime.
     let late = observed.view.certificates().filter(|(_, expires)| expires - now < certificate_seconds / 5);
     let late: Vec<String> = late.map(|(member, expires)| format!("{member}: {}", text(expires))).collect();
-    if late.is_empty() {
-        return of_clients(observed, previous).unwrap_or_else(renewed);
-    }
-    let message = format!(
-        "members do not renew their certificates, and peers reject expired ones ({}): check their logs, and that they can reach the operator's Service",
-        late.join(", ")
-    );
-    expiring(true, Reason::NotRenewed, &message)
-}
-
-fn renewed() -> ConditionUpdate {
-    let message = "certificates are renewed long before they expire";
-    ConditionUpdate::new(ConditionType::CertificatesExpiring, false, Reason::Renewed, message)
-}
-
-/// Returns the condition CertificatesExpiring if client sidecars are, or were, a reason for it. It needs no valid spec.
-pub(super) fn of_clients(observed: &ObservedState, previous: &ClusterStatus) -> Option<ConditionUpdate> {
-    let (kind, reason) = (ConditionType::CertificatesExpiring, Reason::ClientsNotRenewed);
-    let before = condition::find(&previous.conditions, kind).filter(|before| before.reason == reason);
-    if observed.are_clients_unknown {
-        return before.map(|before| ConditionUpdate::new(kind, true, reason, &before.message));
+    if !late.is_empty() {
+        let message = format!(
+            "members do not renew their certificates, and peers reject expired ones ({}): check their logs, and that they can reach the operator's Service",
+            late.join(", ")
+        );
+        return expiring(true, Reason::NotRenewed, &message);
     }
 
-    for (stale, cause, fix) in [
-        (StaleIssuer::Address, "call the address", "recreate these pods before their certificates expire"),
-        (StaleIssuer::Authority, "trust only the CA", "the operator updates these pods; if this lasts, recreate them"),
-    ] {
-        let stranded = observed.stranded_clients.iter().filter(|(_, found)| **found == stale);
-        let pods: Vec<String> = stranded.map(|(pod, _)| pod.clone()).collect();
-        if !pods.is_empty() {
-            let pods = condition::list_some(&pods, ", ");
-            let message = format!("client sidecars {cause} of an earlier operator, and cannot renew ({pods}): {fix}");
-            return Some(ConditionUpdate::new(kind, true, reason, message));
+    // A tenant controls its pods, and must not hold the alert that also guards the members. Once all certificates of an
+    // earlier operator have expired, only the condition ClientsNotReady names the pods.
+    let may_be_valid = now < issuer.since + certificate_seconds.max(CLIENT_ALERT_SECONDS_MIN);
+    match stranded_clients(observed, previous) {
+        Some(message) if may_be_valid => expiring(true, Reason::ClientsNotRenewed, &message),
+        Some(_) => {
+            expiring(false, Reason::Renewed, "members renew their certificates; for clients, see ClientsNotReady")
         }
+        None => expiring(false, Reason::Renewed, "certificates are renewed long before they expire"),
     }
-    before.map(|_| renewed())
+}
+
+/// Describes the clients that cannot renew. The last description stays until the pods are known.
+fn stranded_clients(observed: &ObservedState, previous: &ClusterStatus) -> Option<String> {
+    if !observed.are_clients_unknown {
+        return client_issuer::describe(&observed.stranded_clients);
+    }
+    let before = condition::find(&previous.conditions, ConditionType::CertificatesExpiring)?;
+    (before.reason == Reason::ClientsNotRenewed).then(|| before.message.clone())
 }
 
 /// Returns the condition Progressing for a CA rotation in progress.

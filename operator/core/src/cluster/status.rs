@@ -2,11 +2,12 @@
 
 use coterie_core::config::{CONSENSUS_GROUP, DATA_GRID_GROUP};
 use coterie_core::placement::zone;
-use coterie_crds::cluster::{ClusterStatus, Member};
+use coterie_crds::cluster::{Cluster, ClusterStatus, Member};
 use coterie_crds::conditions::{ConditionStatus, ConditionType};
 use coterie_crds::reason::Reason;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use serde_json::json;
 
 use super::observed::ObservedState;
 use super::status_input::StatusInput;
@@ -15,6 +16,7 @@ use super::{
     client_pods, eviction, expiry, health, hibernation, maintenance, plan, progress, restore, upgrade, warnings,
 };
 use crate::condition::{self, ConditionUpdate};
+use crate::issue::{IssuePolicy, IssuerEndpoint};
 use crate::members::{Group, SYSTEM};
 use crate::names;
 
@@ -48,7 +50,7 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
         findings.degraded(),
         blocked,
         paused(cluster.paused),
-        expiry::condition(observed, previous, cluster.issue_policy.certificate_seconds, now),
+        expiry::condition(observed, previous, &cluster.issuer, cluster.issue_policy.certificate_seconds, now),
         warnings::condition(cluster, observed),
         eviction::condition(cluster, observed),
         upgraded,
@@ -97,11 +99,15 @@ pub fn status(input: StatusInput<'_>, now: Timestamp) -> ClusterStatus {
 /// Returns the status of a Cluster with an invalid spec. It describes the members of the previous status.
 pub fn invalid(
     error: &validate::Error,
-    generation: Option<i64>,
+    cluster: &Cluster,
+    issuer: &IssuerEndpoint,
     observed: &ObservedState,
     previous: &ClusterStatus,
     now: Timestamp,
 ) -> ClusterStatus {
+    let generation = cluster.metadata.generation;
+    let IssuePolicy { certificate_seconds, .. } = IssuePolicy::from_spec(&json!(cluster.spec));
+
     let message = format!("the spec is invalid and is not applied: {error}");
     let mut updates = vec![
         ConditionUpdate::new(ConditionType::Ready, false, Reason::InvalidSpec, &message),
@@ -110,7 +116,7 @@ pub fn invalid(
         ConditionUpdate::new(ConditionType::Degraded, true, Reason::InvalidSpec, message),
     ];
     updates.extend(client_pods::conditions(observed, previous));
-    updates.extend(expiry::of_clients(observed, previous));
+    updates.push(expiry::condition(observed, previous, issuer, certificate_seconds, now));
     if !previous.members.is_empty() {
         updates.push(available(observed, previous));
     }

@@ -17,7 +17,7 @@ use serde_json::{Map, Value};
 
 use super::windows::MaintenanceWindows;
 use super::{hibernation, user_ids};
-use crate::issue::IssuePolicy;
+use crate::issue::{IssuePolicy, IssuerEndpoint};
 use crate::ownership::Owner;
 use crate::{names, quantity};
 
@@ -38,15 +38,6 @@ pub struct OperatorSettings {
     pub namespace: Option<String>,
     /// Whether the API server calls the operator's webhooks.
     pub has_webhooks: bool,
-}
-
-/// The endpoint at which sidecars request certificates from this operator.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IssuerEndpoint {
-    /// Host and port.
-    pub address: String,
-    /// The operator's CA certificate, as PEM.
-    pub authority: String,
 }
 
 /// Why a spec is invalid.

@@ -1,13 +1,16 @@
 //! What a Cluster's status says about the pods of other workloads.
 
 use coterie_crds::ClusterStatus;
+use coterie_operator_core::certificate::Validity;
 use coterie_operator_core::cluster::ObservedState;
+use coterie_operator_core::cluster::client_issuer::StaleIssuer;
 use coterie_operator_core::cluster::client_pods::ClientSummary;
-use coterie_operator_core::cluster::validate::IssuerEndpoint;
+use coterie_operator_core::issue::IssuerEndpoint;
 use serde_json::{Value, json};
 
 use crate::fixtures::{condition, message, observed, settings, status_after, time, validated};
 use crate::inject::admitted;
+use crate::status::invalid_status;
 
 /// Returns the Cluster's status at this second, beside `count` client pods with this status.
 fn status_with(count: usize, of_pod: &Value, second: i64) -> ClusterStatus {
@@ -115,6 +118,32 @@ fn clients_that_cannot_renew_at_a_reinstalled_operator_are_named() {
         let next = status_after(&stranded, json!({}), &ObservedState { are_clients_unknown, ..observed() }, 0);
         assert_eq!(condition(&next, KIND), expected);
     }
+}
+
+fn with_stranded_client() -> ObservedState {
+    ObservedState { stranded_clients: [("web/report".to_owned(), StaleIssuer::Address)].into(), ..observed() }
+}
+
+#[test]
+fn a_stranded_client_holds_the_certificate_alert_for_one_lifetime_and_stays_named() {
+    const DAY: i64 = 24 * 3600;
+    for (lifetime, second, is_expiring) in
+        [(2 * DAY, 2 * DAY - 1, "True"), (2 * DAY, 2 * DAY, "False"), (180, DAY - 1, "True"), (180, DAY, "False")]
+    {
+        let spec = json!({"security": {"certificateMinutes": lifetime / 60}});
+        let status = status_after(&ClusterStatus::default(), spec, &with_stranded_client(), second);
+        assert_eq!(condition(&status, "CertificatesExpiring").0, is_expiring, "{lifetime} s, at {second} s");
+        assert_eq!(condition(&status, "ClientsNotReady"), ("True", "ClientsNotRenewed"));
+    }
+}
+
+#[test]
+fn an_invalid_spec_hides_no_expiring_certificate() {
+    let stranded = invalid_status(&with_stranded_client(), &ClusterStatus::default());
+    assert_eq!(condition(&stranded, "CertificatesExpiring"), ("True", "ClientsNotRenewed"));
+
+    let old_ca = ObservedState { authority: Some(Validity::new(time(0).as_second(), 60)), ..observed() };
+    assert_eq!(condition(&invalid_status(&old_ca, &stranded), "CertificatesExpiring"), ("True", "AuthorityExpires"));
 }
 
 #[test]

@@ -7,8 +7,8 @@ use coterie_crds::cluster::{Cluster, ClusterStatus};
 use coterie_operator_core::apply_result::ApplyResult;
 use coterie_operator_core::cluster::observed::{Pod, StatefulSet, VolumeClaim};
 use coterie_operator_core::cluster::status_input::StatusInput;
-use coterie_operator_core::cluster::validate::IssuerEndpoint;
 use coterie_operator_core::cluster::{ObservedState, OperatorSettings, ValidatedCluster, plan, status, validate};
+use coterie_operator_core::issue::IssuerEndpoint;
 use coterie_operator_core::members::{Group, GroupSpec, Member, MemberReport, MembersView, Partition, SYSTEM};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -23,8 +23,11 @@ pub fn cluster(spec: Value) -> Cluster {
 }
 
 pub fn settings() -> OperatorSettings {
-    let issuer =
-        IssuerEndpoint { address: "coterie.system.svc:443".to_owned(), authority: "the operator's".to_owned() };
+    let issuer = IssuerEndpoint {
+        address: "coterie.system.svc:443".to_owned(),
+        authority: "the operator's".to_owned(),
+        since: time(0).as_second(),
+    };
     OperatorSettings {
         sidecar_image: "coterie:test".to_owned(),
         is_sidecar_pinned: false,

@@ -192,30 +192,34 @@ fn a_rejection_by_the_api_server_is_quoted_in_the_condition() {
     assert!(status.conditions[0].message.contains("restartPolicy"));
 }
 
+pub(crate) fn invalid_status(observed: &ObservedState, previous: &ClusterStatus) -> ClusterStatus {
+    let cluster = cluster(json!({"managementVoters": 2}));
+    let error = validate(&cluster, &settings()).unwrap_err();
+    status::invalid(&error, &cluster, &settings().issuer, observed, previous, time(5))
+}
+
 #[test]
 fn an_invalid_spec_is_a_condition_and_one_event_and_keeps_the_members() {
-    let error = validate(&cluster(json!({"managementVoters": 2})), &settings()).unwrap_err();
-    let status = status::invalid(&error, Some(7), &observed(), &settled(), time(5));
+    let status = invalid_status(&observed(), &settled());
     assert_eq!((status.phase.as_str(), status.ready.as_str()), ("Invalid", "3/3"));
     assert_eq!(condition(&status, "Ready"), ("False", "InvalidSpec"));
     assert_eq!(reasons(&events::events(&settled(), &status)), ["InvalidSpec"]);
     assert_eq!(status.members, settled().members);
-    let never = status::invalid(&error, Some(7), &nothing(), &ClusterStatus::default(), time(5));
+    let never = invalid_status(&nothing(), &ClusterStatus::default());
     assert_eq!(reasons(&events::events(&ClusterStatus::default(), &never)), ["InvalidSpec"]);
 }
 
 #[test]
 fn a_cluster_with_an_invalid_spec_is_still_reported_on() {
-    let error = validate(&cluster(json!({"managementVoters": 2})), &settings()).unwrap_err();
     let mut lost = observed();
     lost.pods.remove("orders-1");
     lost.view = fixtures::view(vec![fixtures::group("system", vec![fixtures::partition(Some("orders-2"), 9)])]);
-    let next = status::invalid(&error, Some(7), &lost, &settled(), time(5));
+    let next = invalid_status(&lost, &settled());
     assert_eq!((next.ready.as_str(), next.replicas), ("2/3", 2));
     assert_eq!((next.leader.as_deref(), next.term), (Some("orders-2"), Some(9)));
     assert!(!next.members[1].ready && next.members[2].ready);
     lost.view = fixtures::view(vec![fixtures::group("system", vec![fixtures::partition(None, 9)])]);
-    let next = status::invalid(&error, Some(7), &lost, &settled(), time(5));
+    let next = invalid_status(&lost, &settled());
     assert_eq!(condition(&next, "Available"), ("False", "PartitionsWithoutQuorum"));
 }
 
@@ -279,8 +283,7 @@ fn a_ca_rotation_is_reported_once_for_any_spec_and_the_cluster_stays_ready() {
     assert!(published[0].note.contains("1970-01-01T00:20:00Z"), "{}", published[0].note);
     assert_eq!(events::events(&status, &status), []);
     assert_eq!(events::events(&status, &settled()), []);
-    let error = validate(&cluster(json!({"managementVoters": 2})), &settings()).unwrap_err();
-    let status = status::invalid(&error, Some(7), &replaced, &settled(), time(5));
+    let status = invalid_status(&replaced, &settled());
     assert_eq!(condition(&status, "Progressing"), ("True", "AuthorityReplaced"));
 }
 
