@@ -6,10 +6,11 @@ use coterie_operator_core::cluster::observed::ObservedRestore;
 use coterie_operator_core::cluster::restore::{JobChange, decide};
 use coterie_operator_core::cluster::{ObservedState, ValidatedCluster};
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::Client;
 use kube::api::ListParams;
 
-use crate::kube_api::{get_readable, list_readable};
+use crate::kube_api::{ClientExt as _, get_readable, list_readable};
 use crate::reconcile_error::Error;
 use crate::{job, observe};
 
@@ -28,6 +29,11 @@ pub(super) async fn read(
         if let Some(name) = &source.name {
             let backup = get_readable(client, &cluster.namespace, name).await;
             restore.backup = backup.map_err(|error| Error::Backups("read", error))?.map(Box::new);
+        }
+        if source.timeline.is_some() {
+            let claims = client.api::<PersistentVolumeClaim>(&cluster.namespace).list(&ListParams::default()).await;
+            let claims = claims.map_err(observe::Error::Claims)?.into_iter();
+            restore.access_modes = claims.filter_map(|it| it.metadata.name.zip(it.spec?.access_modes)).collect();
         }
     }
     Ok(restore)

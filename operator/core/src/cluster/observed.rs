@@ -26,6 +26,8 @@ pub struct ObservedRestore {
     pub backup: Option<Box<Backup>>,
     /// The PartitionGroups of the namespace.
     pub groups: Vec<PartitionGroup>,
+    /// The access modes of each claim in the namespace, if the spec gives a timeline.
+    pub access_modes: BTreeMap<String, Vec<String>>,
 }
 
 /// The current state of a Cluster in Kubernetes and on its members.

@@ -180,9 +180,26 @@ fn next_job(
     command.extend((source.drop_expired == Some(true)).then(|| "--drop-expired".to_owned()));
     let is_trial = source.trial == Some(true);
     command.extend(is_trial.then(|| "--trial".to_owned()));
-    let (is_read_only, timeout_seconds) = (is_trial, source.timeout_seconds);
+    let (is_read_only, timeout_seconds) =
+        (is_trial || has_read_only_claim(source, storage, observed)?, source.timeout_seconds);
     let owner = ("Cluster", &cluster.owner());
     Ok(job::build(cluster, &JobRequest { owner, command, member, storage, file, is_read_only, timeout_seconds }))
+}
+
+/// Returns whether a given timeline must stay unrecorded. Kubernetes does not enforce a claim's access modes: some
+/// drivers let a writable mount change a `ReadOnlyMany` volume, and others fail to mount it.
+fn has_read_only_claim(
+    source: &BackupSource,
+    storage: &BackupStorage,
+    observed: &ObservedState,
+) -> Result<bool, ConditionUpdate> {
+    let (Some(_), Some(claim)) = (source.timeline, &storage.claim_name) else { return Ok(false) };
+    match observed.restore.access_modes.get(claim) {
+        Some(modes) => Ok(modes.iter().all(|mode| mode == "ReadOnlyMany")),
+        None => Err(restoring(format!(
+            "the restore waits for the PersistentVolumeClaim `{claim}`: create it in this namespace"
+        ))),
+    }
 }
 
 /// Returns the backup's storage, and its file unless that is the latest one.

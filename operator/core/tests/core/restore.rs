@@ -111,15 +111,25 @@ fn a_restore_waits_only_for_a_backup_of_another_cluster() {
 }
 
 #[test]
-fn the_job_can_record_a_given_timeline_unless_it_is_a_trial() {
-    for is_trial in [false, true] {
+fn the_job_can_record_a_given_timeline_unless_it_is_a_trial_or_the_claim_is_read_only() {
+    for (is_trial, modes, is_read_only) in [
+        (false, "ReadWriteOnce", false),
+        (false, "ReadOnlyMany ReadWriteOnce", false),
+        (false, "ReadOnlyMany", true),
+        (true, "ReadWriteOnce", true),
+    ] {
         let backup = json!({"storage": {"claimName": "backups"}, "timeline": 5, "trial": is_trial});
         let cluster = validated(json!({"bootstrap": {"backup": backup}}));
-        let decision = decide(&cluster, &members("c1", Some(true)), &ClusterStatus::default(), time(0)).unwrap();
+        let mut observed = members("c1", Some(true));
+        let without_claim = decide(&cluster, &observed, &ClusterStatus::default(), time(0)).unwrap();
+        assert_eq!(without_claim.job.is_some(), is_trial);
+
+        observed.restore.access_modes.insert("backups".to_owned(), modes.split(' ').map(str::to_owned).collect());
+        let decision = decide(&cluster, &observed, &ClusterStatus::default(), time(0)).unwrap();
         let Some(JobChange::Create(job)) = decision.job else { panic!("no Job") };
 
         let pod = &job["spec"]["template"]["spec"];
-        assert_eq!(pod["volumes"][1]["persistentVolumeClaim"]["readOnly"], is_trial);
+        assert_eq!(pod["volumes"][1]["persistentVolumeClaim"]["readOnly"], is_read_only);
         assert_eq!(pod["containers"][0]["args"].as_array().unwrap().contains(&json!("--trial")), is_trial);
     }
 }
