@@ -13,15 +13,20 @@ spec:
     - ports: # DNS
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
-    - to: # members, which a tenant's pods find in another namespace
-        - namespaceSelector: {}
+    - to: # members
+        - podSelector:
+            matchExpressions:
+              - {key: coterie.dev/cluster, operator: Exists}
+        - namespaceSelector: # for a tenant's pods: the namespace of the shared Cluster
+            matchLabels: {kubernetes.io/metadata.name: platform}
           podSelector:
             matchExpressions:
               - {key: coterie.dev/cluster, operator: Exists}
       ports:
         - {port: 7301}
     - to: # the operator, which issues certificates
-        - namespaceSelector: {}
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: coterie-system}
           podSelector:
             matchLabels: {app.kubernetes.io/name: coterie, app.kubernetes.io/component: operator}
       ports:

@@ -67,9 +67,7 @@ pub(super) async fn run(Args { target, before, strict }: Args, outer: &Options, 
         Some(Change::Upgrade) => before_upgrade(&kubectl, &operators, name).await?,
         None => {
             let observed = fetch::observe(&kubectl, fetch::cluster(&kubectl, name).await?).await?;
-            let mut checklist = running(&kubectl.server_version, &operators, &observed);
-            add_network_policy(&mut checklist, &kubectl, &observed).await;
-            checklist
+            running(&kubectl.server_version, &operators, &observed)
         }
     };
     format.result(&checklist, &checklist.to_json(strict))?;
@@ -82,15 +80,6 @@ pub(super) fn running(server_version: &str, operators: &Fetched<Vec<Value>>, obs
     let mut checklist = Checklist::new(vec![platform::version(server_version), operator]);
     checklist.add(&observed.cluster, cluster::running(observed));
     checklist
-}
-
-/// Reads the policies only where they matter, so that other Clusters need no permission for them.
-async fn add_network_policy(checklist: &mut Checklist, kubectl: &Kubectl, observed: &ObservedCluster) {
-    if network_policy::opens_ports(&observed.cluster) && !observed.members.is_empty() {
-        let kubectl = kubectl.in_namespace(object::namespace(&observed.cluster));
-        let policies = fetched(kubectl.list("networkpolicies.networking.k8s.io", &[]).await);
-        checklist.add(&observed.cluster, vec![network_policy::judge(observed, &policies)]);
-    }
 }
 
 async fn before_install(kubectl: &Kubectl, operators: &Fetched<Vec<Value>>) -> Checklist {
@@ -120,7 +109,6 @@ async fn before_upgrade(kubectl: &Kubectl, operators: &Fetched<Vec<Value>>, name
     for cluster in clusters.into_iter().flatten() {
         let observed = fetch::observe(kubectl, cluster).await?;
         checklist.add(&observed.cluster, cluster::before_upgrade(&observed, coterie_core::version::MACHINE_VERSION));
-        add_network_policy(&mut checklist, kubectl, &observed).await;
     }
     Ok(checklist)
 }

@@ -116,9 +116,24 @@ pub(super) async fn observe(kubectl: &Kubectl, cluster: Value) -> Result<Observe
         Box::pin(backups(kubectl, &cluster))
     );
     let (pods, kubectl) = (pods?, kubectl.beside(&cluster));
+
+    // Other Clusters need no permission for policies.
+    let security = &cluster["spec"]["security"];
+    let opens_ports = security["networkPolicy"] == true && security["strictNetworkPolicy"] != true;
+    let network_policies = match opens_ports && !pods.is_empty() {
+        true => Some(fetched(kubectl.list("networkpolicies.networking.k8s.io", &[]).await)),
+        false => None,
+    };
+
     let sidecars = Sidecars::new(&kubectl, &pods).await;
     let members = stream::iter(pods).map(|pod| sidecars.observe(pod)).buffered(IN_FLIGHT_MAX).collect().await;
-    Ok(ObservedCluster { cluster, partition_groups: fetched(partition_groups), backups: fetched(backups), members })
+    Ok(ObservedCluster {
+        cluster,
+        partition_groups: fetched(partition_groups),
+        backups: fetched(backups),
+        network_policies,
+        members,
+    })
 }
 
 /// Connects to the sidecars of one namespace.

@@ -19,6 +19,8 @@ pub(super) struct ObservedCluster {
     pub(super) partition_groups: Fetched<Vec<Value>>,
     /// Its Backups and ScheduledBackups, oldest first.
     pub(super) backups: Fetched<Vec<Value>>,
+    /// The NetworkPolicies of its namespace, if its own policy opens the ports of existing pods.
+    pub(super) network_policies: Option<Fetched<Vec<Value>>>,
     pub(super) members: Vec<ObservedMember>,
 }
 

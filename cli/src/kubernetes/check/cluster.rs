@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::finding::Outcome::{Failed, Skipped, Warning};
 use super::finding::{Finding, Outcome};
+use super::network_policy;
 use crate::kubernetes::object::{self, text};
 use crate::kubernetes::observed::{ObservedCluster, ObservedMember};
 use crate::kubernetes::quorum::{self, Quorum};
@@ -75,6 +76,7 @@ pub(super) fn running(observed: &ObservedCluster) -> Vec<Finding> {
         Err(cause) => findings.push(Finding::unlisted("partition-group", "partitiongroups", cause)),
     }
     findings.extend(backups(observed));
+    findings.extend(network_policy::judge(observed));
     findings
 }
 

@@ -4,23 +4,19 @@ use serde_json::Value;
 
 use super::finding::{Finding, Outcome};
 use crate::kubernetes::object::{self, items, text};
-use crate::kubernetes::observed::{Fetched, ObservedCluster};
+use crate::kubernetes::observed::ObservedCluster;
 
 const ID: &str = "network-policy";
 
-/// Returns whether the Cluster's policy admits every source to all ports but the peer port.
-pub(super) fn opens_ports(cluster: &Value) -> bool {
-    let security = &cluster["spec"]["security"];
-    security["networkPolicy"] == true && security["strictNetworkPolicy"] != true
+/// Judges a Cluster whose policy opens ports, by the other policies of its namespace.
+pub(super) fn judge(observed: &ObservedCluster) -> Option<Finding> {
+    Some(match observed.network_policies.as_ref()? {
+        Ok(policies) => judge_beside(observed, policies),
+        Err(cause) => Finding::unlisted(ID, "networkpolicies", cause),
+    })
 }
 
-/// Judges such a Cluster by the policies of its namespace.
-pub(super) fn judge(observed: &ObservedCluster, policies: &Fetched<Vec<Value>>) -> Finding {
-    let policies = match policies {
-        Ok(policies) => policies,
-        Err(cause) => return Finding::unlisted(ID, "networkpolicies", cause),
-    };
-
+fn judge_beside(observed: &ObservedCluster, policies: &[Value]) -> Finding {
     let restricts_members = |policy: &&Value| {
         let spec = &policy["spec"];
         object::name(policy) != object::name(&observed.cluster)

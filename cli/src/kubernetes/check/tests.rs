@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::finding::Outcome::{self, Failed, Skipped, Warning};
 use super::finding::{Checklist, Finding};
-use super::{cluster, network_policy, platform};
+use super::{cluster, platform};
 use crate::kubernetes::fixtures::{self, forbid, metrics, set_condition};
 
 fn problems(findings: &[Finding]) -> Vec<(&str, Outcome)> {
@@ -142,9 +142,8 @@ fn an_open_network_policy_warns_if_another_one_restricts_the_members() {
         ("orders", "Ingress", json!({}), Outcome::Ok),
     ] {
         let policy = json!({"metadata": {"name": name}, "spec": {"podSelector": selector, "policyTypes": [kind]}});
-        assert_eq!(network_policy::judge(&observed, &Ok(vec![policy.clone()])).outcome, expected, "{policy}");
+        observed.network_policies = Some(Ok(vec![policy.clone()]));
+        let finding = cluster::running(&observed).into_iter().find(|finding| finding.id == "network-policy");
+        assert_eq!(finding.map(|finding| finding.outcome), Some(expected), "{policy}");
     }
-
-    let cluster = |is_strict| json!({"spec": {"security": {"networkPolicy": true, "strictNetworkPolicy": is_strict}}});
-    assert!(network_policy::opens_ports(&cluster(false)) && !network_policy::opens_ports(&cluster(true)));
 }

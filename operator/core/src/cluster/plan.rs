@@ -218,6 +218,8 @@ fn service(cluster: &ValidatedCluster) -> Service {
 
 /// Builds the NetworkPolicy. A policy selects whole pods, so it closes every port that no policy admits.
 fn network_policy(cluster: &ValidatedCluster, form: NetworkPolicyForm) -> NetworkPolicy {
+    const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
+
     let ports = |from: u16, to: u16| NetworkPolicyPort {
         port: Some(IntOrString::Int(from.into())),
         end_port: (to != from).then_some(to.into()),
@@ -233,11 +235,15 @@ fn network_policy(cluster: &ValidatedCluster, form: NetworkPolicyForm) -> Networ
         ip_block: None,
     };
     let own = [(names::CLUSTER_LABEL, cluster.name.as_str())];
-    let mut from = vec![peer(None, &own), peer(Some(LabelSelector::default()), &names::OPERATOR_LABELS)];
+    let operator_namespaces = match form {
+        NetworkPolicyForm::Strict => labelled(names::label_map(&[(NAMESPACE_LABEL, cluster.issuer.namespace())])),
+        NetworkPolicyForm::OtherPortsOpen => LabelSelector::default(),
+    };
+    let mut from = vec![peer(None, &own), peer(Some(operator_namespaces), &names::OPERATOR_LABELS)];
     let clients = &cluster.issue_policy.namespaces;
     if !clients.is_empty() {
         let named = LabelSelectorRequirement {
-            key: "kubernetes.io/metadata.name".to_owned(),
+            key: NAMESPACE_LABEL.to_owned(),
             operator: "In".to_owned(),
             values: Some(clients.clone()),
         };

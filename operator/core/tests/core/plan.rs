@@ -322,6 +322,7 @@ fn the_strict_network_policy_admits_tenants_to_the_peer_port_and_opens_nothing_e
         let cluster = validated(json!({"security": security, "clients": {"namespaces": ["web"]}}));
         let rules = json!(plan(&cluster, &nothing()).network_policy.unwrap().spec.unwrap().ingress);
         assert_eq!((&rules[0]["ports"], rules.get(1)), (&json!([{"port": 7301}]), None));
+        assert_eq!(rules[0]["from"][1]["namespaceSelector"]["matchLabels"]["kubernetes.io/metadata.name"], "system");
         assert_eq!(rules[0]["from"][2]["namespaceSelector"]["matchExpressions"][0]["values"], json!(["web"]));
     }
 }
