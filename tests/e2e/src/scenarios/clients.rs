@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::entry::{Needs, Scenario, scenario};
 use crate::api::Api;
-use crate::context::{Context, LABEL};
+use crate::context::Context;
 use crate::fixture::{self, BACKUPS, CLUSTERS, READY_TIMEOUT, patch_spec, wait_ready, wait_reason};
 use crate::kube::Kubectl;
 use crate::manifests::{self, CLUSTER};
@@ -69,13 +69,20 @@ pub(super) const CHANGED_CLIENT_PODS: Scenario = scenario(
     "a debug copy and a pod with probes as Istio rewrites them start; a pod that loses the class Guaranteed is warned",
 );
 
-fn create_cluster(context: &Context<'_>) -> Result<()> {
+pub(super) fn create_cluster(context: &Context<'_>) -> Result<()> {
     context.kube.apply(&manifests::single_member(CLUSTER).to_string())?;
     wait_ready(context)
 }
 
 fn client_pod(context: &Context<'_>, name: &str) -> Value {
     manifests::client_pod(name, context.installation.image())
+}
+
+/// Returns a pod for another namespace that uses the Cluster of this one.
+pub(super) fn tenant_pod(context: &Context<'_>, name: &str) -> Value {
+    let mut pod = client_pod(context, name);
+    pod["metadata"]["labels"]["coterie.dev/inject"] = format!("{CLUSTER}.{}", context.kube.namespace()).into();
+    pod
 }
 
 /// Creates a pod, and waits until it is ready.
@@ -273,21 +280,15 @@ fn changed_client_pods(context: &Context<'_>) -> Result<()> {
 }
 
 fn clients_after_reinstall(context: &Context<'_>) -> Result<()> {
-    let team = context.kube.namespaced("e2e-reinstall-team");
-    let metadata = json!({"name": team.namespace(), "labels": {LABEL: "clients_after_reinstall"}});
-    team.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}).to_string())?;
-
-    let result = reinstall_beside(context, &team);
-    let deleted = team.run(&["delete", "namespace", team.namespace()]);
-    result.and(deleted.map(drop))
+    let team = Context::new(context.installation, "reinstall_team", None)?;
+    reinstall_beside(context, &team.kube).and(team.clean_up())
 }
 
 fn reinstall_beside(context: &Context<'_>, team: &Kubectl) -> Result<()> {
     const WEBHOOKS: &str = "mutatingwebhookconfiguration/coterie-operator.coterie-system";
     create_cluster(context)?;
     patch_spec(context, json!({"clients": {"namespaces": ["*"]}, "security": {"certificateMinutes": 2}}))?;
-    let mut pod = client_pod(context, "web");
-    pod["metadata"]["labels"]["coterie.dev/inject"] = format!("{CLUSTER}.{}", context.kube.namespace()).into();
+    let pod = tenant_pod(context, "web");
 
     // The periodic checks of two operators cannot explain three repairs in this time.
     for _ in 0..3 {

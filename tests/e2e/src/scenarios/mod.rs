@@ -501,6 +501,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "the page of backups: late definitions, a schedule with retention, failures, and a restore that never repeats",
     ),
     restore::RESTORED_ELSEWHERE,
+    restore::RESTORE_REPEATED,
     clients::CLIENT_ADMISSION,
     clients::CLIENTS_AFTER_RESTORE,
     clients::FORCED_RELEASE,
@@ -514,6 +515,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     platform::CRASH_LOOP_DRAIN,
     plugin::KUBECTL_PLUGIN,
     plugin::KUBECTL_PLUGIN_DEAD_NODES,
+    plugin::KUBECTL_PLUGIN_FOR_TEAMS,
     scenario(
         "dedicated_partition_group",
         true,

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::clients;
 use super::entry::{Needs, Scenario, scenario};
 use super::histories::{check_histories, with_clients};
 use crate::api::Api;
 use crate::context::Context;
-use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, READY_TIMEOUT, container, container_in};
+use crate::environment::repository;
+use crate::fixture::{CLUSTER_KIND, CLUSTERS, Fixture, READY_TIMEOUT, container, container_in, patch_spec};
 use crate::kube::{ExpectedCondition, condition};
 use crate::manifests::{CLUSTER, sidecars_alone};
 use crate::page::Page;
@@ -126,14 +128,32 @@ fn default_deny(context: &Context<'_>) -> Result<()> {
     })?;
     context.step(&format!("the condition says: {message}"));
 
-    let check =
-        process::output(&mut context.environment.shell(context.kube.namespace(), "kubectl coterie check"), None)?;
-    ensure!(String::from_utf8_lossy(&check.stdout).contains("WARN  network-policy"), "{check:?}");
+    let check = || {
+        let mut shell = context.environment.shell(context.kube.namespace(), "kubectl coterie check");
+        anyhow::Ok(String::from_utf8(process::output(&mut shell, None)?.stdout)?)
+    };
+    let open = check()?;
+    ensure!(open.contains("WARN  network-policy"), "{open}");
 
     Page::read("docs/operations/security.md")?.run(context, "NetworkPolicies")?;
     context.kube.wait_condition((CLUSTERS, CLUSTER), "Ready", "True", READY_TIMEOUT)?;
     let rules = context.kube.get("networkpolicy", CLUSTER)?["spec"]["ingress"].take();
     ensure!(rules[0]["ports"][0]["port"] == 7301 && rules.get(1).is_none(), "the policy admits {rules}");
+    let strict = check()?;
+    ensure!(strict.contains("quorum") && !strict.contains("network-policy"), "{strict}");
     context.step("with the policies of the documentation it is ready");
+
+    let team = Context::new(context.installation, "default_deny_team", None)?;
+    admit_tenant(context, &team, &deny).and(team.clean_up())
+}
+
+fn admit_tenant(context: &Context<'_>, team: &Context<'_>, deny: &Value) -> Result<()> {
+    let egress = std::fs::read_to_string(repository()?.join("examples/manifests/network-policy.yaml"))?;
+    team.kube.apply(&deny.to_string())?;
+    team.kube.apply(&egress.replace("platform", context.kube.namespace()))?;
+    patch_spec(context, json!({"clients": {"namespaces": [team.kube.namespace()]}}))?;
+
+    clients::start(team, &clients::tenant_pod(context, "web"))?;
+    context.step("a tenant's pod joins from a namespace that also denies by default");
     Ok(())
 }

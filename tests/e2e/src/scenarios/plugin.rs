@@ -9,6 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::clients;
 use super::entry::{Needs, Scenario, scenario};
 use super::manual::ensure_shows;
 use crate::context::Context;
@@ -34,6 +35,15 @@ pub(super) const KUBECTL_PLUGIN_DEAD_NODES: Scenario = scenario(
     Needs::Nodes,
     kubectl_plugin_dead_nodes,
     "two of three nodes lose power: `kubectl coterie status` and `check` say that quorum is lost, until they return",
+);
+
+pub(super) const KUBECTL_PLUGIN_FOR_TEAMS: Scenario = scenario(
+    "kubectl_plugin_for_teams",
+    false,
+    40,
+    Needs::Operator,
+    kubectl_plugin_for_teams,
+    "with rights only on the pods of its own namespace, a team runs `kubectl coterie status` and `leader`",
 );
 
 /// A part of every credential in this scenario.
@@ -77,6 +87,33 @@ fn kubectl_plugin_dead_nodes(context: &Context<'_>) -> Result<()> {
     user.page_shows(0, "Write a support archive", &["/members/orders-0/previous.log"])
 }
 
+fn kubectl_plugin_for_teams(context: &Context<'_>) -> Result<()> {
+    let team = Context::new(context.installation, "plugin_team", None)?;
+    ask_as_team(context, &team).and(team.clean_up())
+}
+
+fn ask_as_team(context: &Context<'_>, team: &Context<'_>) -> Result<()> {
+    let user = User::new(team)?;
+    clients::create_cluster(context)?;
+    fixture::patch_spec(context, json!({"clients": {"namespaces": [team.kube.namespace()]}}))?;
+
+    let rules = json!([
+        {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "list"]},
+        {"apiGroups": [""], "resources": ["pods/portforward"], "verbs": ["get", "create"]},
+    ]);
+    let role = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "team"}, "rules": rules,
+    });
+    team.kube.apply(&role.to_string())?;
+    user.write_kubeconfig("team", "--role=team")?;
+    user.shows(1, "kubectl coterie status --kubeconfig team", &["no pod with its client sidecar"])?;
+
+    clients::start(team, &clients::tenant_pod(context, "web"))?;
+    user.wait_leader(0)?;
+    user.shows(0, "kubectl coterie status --kubeconfig team", &["orders-0"])?;
+    user.shows(0, "kubectl coterie leader --kubeconfig team", &["workers", &format!("web.{}", team.kube.namespace())])
+}
+
 /// Runs commands in a directory of its own.
 struct User<'a> {
     context: &'a Context<'a>,
@@ -110,6 +147,18 @@ impl<'a> User<'a> {
 
     fn output(&self, line: &str) -> Result<String> {
         process::run(&mut self.shell(line), None)
+    }
+
+    /// Creates a ServiceAccount with this role, and a kubeconfig of the same name for it.
+    fn write_kubeconfig(&self, name: &str, role: &str) -> Result<()> {
+        let kube = &self.context.kube;
+        kube.run(&["create", "serviceaccount", name])?;
+        kube.run(&["create", "rolebinding", name, role, &format!("--serviceaccount={}:{name}", kube.namespace())])?;
+
+        let mut config = kube.json(&["config", "view", "--minify", "--flatten"])?;
+        config["users"][0]["user"] = json!({"token": kube.run(&["create", "token", name])?.trim()});
+        config["contexts"][0]["context"]["namespace"] = kube.namespace().into();
+        Ok(fs::write(self.home.path().join(name), config.to_string())?)
     }
 
     /// Waits for a leader in a term above this one, and returns its pod and term.
@@ -168,16 +217,9 @@ fn healthy(user: &User<'_>) -> Result<()> {
 
 fn with_few_permissions(user: &User<'_>) -> Result<()> {
     user.context.step("with the role view, and with the page's Role");
-    let kube = &user.context.kube;
     user.page.run(user.context, "Permissions")?;
-    let mut config = kube.json(&["config", "view", "--minify", "--flatten"])?;
-    for (name, role) in [("viewer", "--clusterrole=view"), ("support", "--role=coterie-support")] {
-        kube.run(&["create", "serviceaccount", name])?;
-        kube.run(&["create", "rolebinding", name, role, &format!("--serviceaccount={}:{name}", kube.namespace())])?;
-        config["users"][0]["user"] = json!({"token": kube.run(&["create", "token", name])?.trim()});
-        config["contexts"][0]["context"]["namespace"] = kube.namespace().into();
-        fs::write(user.home.path().join(name), config.to_string())?;
-    }
+    user.write_kubeconfig("viewer", "--clusterrole=view")?;
+    user.write_kubeconfig("support", "--role=coterie-support")?;
     user.shows(0, "kubectl coterie status --kubeconfig viewer", &["as the operator last reported", "portforward"])?;
     user.shows(1, "kubectl coterie check --before install --kubeconfig viewer", &["you may not create"])?;
     user.shows(0, "kubectl coterie report -f report.tar.gz --kubeconfig viewer", &["missing resources/nodes.json"])?;

@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 use tonic::transport::Endpoint;
 
+use super::clients;
 use super::entry::{Needs, Scenario, scenario};
 use crate::api::Api;
 use crate::context::Context;
@@ -27,9 +28,39 @@ pub(super) const RESTORED_ELSEWHERE: Scenario = scenario(
     "a backup to S3 under load outlives all volumes; another namespace refuses it damaged, and restores it whole",
 );
 
+pub(super) const RESTORE_REPEATED: Scenario = scenario(
+    "restore_repeated",
+    false,
+    80,
+    Needs::Operator,
+    restore_repeated,
+    "a manifest with a timeline is applied again after its volumes are lost: it is refused, unless it is a trial",
+);
+
 /// A Raft group on a dedicated pod.
 const DEDICATED: &str = "ledger";
 const ENTRY: &str = "/v1/maps/kept/entries/key?partition-group=ledger";
+
+fn restore_repeated(context: &Context<'_>) -> Result<()> {
+    clients::create_cluster(context)?;
+    clients::back_up(context)?;
+
+    for (is_trial, reason, words) in [
+        (false, "Restored", "as timeline 5"),
+        (false, "RestoreFailed", "at least 6"),
+        (true, "Restored", "as timeline 5"),
+    ] {
+        context.kube.run(&["delete", CLUSTERS, CLUSTER, "--cascade=foreground"])?;
+        context.kube.run(&["delete", "persistentvolumeclaims", "--selector=coterie.dev/cluster"])?;
+
+        let mut cluster = manifests::single_member(CLUSTER);
+        cluster["spec"]["bootstrap"] = json!({"backup": {"name": "saved", "timeline": 5, "trial": is_trial}});
+        context.kube.apply(&cluster.to_string())?;
+        let message = fixture::wait_reason(context, "Restored", reason)?;
+        ensure!(message.contains(words), "{message}");
+    }
+    Ok(())
+}
 
 fn restored_elsewhere(context: &Context<'_>) -> Result<()> {
     let server = Context::new(context.installation, "object_storage", None)?;
