@@ -287,8 +287,12 @@ pub const QUOTA_RESULTS_BYTES_MIN: u64 = 256 * 1024;
 
 // ## Cluster
 
-/// The members of one cluster. Below machine version 8, client sidecars count too. Exceeded: `limit_reached`.
+/// The members of one cluster, except retired ones without replicas. Below machine version 8, client sidecars count too.
+/// Exceeded: `limit_reached`.
 pub const CLUSTER_MEMBERS_MAX: usize = 1_000;
+/// The member names that a cluster has ever used. A retired member's record detects copies of its data directory.
+/// Exceeded: `limit_reached`.
+pub const MEMBER_RECORDS_MAX: usize = 10_000;
 /// The client sidecars of one cluster. One that has crashed counts for ten session timeouts. Exceeded: `limit_reached`.
 pub const CLIENT_SIDECARS_MAX: usize = 50_000;
 /// The partition groups of one cluster. Exceeded: `limit_reached`.

@@ -22,10 +22,12 @@ use crate::registry::{
 };
 use crate::validate;
 
+mod cancellation;
 mod leadership;
 mod moves;
 pub mod zone;
 
+pub use cancellation::next_cancellation;
 pub use leadership::next_leadership_transfer;
 pub use moves::next_move;
 

@@ -109,6 +109,10 @@ pub const HALTED_SEQUENCES: u32 = 13;
 pub const EXCLUSIVE_SCHEDULES: u32 = 13;
 /// A token is recorded without a write, and also in a map that does not exist yet.
 pub const FENCED_READS: u32 = 13;
+/// A move of replicas can be cancelled.
+pub const CANCELLED_MOVES: u32 = 13;
+/// A retired member without replicas does not count against the limit of members.
+pub const UNCOUNTED_RETIRED_MEMBERS: u32 = 13;
 
 /// The oldest version of a client sidecar that members accept, up to [`OLDEST_CLIENT_ACCEPTED_UNTIL`]. It has no replica,
 /// and those versions send it nothing that it cannot read.

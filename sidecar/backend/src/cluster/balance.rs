@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use coterie_core::command::{RegistryOp, ReplicaMove};
 use coterie_core::registry::ClusterRegistry;
-use coterie_core::{MemberName, PartitionId, placement};
+use coterie_core::{MemberName, PartitionId, placement, version};
 use coterie_mutants::{Point, rarely};
 use coterie_replication::Partition;
 
@@ -25,9 +25,17 @@ use super::voters;
 use crate::base::limits;
 use crate::cluster::context::ClusterContext;
 
-/// When this leader first saw each moving partition.
+/// The session timeouts for which a move waits for an unreachable member. One that restarts keeps what it has received.
+const DEAD_SESSION_TIMEOUTS: u64 = 10;
+
+/// Starts and cancels the moves of replicas.
 #[derive(Default)]
-pub(super) struct ReplicaBalancer(BTreeMap<PartitionId, u64>);
+pub(super) struct ReplicaBalancer {
+    /// When this leader first saw each moving partition.
+    moving_since_ms: BTreeMap<PartitionId, u64>,
+    /// When this leader first missed each member that is down.
+    down_since_ms: BTreeMap<MemberName, u64>,
+}
 
 impl ReplicaBalancer {
     /// Records the next move, if the placement needs one.
@@ -36,10 +44,25 @@ impl ReplicaBalancer {
         let is_up = |member: &MemberName| context.is_up(member);
         let now_ms = context.env().clock.monotonic_ms();
         self.track_moving(&view.registry, now_ms);
-        let is_late = |id: &_| self.0.get(id).is_some_and(|since_ms| now_ms >= since_ms + limits::MOVE_MS_MAX);
-        let Some(moved) = placement::next_move(&view.registry, &is_up, &is_late) else { return };
+        let down = view.registry.members.keys().filter(|name| !is_up(name));
+        self.down_since_ms =
+            down.map(|name| (name.clone(), *self.down_since_ms.get(name).unwrap_or(&now_ms))).collect();
+
+        let dead_after_ms = DEAD_SESSION_TIMEOUTS * context.config().session_timeout_ms;
+        let is_dead =
+            |name: &MemberName| self.down_since_ms.get(name).is_some_and(|since_ms| now_ms >= since_ms + dead_after_ms);
+        let cancellation = placement::next_cancellation(&view.registry, &is_dead)
+            .filter(|_| view.machine_version >= version::CANCELLED_MOVES);
+        let cancels = cancellation.is_some();
+
+        let is_late =
+            |id: &_| self.moving_since_ms.get(id).is_some_and(|since_ms| now_ms >= since_ms + limits::MOVE_MS_MAX);
+        let Some(moved) = cancellation.or_else(|| placement::next_move(&view.registry, &is_up, &is_late)) else {
+            return;
+        };
         let ReplicaMove { partition, from, to } = moved.clone();
         match propose_as_leader(management, term, RegistryOp::MoveReplicas(moved)).await {
+            Ok(Ok(_)) if cancels => tracing::warn!(%partition, ?from, ?to, "replica move cancelled, a member is down"),
             Ok(Ok(_)) => tracing::info!(%partition, ?from, ?to, "replica move recorded"),
             Ok(Err(why)) => tracing::warn!(%partition, reason = %why.message, "replica move rejected"),
             Err(error) => tracing::debug!(%partition, %error, "replica move not proposed"),
@@ -48,7 +71,8 @@ impl ReplicaBalancer {
 
     fn track_moving(&mut self, registry: &ClusterRegistry, now_ms: u64) {
         let moving = registry.partitions().filter(|(.., partition)| !partition.is_settled(&registry.members));
-        self.0 = moving.map(|(id, ..)| (id.clone(), self.0.get(&id).copied().unwrap_or(now_ms))).collect();
+        self.moving_since_ms =
+            moving.map(|(id, ..)| (id.clone(), self.moving_since_ms.get(&id).copied().unwrap_or(now_ms))).collect();
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_core::command::RegistryOp;
 use coterie_core::registry::{ClusterRegistry, MemberRecord, PartitionRecord};
-use coterie_core::{MemberName, NodeId, PartitionId};
+use coterie_core::{MemberName, NodeId, PartitionId, version};
 use coterie_replication::{Membership, Partition, Target};
 
 use crate::base::limits;
@@ -79,9 +79,19 @@ async fn reconcile_voters(
         format!("read the registry: {rejection}")
     })?;
     let is_known = id.group.is_system() || registry.partition(id).is_some();
-    // After a recovery the record is unconfirmed, and the leader reports the actual voters.
-    let record = record_in(registry).filter(|record| !record.is_unconfirmed);
-    if let Some(voters) = desired_voters(&partition.membership(), record.as_ref(), registry) {
+
+    // After a recovery or a cancelled move the record is unconfirmed, and the leader reports the actual voters.
+    let mut record = record_in(registry);
+    let is_unconfirmed = record.take_if(|record| record.is_unconfirmed).is_some();
+    let can_cancel = context.cluster_view().view().is_ok_and(|view| view.machine_version >= version::CANCELLED_MOVES);
+    let membership = partition.membership();
+    let change = if is_unconfirmed && can_cancel {
+        // The report waits for no new data directory. The registry assigns those afterwards.
+        change_to(&membership, current_voters(&membership))
+    } else {
+        desired_voters(&membership, record.as_ref(), registry)
+    };
+    if let Some(voters) = change {
         if let Err(error) = partition.reconfigure(&voters, RECONFIGURATION_TIMEOUT).await {
             tracing::debug!(partition = %id, %error, "reconfiguration incomplete, retrying");
             return Err(format!("change the voters: {error}"));
@@ -141,7 +151,11 @@ fn desired_voters(
     );
     let desired: BTreeSet<(MemberName, NodeId)> =
         desired.into_iter().map(|(member, node)| (member.clone(), latest_directory(node, &member, registry))).collect();
-    let desired: Vec<(MemberName, NodeId)> = desired.into_iter().collect();
+    change_to(membership, desired.into_iter().collect())
+}
+
+/// Returns `desired`, unless the membership consists of exactly these voters.
+fn change_to(membership: &Membership, desired: Vec<(MemberName, NodeId)>) -> Option<Vec<Target>> {
     if desired.is_empty() || (!membership.is_joint() && are_voters(membership, &desired)) {
         return None;
     }

@@ -83,6 +83,7 @@ pub enum RegistryOp {
         members: Vec<MemberName>,
     },
     /// Starts to move a partition's replicas. No effect if they are not at the expected members, or are still moving.
+    /// From machine version 13 on, a move back to the former hosts cancels the one in progress.
     MoveReplicas(ReplicaMove),
     /// Sets the outermost level of [`MemberRecord::zone`] for a member that does not know it. Idempotent.
     SetZone {

@@ -4,7 +4,7 @@
 use super::context::ApplyContext;
 use super::{Machine, upgrade};
 use crate::code::{ErrorCode, Rejection, limit_reached};
-use crate::command::{Outcome, RegistryOp, ReplicaMove, Reply};
+use crate::command::{Outcome, RegistryOp, Reply};
 use crate::ids::{GENERATIONS_MAX, MemberName, NodeId, PartitionGroupName, PartitionId, Run};
 use crate::limits::{PARTITION_GROUPS_MAX, PARTITIONS_MAX};
 use crate::primary_backup::{Change, ChangeRequest, Configuration};
@@ -14,6 +14,7 @@ use crate::validate;
 mod default_group;
 mod locks;
 mod members;
+mod moves;
 mod primitives;
 mod quotas;
 mod restore;
@@ -61,14 +62,14 @@ impl Machine {
                 registry.replace_data_dir(*lost, replacement)
             }
             RegistryOp::ConfirmVoters { partition, replicas } => {
-                registry.confirm_voters(partition, replicas);
+                registry.confirm_voters(partition, replicas, self.version);
                 Ok(Reply::Done)
             }
             RegistryOp::Retire { member, is_retired } => registry.retire(member, *is_retired, self.version),
             RegistryOp::SetReplication { partition_group, replicas, members } => {
                 registry.set_replication(partition_group, *replicas, members)
             }
-            RegistryOp::MoveReplicas(moved) => registry.move_replicas(moved),
+            RegistryOp::MoveReplicas(moved) => registry.move_replicas(moved, self.version),
             RegistryOp::SetZone { member, zone } => registry.set_zone(member, zone),
             RegistryOp::SetDefaultGroup { name, is_initial } => registry.set_default_group(name, *is_initial),
             RegistryOp::Restore(op) => self.restore(op),
@@ -81,23 +82,6 @@ impl ClusterRegistry {
         if name.is_system() { self.management.as_mut() } else { self.partition_groups.get_mut(name) }
     }
 
-    fn confirm_voters(&mut self, partition: &PartitionId, replicas: &[(MemberName, NodeId)]) {
-        if *partition == PartitionId::system() && self.management.is_none() {
-            self.management = Some(PartitionGroupRecord::management(replicas.to_vec()));
-        }
-        let group = self.group_mut(&partition.group);
-        let record = group.and_then(|group| group.partition_mut(partition.index));
-        if let Some(record) = record {
-            if std::mem::take(&mut record.is_unconfirmed) {
-                record.replicas = replicas.to_vec();
-            }
-            let are_there = record.replicas.iter().all(|replica| replicas.contains(replica));
-            if record.replicas.len() == replicas.len() && are_there {
-                record.previous_voters = None;
-            }
-        }
-    }
-
     fn set_replication(&mut self, name: &PartitionGroupName, replicas: u32, members: &[MemberName]) -> Outcome {
         let Some(record) = self.group(name) else {
             return Err(crate::routing::partition_group_unknown(self, name));
@@ -105,37 +89,6 @@ impl ClusterRegistry {
         let changed = PartitionGroupRecord { replicas, members: members.to_vec(), ..record.clone() };
         validate_replication(&changed)?;
         *self.group_mut(name).expect("the record was checked above") = changed;
-        Ok(Reply::Done)
-    }
-
-    fn move_replicas(&mut self, ReplicaMove { partition: id, from, to }: &ReplicaMove) -> Outcome {
-        let Some((_, partition)) = self.partition(id) else {
-            return Err(validate::invalid("partition", format_args!("there is no partition {id}")));
-        };
-        if partition.replicas != *from || !partition.may_move(&self.members) {
-            return Ok(Reply::Done);
-        }
-        validate_replicas(to, id.index, to.len())?;
-        // An existing replica's member may have no record after a recovery of the management group, so check only new
-        // ones.
-        let new: Vec<_> = to.iter().filter(|replica| !from.contains(replica)).cloned().collect();
-        self.check_replicas(&new, id.index)?;
-        let is_retired = |name| self.members.get(name).is_some_and(|member| member.is_retired);
-        if let Some((name, _)) = new.iter().find(|replica| is_retired(&replica.0)) {
-            return Err(validate::invalid("to", format_args!("`{name}` is retired, and is to carry nothing")));
-        }
-        let runs_of = |replicas: &[(MemberName, NodeId)], others: &[(MemberName, NodeId)]| {
-            let only = replicas.iter().filter(|replica| partition.configuration.is_some() && !others.contains(replica));
-            only.map(|(name, _)| self.run_of(name)).collect::<Result<Vec<Run>, _>>()
-        };
-        let (gone, new) = (runs_of(from, to)?, runs_of(to, from)?);
-        let group = self.group_mut(&id.group);
-        let partition = group.and_then(|group| group.partition_mut(id.index)).expect("the record was checked above");
-        partition.replicas.clone_from(to);
-        match &mut partition.configuration {
-            None => partition.previous_voters = Some(from.clone()),
-            Some(configuration) => *configuration = configuration.moved(&gone, &new),
-        }
         Ok(Reply::Done)
     }
 

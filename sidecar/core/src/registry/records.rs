@@ -307,8 +307,8 @@ pub struct PartitionRecord {
     pub replicas: Vec<(MemberName, NodeId)>,
     /// The previous voters of a moving Raft partition, until its leader confirms `replicas`. Set by the machine.
     pub previous_voters: Option<Vec<(MemberName, NodeId)>>,
-    /// Whether a recovery of the management group may have lost a move of this Raft partition. Cleared when its leader
-    /// confirms the voters. Set by the machine.
+    /// Whether a recovery of the management group may have lost a move of this Raft partition, or its move was
+    /// cancelled. Cleared when its leader confirms the voters. Set by the machine.
     pub is_unconfirmed: bool,
     /// The primary and the in-sync set of a primary-backup partition. `None` for Raft, whose log holds the membership.
     /// Set by the machine.
@@ -355,6 +355,23 @@ impl PartitionRecord {
     /// while a replica is missing.
     pub fn may_move(&self, members: &BTreeMap<MemberName, MemberRecord>) -> bool {
         self.previous_voters.is_none() && self.leaving_members(members).is_empty()
+    }
+
+    /// Returns whether a move to `to` takes back the move in progress. The replacement of a data directory cannot be taken
+    /// back.
+    pub(crate) fn is_move_cancelled_by(
+        &self,
+        to: &[(MemberName, NodeId)],
+        members: &BTreeMap<MemberName, MemberRecord>,
+    ) -> bool {
+        let leaving = self.leaving_members(members);
+        if self.configuration.is_none() {
+            let changes_members = !leaving.is_empty() || !self.joining_members(members).is_empty();
+            return changes_members && !self.is_unconfirmed && self.initial_voters() == to;
+        }
+
+        let mut added = to.iter().filter(|replica| !self.replicas.contains(replica)).peekable();
+        added.peek().is_some() && added.all(|(name, node)| leaving.contains(&name) && members[name].node == *node)
     }
 
     /// Returns whether the voters or in-sync replicas are exactly the desired ones.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use crate::code::{ErrorCode, Rejection, limit_reached};
 use crate::command::{Outcome, Reply};
 use crate::ids::{MemberName, NodeId, Run};
-use crate::limits::{CLIENT_SIDECARS_MAX, CLUSTER_MEMBERS_MAX, LOST_DATA_DIRS_MAX};
+use crate::limits::{CLIENT_SIDECARS_MAX, CLUSTER_MEMBERS_MAX, LOST_DATA_DIRS_MAX, MEMBER_RECORDS_MAX};
 use crate::machine::upgrade;
 use crate::placement::zone;
 use crate::registry::{ClusterRegistry, MemberKind, MemberRecord, STARTS_PER_DATA_DIR, is_newer_data_dir};
@@ -33,12 +33,12 @@ impl ClusterRegistry {
         }
 
         match self.members.get(&presented.name) {
-            None if self.members.len() >= CLUSTER_MEMBERS_MAX => {
+            None if self.members.len() >= MEMBER_RECORDS_MAX => {
                 return Err(limit_reached(format!(
-                    "the cluster has {CLUSTER_MEMBERS_MAX} members, which is the limit; stop one that is not used"
+                    "the cluster has used {MEMBER_RECORDS_MAX} member names, which is the limit; reuse that of a retired member"
                 )));
             }
-            None => {}
+            None => self.check_room_for_member(version)?,
             Some(recorded) => check_identity(recorded, presented)?,
         }
         let mut record = MemberRecord { lost_data_dirs: Vec::new(), is_retired: false, ..presented.clone() };
@@ -61,6 +61,19 @@ impl ClusterRegistry {
             self.remove_run(Run(before.run));
         }
         Ok(Reply::Done)
+    }
+
+    fn check_room_for_member(&self, version: u32) -> Result<(), Rejection> {
+        let (count, fix) = match version >= version::UNCOUNTED_RETIRED_MEMBERS {
+            true => (self.members.values().filter(|member| self.is_active(member)).count(), "drain"),
+            false => (self.members.len(), "stop"),
+        };
+        if count < CLUSTER_MEMBERS_MAX {
+            return Ok(());
+        }
+        Err(limit_reached(format!(
+            "the cluster has {CLUSTER_MEMBERS_MAX} members, which is the limit; {fix} one that is not used"
+        )))
     }
 
     fn register_client(&mut self, presented: &MemberRecord) -> Outcome {
@@ -149,6 +162,11 @@ impl ClusterRegistry {
     }
 
     pub(super) fn retire(&mut self, name: &MemberName, is_retired: bool, version: u32) -> Outcome {
+        let returns = !is_retired && self.members.get(name).is_some_and(|member| !self.is_active(member));
+        if returns && version >= version::UNCOUNTED_RETIRED_MEMBERS {
+            self.check_room_for_member(version)?;
+        }
+
         match self.sidecar_mut(name) {
             Some(member) if member.kind == MemberKind::Persistent => {
                 if !is_retired {

@@ -27,6 +27,7 @@ mod limits;
 mod lock_records;
 mod locks;
 mod maps;
+mod moves;
 mod properties;
 mod queues;
 mod quotas;
